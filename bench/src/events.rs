@@ -1,4 +1,4 @@
-//! Waits for sockets to the nanosecond. Before Linux 5.11 epoll counts whole milliseconds, and poll waits for the rest.
+//! Waits for sockets with nanosecond precision. Before Linux 5.11, epoll counts whole milliseconds, so poll waits for the remainder.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use rustix::io::Errno;
 
 const NANOS_PER_MILLI: u32 = 1_000_000;
 
-/// Adds events to those that are there, which may be none, as soon as there are some, and after `timeout` at the latest.
+/// Waits until events arrive or `timeout` has passed, and appends the events, if any, to `events`.
 pub(crate) fn wait(
     poller: &OwnedFd,
     events: &mut Vec<epoll::Event>,

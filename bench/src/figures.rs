@@ -1,15 +1,15 @@
-//! How figures look: rounded in machine-readable reports, in columns for people.
+//! Formats figures: rounded for machine-readable reports, and in columns for people.
 
 use std::fmt::{self, Write};
 
 use crate::latency::LatencySummary;
 
-/// To three decimals; more is noise, and makes files longer.
+/// Rounds to three decimals. More would be noise and make files longer.
 pub(crate) fn rounded(figure: f64) -> f64 {
     (figure * 1000.0).round() / 1000.0
 }
 
-/// The middle one, or the mean of the middle two; sorts them. `None` without any.
+/// Sorts `figures` and returns their median, or `None` if there are none.
 pub(crate) fn median(figures: &mut [f64]) -> Option<f64> {
     figures.sort_by(f64::total_cmp);
     let middle = figures.len() / 2;
@@ -17,10 +17,10 @@ pub(crate) fn median(figures: &mut [f64]) -> Option<f64> {
     Some(if figures.len() % 2 == 1 { upper } else { f64::midpoint(figures[middle - 1], upper) })
 }
 
-/// A client that is busy for more of its time than this may well be what limits the throughput.
+/// A client that is busy for more than this fraction of the time may be what limits the throughput.
 const BUSY_MAX: f64 = 0.9;
 
-/// Whether figures are more the client's own than the server's; `busy` is the part of the time that it had something to do.
+/// Returns whether the figures reflect the client more than the server. `busy` is the fraction of time in which the client had work.
 pub(crate) fn is_generator_bound(latency: &LatencySummary, lateness: &LatencySummary, busy: f64) -> bool {
     let is_late = match (latency.p50_us, lateness.p50_us) {
         (Some(latency), Some(lateness)) => lateness > latency / 2.0,
@@ -37,7 +37,7 @@ pub(crate) fn write_latency_header(out: &mut String) -> fmt::Result {
     )
 }
 
-/// A figure that the samples do not support is a dash.
+/// Writes one row of latencies. A figure with too few samples is shown as a dash.
 pub(crate) fn write_latency_row(
     name: &str,
     per_second: Option<f64>,

@@ -1,5 +1,5 @@
-//! A flash sale: all orders have one key, and so one of 100 partitions. Then each remedy. A light load on another topic runs beside
-//! each step, and shows what everybody else sees of it.
+//! The flash sale benchmark: all orders have the same key, and so go to one of 100 partitions. Further steps apply each remedy. During
+//! every step, a light load on another topic shows the effect on other clients.
 
 use std::path::PathBuf;
 use std::thread;
@@ -15,21 +15,21 @@ use crate::target;
 const PARTITIONS: u32 = 100;
 const PRODUCERS: u32 = 100;
 const RECORD_BYTES: u32 = 200;
-/// Requests that a producer has unanswered at most.
+/// Maximum number of requests in flight per producer.
 const IN_FLIGHT: u32 = 64;
-/// So many consumers together are as fast as the sale.
+/// Number of consumers needed to keep up with the sale.
 const CONSUMERS_NEEDED: f64 = 10.0;
-/// Records a second of everybody else.
+/// Records per second of the other clients.
 const OTHERS_RATE: f64 = 1_000.0;
-/// A broker has so many seconds to notice; everybody else begins after the first.
+/// Warm-up seconds, in which a broker can detect the load. The other clients start after the first second.
 const WARM_UP: f64 = 3.0;
 
-/// Where, how hard and how long.
+/// The target, rate and duration of a flash sale.
 #[derive(Clone, Debug, PartialEq)]
 pub struct FlashSale {
-    /// The target.
+    /// The URL of the target.
     pub url: String,
-    /// A directory on its disk.
+    /// A directory on the target's disk.
     pub directory: PathBuf,
     /// Orders per second.
     pub rate: f64,
@@ -37,28 +37,28 @@ pub struct FlashSale {
     pub seconds: f64,
 }
 
-/// What is done.
+/// A step of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
-    /// Only everybody else.
+    /// Only the other clients run.
     NoSale,
-    /// One key, each order a request, as many as the broker takes: on any host, that is more than the leader keeps up with.
+    /// One key and one order per request, at an unlimited rate. On any host, this is more than the leader can keep up with.
     OneKeyUnlimited,
-    /// That at the rate of the sale, and with one consumer.
+    /// One key at the rate of the sale, with one consumer.
     OneKey,
-    /// Each producer puts its number behind the key.
+    /// Each producer appends its number to the key.
     SaltedKey,
-    /// That, with 1,000 partitions.
+    /// A salted key, with 1,000 partitions.
     MorePartitions,
     /// A salted key in batches of up to 32 KB that linger for 10 ms.
     Batches,
-    /// That, with 100 consumers.
+    /// A salted key in batches, with 100 consumers.
     MoreConsumers,
 }
 
 impl Step {
-    /// In their order.
+    /// All steps, in the order in which they run.
     pub const ALL: [Self; 7] = [
         Self::NoSale,
         Self::OneKeyUnlimited,
@@ -69,7 +69,7 @@ impl Step {
         Self::MoreConsumers,
     ];
 
-    /// As people name it.
+    /// Returns the step's display name.
     pub const fn name(self) -> &'static str {
         match self {
             Self::NoSale => "no sale",
@@ -83,17 +83,17 @@ impl Step {
     }
 }
 
-/// What came of a step.
+/// The results of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Outcome {
-    /// Of the orders, if there were any.
+    /// The run of the orders, if the step has any.
     pub sale: Option<Run>,
-    /// Of everybody else; none if it was stopped before they began.
+    /// The run of the other clients; `None` if the step was stopped before they started.
     pub others: Option<Run>,
 }
 
 impl FlashSale {
-    /// The load of the sale in a step.
+    /// Returns the sale's load in `step`.
     pub fn scenario(&self, step: Step) -> Option<Scenario> {
         let one_key = Scenario {
             rate: Some(self.rate),
@@ -124,17 +124,17 @@ impl FlashSale {
         }
     }
 
-    /// Measures a step. `pulse` hears of it once a second, and must not take long.
+    /// Measures a step. `pulse` receives a progress report once per second, and must return quickly.
     ///
     /// # Errors
-    /// Those of [`measure`].
+    /// Returns the errors of [`measure`].
     pub fn measure(
         &self,
         step: Step,
         stop: &Stop,
         pulse: &mut dyn FnMut(Pulse),
     ) -> Result<Outcome, MeasureError> {
-        // So many partitions are on every shard.
+        // With this many partitions, every shard has some.
         let others = Scenario {
             rate: Some(OTHERS_RATE),
             record_bytes: RECORD_BYTES.to_string().parse().expect("a length"),
@@ -177,7 +177,7 @@ impl FlashSale {
             command: "ringmain bench flash-sale".to_owned(),
             directory: self.directory.clone(),
             pids: Vec::new(),
-            // What no consumer reads is read afterwards, to count what is lost.
+            // Without consumers, the records are read back afterwards to count losses.
             verify: scenario.consumers == 0,
             stages: false,
         };

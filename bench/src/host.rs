@@ -1,4 +1,4 @@
-//! What a figure has to be read with: kernel, processor, disk, filesystem, and processor time that others took.
+//! Describes the environment that results depend on: kernel, processor, disk, filesystem, and stolen processor time.
 
 use std::fs;
 use std::io;
@@ -16,12 +16,12 @@ pub struct Host {
     pub cpu_model: String,
     /// Processors that this process may use.
     pub cpus: usize,
-    /// Where the directory in question is stored.
+    /// The mount that holds the benchmark's directory.
     pub mount: Mount,
 }
 
 impl Host {
-    /// Describes this machine; what cannot be found out is "unknown".
+    /// Describes this machine. Values that cannot be determined are "unknown".
     pub fn describe(directory: &Path) -> Self {
         let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
         Self {
@@ -42,15 +42,15 @@ pub struct Mount {
     pub options: String,
     /// The mounted device.
     pub device: String,
-    /// What the kernel knows of the disk's cache: `write back` has to be flushed for every synced write.
+    /// The disk's cache mode according to the kernel. A `write back` cache has to be flushed for every synced write.
     pub write_cache: String,
 }
 
 impl Mount {
-    /// The mount that `directory` lies on.
+    /// Returns the mount that holds `directory`.
     ///
     /// # Errors
-    /// When the directory or `/proc/self/mountinfo` cannot be read.
+    /// Returns an error if the directory or `/proc/self/mountinfo` cannot be read.
     pub fn of(directory: &Path) -> io::Result<Self> {
         let device = fs::metadata(directory)?.dev();
         let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
@@ -69,12 +69,12 @@ pub struct ProcessorTime {
 }
 
 impl ProcessorTime {
-    /// Reads `/proc/stat`; zero where there is none.
+    /// Reads `/proc/stat`. Returns zero if it does not exist.
     pub fn now() -> Self {
         Self::parse(&fs::read_to_string("/proc/stat").unwrap_or_default())
     }
 
-    /// How much of a core the hypervisor gave to others since `earlier`, on a machine with `cpus`.
+    /// Returns how many cores the hypervisor gave to other guests since `earlier`, on a machine with `cpus` cores.
     pub fn stolen_cores_since(self, earlier: Self, cpus: usize) -> f64 {
         let all = self.all.saturating_sub(earlier.all);
         if all == 0 {
@@ -83,7 +83,7 @@ impl ProcessorTime {
         self.stolen.saturating_sub(earlier.stolen) as f64 / all as f64 * cpus as f64
     }
 
-    /// The line `cpu  user nice system idle iowait irq softirq steal guest guest_nice`; guest time is part of user.
+    /// Parses the line `cpu  user nice system idle iowait irq softirq steal guest guest_nice`. Guest time is included in user.
     fn parse(stat: &str) -> Self {
         let fields = stat.lines().next().unwrap_or_default().split_ascii_whitespace().skip(1).take(8);
         let ticks: Vec<u64> = fields.map_while(|field| field.parse().ok()).collect();
@@ -96,7 +96,7 @@ fn cpu_model(cpuinfo: &str) -> &str {
     line.and_then(|line| line.split_once(':')).map_or("", |(_, model)| model.trim())
 }
 
-/// A line of proc(5)'s mountinfo: `36 35 98:0 /root /mount/point options optional… - type source super-options`.
+/// Parses a line of proc(5)'s mountinfo: `36 35 98:0 /root /mount/point options optional… - type source super-options`.
 fn parse_mount(line: &str, number: &str) -> Option<Mount> {
     let (mount, filesystem) = line.split_once(" - ")?;
     let mut mount = mount.split(' ').skip(2);
@@ -115,7 +115,7 @@ fn parse_mount(line: &str, number: &str) -> Option<Mount> {
     })
 }
 
-/// A partition has no queue of its own; its disk is the folder above.
+/// Returns a device's write cache mode. A disk partition has no queue of its own, so its parent directory is tried too.
 fn write_cache(number: &str) -> String {
     ["queue/write_cache", "../queue/write_cache"]
         .iter()

@@ -1,11 +1,11 @@
-//! Latency histograms, and the few figures of them that a run has enough samples for.
+//! Latency histograms, and the percentiles for which a run has enough samples.
 
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
-/// Longer latencies are recorded as this long.
+/// Longer latencies are clamped to this value.
 const LATENCY_MAX: Duration = Duration::from_secs(120);
 /// A percentile is reported only with this many samples above it.
 const SAMPLES_ABOVE_MIN: u64 = 10;
@@ -17,12 +17,13 @@ pub struct Latencies {
 }
 
 impl Latencies {
-    /// No samples yet.
+    /// Creates an empty histogram.
     pub fn new() -> Self {
         Self::with_digits(3)
     }
 
-    /// No samples yet, to two significant digits, in an eighth of the memory: for the many of a series.
+    /// Creates an empty histogram with two significant digits, which needs an eighth of the memory. Used for the many histograms of a
+    /// series.
     pub(crate) fn coarse() -> Self {
         Self::with_digits(2)
     }
@@ -39,17 +40,17 @@ impl Latencies {
         self.nanoseconds.saturating_record(nanoseconds.max(1));
     }
 
-    /// Adds `count` samples of the same length, in nanoseconds.
+    /// Adds `count` samples with the same value, in nanoseconds.
     pub(crate) fn record_many(&mut self, nanoseconds: u64, count: u64) {
         self.nanoseconds.saturating_record_n(nanoseconds.max(1), count);
     }
 
-    /// The histogram itself, in nanoseconds, for files that others analyse.
+    /// Returns the underlying histogram, in nanoseconds, for export to analysis tools.
     pub fn histogram(&self) -> &Histogram<u64> {
         &self.nanoseconds
     }
 
-    /// The figures that this many samples support.
+    /// Returns the figures for which there are enough samples.
     pub fn summary(&self) -> LatencySummary {
         let samples = self.nanoseconds.len();
         LatencySummary {
@@ -75,7 +76,7 @@ impl Default for Latencies {
     }
 }
 
-/// What a report says of a latency histogram. A percentile is `None` when fewer than ten samples lie above it.
+/// The summary of a latency histogram in a report. A percentile is `None` if fewer than ten samples lie above it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LatencySummary {
     /// Samples recorded.
@@ -90,13 +91,13 @@ pub struct LatencySummary {
     pub p999_us: Option<f64>,
     /// 99.99th percentile, in microseconds.
     pub p9999_us: Option<f64>,
-    /// The longest, in microseconds; `None` without samples.
+    /// Maximum, in microseconds; `None` without samples.
     pub max_us: Option<f64>,
 }
 
-/// How many of `samples` lie above `percentile` at least.
+/// Returns the minimum number of `samples` that lie above `percentile`.
 fn samples_above(samples: u64, percentile: f64) -> u64 {
-    // Counted in hundredths of a percent, exactly: 0.1 % of 10,000 in floating point is just under 10.
+    // Use exact hundredths of a percent: in floating point, 0.1 % of 10,000 is just under 10.
     let at_or_below = (percentile * 100.0).round() as u128;
     let above = u128::from(samples) * (10_000 - at_or_below) / 10_000;
     u64::try_from(above).expect("a part of a u64 fits in a u64")

@@ -1,11 +1,9 @@
-//! Measures brokers: the load generator, and the physical limit of this host that its numbers are compared with.
+//! Benchmarks brokers: the load generator, and the physical limit of this host to compare its results with.
 //!
-//! A [`scenario`] says what is to be done, a [`target`] whose protocol is spoken. [`client_loop`] is the one client that
-//! drives every target, the bare durable echo of [`limit`] included, so that the difference between two of them is theirs
-//! and not the client's.
+//! A [`scenario`] describes the workload, and a [`target`] implements a protocol. [`client_loop`] is the single client that drives every
+//! target, including the bare durable echo of [`limit`], so that differences between results come from the targets and not from the client.
 //!
-//! Must never import: the broker (`ringmain`, `ringmain-shard`, `ringmain-wal`). Only [`limit`] names io_uring or
-//! holds `unsafe` code.
+//! Must never import: the broker (`ringmain`, `ringmain-shard`, `ringmain-wal`). Only [`limit`] uses io_uring or contains `unsafe` code.
 
 pub mod client_loop;
 mod clock;

@@ -1,4 +1,4 @@
-//! A connected socket, plain or within TLS: the client loop and whoever prepares its connections read and write it alike.
+//! A connected socket, plain or TLS, with one interface for the client loop and for connection setup.
 
 use std::io::{self, BufReader, Read, Write};
 use std::net::{Shutdown, TcpStream};
@@ -27,15 +27,15 @@ enum Way {
 struct Encrypted {
     session: ClientConnection,
     stream: BufReader<TcpStream>,
-    /// Whether the last read has left something that the kernel does not know of.
+    /// Whether the last read may have left buffered data that the kernel does not know about.
     holds_more: bool,
 }
 
 impl Socket {
-    /// Encrypts a blocking connection to the one who has a certificate for `name`.
+    /// Performs a TLS handshake on a blocking connection, with a server that must have a certificate for `name`.
     ///
     /// # Errors
-    /// Those of the handshake.
+    /// Returns an error if the handshake fails.
     pub(crate) fn encrypt(
         mut stream: TcpStream,
         config: &Arc<rustls::ClientConfig>,
@@ -49,7 +49,7 @@ impl Socket {
         Ok(Self { way: Way::Encrypted(Box::new(Encrypted { session, stream, holds_more: false })) })
     }
 
-    /// The connection below.
+    /// Returns the underlying TCP connection.
     pub(crate) fn tcp(&self) -> &TcpStream {
         match &self.way {
             Way::Plain(stream) => stream,
@@ -57,20 +57,20 @@ impl Socket {
         }
     }
 
-    /// Has the peer see that nothing more is asked or read here.
+    /// Shuts the connection down in both directions, so that the peer sees the close.
     pub(crate) fn close(&self) {
-        // One that has closed it already needs to hear nothing.
+        // The peer may already have closed the connection, so errors are ignored.
         let _ = self.tcp().shutdown(Shutdown::Both);
     }
 
-    /// Whether there may be more to read though no poller reports it.
+    /// Returns whether there may be more to read although no poller reports it.
     pub(crate) fn holds_more(&self) -> bool {
         matches!(&self.way, Way::Encrypted(encrypted) if encrypted.holds_more)
     }
 }
 
 impl Encrypted {
-    /// As much as has arrived, and waits only where nothing has.
+    /// Reads as much as has arrived, and waits only if nothing has.
     fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while filled < out.len() {
@@ -95,7 +95,7 @@ impl Encrypted {
         self.flush()?;
         let taken = self.session.writer().write(bytes)?;
         match self.flush() {
-            // It is taken, and leaves with what comes next.
+            // If the flush would block, the bytes are buffered and are sent with the next write.
             Err(error) if !matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted) => {
                 Err(error)
             }

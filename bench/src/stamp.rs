@@ -1,20 +1,20 @@
-//! What every record carries in the first bytes of its value: whose it is, its place, and when it was due.
+//! The stamp in the first bytes of every record's value: its origin, its sequence number, and when it was due.
 
-/// Bytes of a stamp, and so of the shortest record that consumers can be measured with.
+/// The size of a stamp, which is also the smallest record size that allows measuring consumers.
 pub(crate) const STAMP_BYTES: usize = 32;
 
 /// The first bytes of a record's value, all little-endian in the order of the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
-    /// The run that wrote it.
+    /// The run that wrote the record.
     pub(crate) run: u64,
-    /// The stream that it belongs to: one producer's records for one partition.
+    /// The record's stream: one producer's records for one partition.
     pub(crate) stream: u32,
     /// Bytes of the whole value.
     pub(crate) value_bytes: u32,
-    /// Its place in the stream, from 0.
+    /// The record's index in the stream, from 0.
     pub(crate) sequence: u64,
-    /// When it was due, in nanoseconds since the run began.
+    /// When the record was due, in nanoseconds since the run began.
     pub(crate) due: u64,
 }
 
@@ -29,7 +29,7 @@ impl Stamp {
         bytes
     }
 
-    /// The stamp of a value; `None` when it has none, or another length than it says.
+    /// Reads the stamp of a value. Returns `None` if there is none, or if the value's length differs from the stamp's.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let bytes = value.first_chunk::<STAMP_BYTES>()?;
         let (words, _) = bytes.as_chunks::<8>();

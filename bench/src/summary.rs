@@ -1,4 +1,4 @@
-//! Results as people read them on a terminal: lines that end in a newline.
+//! Renders results as newline-terminated lines for a terminal.
 
 use std::fmt::{self, Write};
 
@@ -18,7 +18,7 @@ const COMPARED: [(Figure, &str, usize); 5] = [
 ];
 
 impl Run {
-    /// The run as people read it.
+    /// Renders the run as text.
     pub fn render_text(&self) -> String {
         rendered(|out| self.write_text(out))
     }
@@ -93,7 +93,7 @@ impl Run {
 }
 
 impl Comparison {
-    /// The comparison as people read it: medians over the rounds, and in parentheses the lowest and the highest.
+    /// Renders the comparison as text: the medians over the rounds, with the lowest and highest values in parentheses.
     pub fn render_text(&self) -> String {
         rendered(|out| self.write_text(out))
     }
@@ -129,7 +129,7 @@ impl Comparison {
 }
 
 impl Sweep {
-    /// The sweep as people read it: a line for each value and target, with its medians over the rounds.
+    /// Renders the sweep as text: one line per value and target, with its medians over the rounds.
     pub fn render_text(&self) -> String {
         rendered(|out| {
             write_head(&format!("by {}", self.parameter), out)?;
@@ -176,7 +176,7 @@ fn write_row<'a>(
     writeln!(out)
 }
 
-/// What a target did not acknowledge over all its slots, or only after an outage; nothing where there is nothing to tell.
+/// Writes a target's outages and unacknowledged requests over all its slots, if there were any.
 fn write_missed(target: &str, slots: &[Slot], out: &mut String) -> fmt::Result {
     let runs = slots.iter().map(|slot| &slot.run).filter(|run| run.target.name == target);
     let outages = runs.clone().filter_map(|run| run.outages).reduce(|one, other| Outages {
@@ -204,7 +204,7 @@ fn describe_outages(Outages { count, longest_seconds }: Outages) -> String {
     format!("connections lost: {count}; nothing acknowledged on one for up to {longest_seconds:.2} s")
 }
 
-/// How many figures are more the generator's than a target's.
+/// Writes how many slots were limited by the generator rather than by the target.
 fn write_bound<'a>(slots: impl Iterator<Item = &'a Slot> + Clone, out: &mut String) -> fmt::Result {
     match slots.clone().filter(|slot| slot.run.generator_bound).count() {
         0 => Ok(()),
@@ -228,7 +228,7 @@ fn durability(run: &Run) -> &'static str {
     }
 }
 
-/// A scenario of another version may have keys that this one does not know; then only the rate is told.
+/// Describes a run's load. A scenario from another version may have unknown keys; then only the rate is shown.
 fn describe(run: &Run) -> String {
     let value = serde_json::Value::Object(run.scenario.clone());
     let Ok(scenario) = serde_json::from_value::<Scenario>(value) else {

@@ -328,7 +328,7 @@ mod tests {
                 (Fault::Retriable, true, false)
             );
         }
-        // Of a tool that commits for a group with members.
+        // As seen by a tool that commits for a group that has members.
         assert_eq!(group(GroupErrorCode::UnknownMember).fault(), Fault::Caller);
         assert_eq!(group(GroupErrorCode::FencedInstance).for_member().fault(), Fault::Caller);
     }

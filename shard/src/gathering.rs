@@ -156,7 +156,7 @@ mod tests {
 
     const FILE_BYTES: usize = 256 << 10;
 
-    /// A file, and the part of it that is read.
+    /// Returns a file, and the part of it to read.
     fn shared() -> (Vec<u8>, Part) {
         let pieces = [(64, 5_000), (5_064, 70), (12_352, 9_000), (100_000, 30_000), (250_000, 12_144)];
         let pieces = pieces.map(|(position, length)| Piece { position, length }).to_vec();
@@ -166,7 +166,8 @@ mod tests {
         (file, part)
     }
 
-    /// What a read gives whose operations end in the opposite order, and how many there were. Those that touch `bad` fail.
+    /// Performs a read whose operations complete in reverse order. Returns the result and the operation count. Operations that touch `bad`
+    /// fail.
     fn read(
         file: &[u8],
         (position, length): (u64, u32),

@@ -1,4 +1,4 @@
-//! Partitions out of entries: gaps, states, carried batches, and damage.
+//! Tests of rebuilding partitions from log entries: gaps, states, relogged batches and damage.
 
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
@@ -151,7 +151,7 @@ fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new()
 
 #[test]
 fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
-    // Where the oldest files are gone, any group may be what is lost before the first that is left.
+    // If the oldest files are gone, the loss before the first remaining commit group may be any earlier group.
     for (is_recycled, since, is_doubted) in
         [(false, 2, false), (false, 3, true), (true, 1, false), (true, 2, true)]
     {
@@ -183,7 +183,7 @@ fn place_at(sequence: u64) -> LogPlace {
     LogPlace { generation: Generation(1), sequence: Sequence(sequence) }
 }
 
-/// A batch of two records as it stands in the log.
+/// Builds a two-record batch as it is stored in the log.
 fn stamped(offset: i64) -> Bytes {
     let mut bytes = batch(7, 0, offset as i32, 2).to_vec();
     ringmain_wire::batch::stamp(&mut bytes, Offset(offset), LeaderEpoch(1));
@@ -194,7 +194,7 @@ fn put(recovery: &mut Recovery, kind: EntryKind, offset: i64, sequence: u64) {
     recovery.apply(place_at(sequence), &head(kind, 0, offset, 2), stamped(offset), 4096);
 }
 
-/// Says that partition 0 starts at `log_start`, is settled up to `flushed_end`, and ended at `end`.
+/// Adds a state entry: partition 0 starts at `log_start`, is flushed up to `flushed_end`, and ended at `end`.
 fn put_state(
     recovery: &mut Recovery,
     log_start: i64,
@@ -222,7 +222,7 @@ fn state(log_start: i64, (flushed_end, end): (i64, i64), is_read_only: bool) -> 
     Bytes::from(state.encode())
 }
 
-/// Log start, end, and whether it is damaged.
+/// Finishes recovery. Returns the partition's log start, its end, and whether it is damaged.
 fn found(recovery: Recovery) -> (i64, i64, bool) {
     let partition = &recovery.finish().partitions[&id(0)];
     (partition.log_start().get(), partition.end().get(), partition.is_damaged())
@@ -403,7 +403,7 @@ fn replica_that_lost_its_first_batch_is_damaged_and_ends_there() {
 #[test]
 fn damaged_partition_keeps_batches_relogged_after_its_state() {
     let mut recovery = Recovery::default();
-    // Each start that finds it puts them into its own log.
+    // Each boot that finds the damaged partition relogs its batches.
     for sequence in [1, 2] {
         put_state(&mut recovery, 0, (0, 4), true, sequence);
         put(&mut recovery, EntryKind::Carried, 0, sequence);

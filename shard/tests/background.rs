@@ -1,4 +1,4 @@
-//! Inspections and compactions on a real disk, beside nobody, with io_uring and without.
+//! Tests of inspections and compactions on a real disk, in isolation, with and without io_uring.
 
 use std::fs;
 use std::io;
@@ -17,12 +17,12 @@ use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchBuilder, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
-/// Nothing here takes longer unless it is broken.
+/// Nothing in these tests takes this long unless it is broken.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// `SCHED_IDLE` of `sched(7)`.
 const IDLE_POLICY: &str = "5";
 
-/// Writes a segment of some MiB, and asks for it to be inspected.
+/// Writes a segment of a few MiB and returns a request to inspect it.
 fn segment(directory: &Path, base: i64, bytes_per_second: u64) -> InspectionRequest {
     let mut file = Vec::new();
     let mut end = Offset(base);
@@ -58,12 +58,12 @@ fn segment(directory: &Path, base: i64, bytes_per_second: u64) -> InspectionRequ
     request
 }
 
-/// Runs a test with io_uring and without, each time in a directory of its own.
+/// Runs a test with and without io_uring, each time in its own directory.
 fn on_both(name: &str, test: impl Fn(&Path, &dyn Fn() -> BackgroundConfig)) {
     for on_ring in [true, false] {
         let directory =
             tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the target directory is writable");
-        // Where others want every core, one that is idle may take as long as they do.
+        // On a fully loaded machine, a thread at idle priority could be starved indefinitely.
         let is_idle = false;
         let name = format!("{name}-{}", if on_ring { "ring" } else { "plain" });
         let config = || {
@@ -78,7 +78,7 @@ fn start(config: BackgroundConfig) -> Background {
     Background::new(config, Doorbell::create().expect("descriptors are left"))
 }
 
-/// Asks for the same segment to be compacted, as fast as it is to be inspected.
+/// Returns a request to compact the segment of `inspection`, at the same rate.
 fn compaction(inspection: &InspectionRequest) -> Box<CompactionRequest> {
     let InspectionRequest { partition, extent, epochs, bytes_per_second, .. } = inspection.clone();
     let target = SegmentName { revision: 1, ..extent.name() };
@@ -105,7 +105,7 @@ fn wait(background: &mut Background) -> Inspected {
     look_for("the end of an inspection", || background.poll())
 }
 
-/// Looks for something until it is there.
+/// Polls `look` until it returns a value.
 #[expect(clippy::disallowed_methods, reason = "the time between two looks")]
 fn look_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     for _ in 0..TIMEOUT.as_millis() {
@@ -117,7 +117,7 @@ fn look_for<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     panic!("{what} never comes");
 }
 
-/// With which flags this process has the file open.
+/// Returns the flags with which this process has the file open.
 fn open_flags(path: &Path) -> Option<i32> {
     let is_it = |entry: &fs::DirEntry| fs::read_link(entry.path()).is_ok_and(|target| target == path);
     let entry = fs::read_dir("/proc/self/fd").expect("/proc is there").flatten().find(is_it)?;
@@ -126,15 +126,15 @@ fn open_flags(path: &Path) -> Option<i32> {
     i32::from_str_radix(flags.trim(), 8).ok()
 }
 
-/// The scheduling policies of this process's threads of that name.
+/// Returns the scheduling policies of this process's threads named `name`.
 fn policies(name: &str) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     for task in fs::read_dir("/proc/self/task")? {
-        // Threads of other tests end at any moment.
+        // Threads of other tests may exit at any moment.
         let Ok(stat) = fs::read_to_string(task?.path().join("stat")) else { continue };
         let (before, after) = stat.rsplit_once(')').expect("a name in parentheses");
         if before.ends_with(&format!("({name}")) {
-            // Field 41; the first behind the name is the third.
+            // The policy is field 41; the first field after the name is field 3.
             found.extend(after.split_whitespace().nth(38).map(str::to_owned));
         }
     }
@@ -175,7 +175,7 @@ fn a_segment_is_sealed_scrubbed_and_found_damaged_at_idle_priority() {
     });
 }
 
-/// As a crash may leave it: made, and never written.
+/// A crash may leave an index file created but never written.
 #[test]
 fn an_empty_index_file_is_the_first_file_that_is_opened() {
     on_both("b", |directory, config| {

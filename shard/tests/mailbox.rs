@@ -1,4 +1,4 @@
-//! The mesh of queues against a simple model, and over real threads.
+//! Tests of the mesh of cross-shard queues, against a simple model and on real threads.
 
 use std::collections::VecDeque;
 

@@ -1,8 +1,8 @@
-//! Sleep and wake under every interleaving and every reordering that the memory model allows.
+//! Tests the sleep and wake protocol under every interleaving and reordering that the memory model allows.
 //!
-//! The product's own file is compiled here once more, with loom's atomics in place of the processor's.
+//! The production source file is compiled again here, with loom's atomics in place of the real ones.
 
-// The standard library's: dropping one of loom's while a found deadlock unwinds would abort the whole test.
+// Use the standard library's type: dropping loom's while a detected deadlock unwinds would abort the whole test.
 use std::sync::Arc;
 
 use loom::sync::Notify;
@@ -18,9 +18,9 @@ mod atomics {
 #[path = "../src/mailbox/sleep.rs"]
 mod sleep;
 
-/// The protocol, so that broken ones can be tried beside the real one.
+/// The sleep and wake protocol, abstracted so that broken variants can be tested beside the real one.
 trait Protocol: Send + Sync + 'static {
-    /// Whether the sleeper looks at its queues again after announcing sleep.
+    /// Whether the sleeper checks its queues again after announcing sleep.
     const LOOKS_AGAIN: bool = true;
 
     fn awake() -> Self;
@@ -44,7 +44,7 @@ impl Protocol for SleepFlag {
     }
 }
 
-/// The same with any of its three parts left out.
+/// A copy of the protocol in which any of its three parts can be left out.
 struct Broken<const SLEEPER_FENCE: bool, const LOOKS_AGAIN: bool, const SENDER_FENCE: bool>(AtomicBool);
 
 impl<const SLEEPER_FENCE: bool, const LOOKS_AGAIN: bool, const SENDER_FENCE: bool> Protocol
@@ -73,8 +73,8 @@ impl<const SLEEPER_FENCE: bool, const LOOKS_AGAIN: bool, const SENDER_FENCE: boo
     }
 }
 
-/// One sleeper, and as many senders as `messages` has entries, each pushing that many messages. A lost wake-up leaves
-/// the sleeper waiting for good, which loom reports as a deadlock.
+/// Runs one sleeper and one sender per entry of `messages`, each pushing that many messages. A lost wake-up leaves the sleeper waiting
+/// forever, which loom reports as a deadlock.
 fn everything_arrives<P: Protocol>(messages: &'static [usize]) {
     let mut model = loom::model::Builder::new();
     // Three threads interleave in millions of ways; the protocol's races need no more than two preemptions.
@@ -82,7 +82,7 @@ fn everything_arrives<P: Protocol>(messages: &'static [usize]) {
     model.check(move || {
         let flag = Arc::new(P::awake());
         let kernel = Arc::new(Notify::new());
-        // A queue is modelled by its tail alone: released by the push, acquired by the look.
+        // A queue is modelled by its tail alone: the push releases it, and the check acquires it.
         let tails: Arc<Vec<AtomicUsize>> = Arc::new(messages.iter().map(|_| AtomicUsize::new(0)).collect());
 
         let senders: Vec<_> = messages

@@ -1,4 +1,4 @@
-//! The same tests as in `ring/`, of the loop without io_uring.
+//! Runs the tests of `ring/` on the event loop without io_uring.
 
 #[path = "ring/computing.rs"]
 mod computing;
@@ -17,5 +17,5 @@ mod old_kernel;
 #[path = "ring/start.rs"]
 mod start;
 
-/// What all loops of these tests stand on.
+/// The driver of all event loops in these tests.
 const DRIVER: ringmain_shard::ring::Driver = ringmain_shard::ring::Driver::Epoll;

@@ -1,4 +1,4 @@
-//! A process that runs out of descriptors. Alone in its file, because the limit is the whole process's.
+//! Tests a process that runs out of descriptors. It has its own file because the limit applies to the whole process.
 
 use std::convert::Infallible;
 use std::fs::File;
@@ -18,7 +18,7 @@ use ringmain_shard::time::{Mono, Now};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use socket2::{Domain, Socket, Type};
 
-/// Greets everybody.
+/// A host that sends a greeting on every connection.
 struct Greeter;
 
 impl Host for Greeter {
@@ -48,7 +48,7 @@ fn limit_descriptors(count: u64) {
 
 #[test]
 fn accepting_goes_on_when_descriptors_are_free_again() {
-    // One after the other, because both need the limit.
+    // Run sequentially, because both need the process-wide limit.
     accept_with_few_descriptors(Driver::Uring);
     accept_with_few_descriptors(Driver::Epoll);
 }
@@ -78,7 +78,7 @@ fn accept_with_few_descriptors(driver: Driver) {
 
     let client = Socket::new(Domain::IPV4, Type::STREAM, None).expect("descriptors are left");
     client.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
-    // What is open stays so, and nothing else can be opened: the numbers below are taken.
+    // Open descriptors stay open, and no new one can be opened because all numbers below the limit are taken.
     limit_descriptors(3);
     client.connect(&address.into()).expect("the kernel connects by itself");
     thread::sleep(Duration::from_millis(250));

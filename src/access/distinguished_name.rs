@@ -80,7 +80,7 @@ mod tests {
 
     use super::*;
 
-    /// Names in DER, with what `X500Principal.getName()` of Java 17 says of them.
+    /// DER-encoded names, with the output of Java 17's `X500Principal.getName()` for each.
     const PRINTED_BY_JAVA: [(&str, &str); 22] = [
         (
             "303b310b3009060355040613024445310d300b060355040a0c0441636d65310f300d060355040b0c064f7264657273310c300a06035504030c03616e6e",

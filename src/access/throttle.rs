@@ -190,7 +190,7 @@ mod tests {
         (0..100_000).filter_map(attempt).count()
     }
 
-    /// Whether a user can log in at the time of the last guess.
+    /// Returns whether a user can log in at the time of the last guess.
     fn logs_in(throttle: &LoginThrottle, user: &str, address: Option<IpAddr>) -> bool {
         throttle.admit(START + Duration::from_millis(99_999), user, address).map(Attempt::succeed).is_some()
     }

@@ -276,7 +276,7 @@ mod tests {
         let made_up = users.credentials("bob", Mechanism::Sha256);
         assert_eq!(made_up, users.credentials("bob", Mechanism::Sha256), "always the same");
         assert_ne!(made_up.salt(), users.credentials("eve", Mechanism::Sha256).salt());
-        // The first user may go: what was made up stays.
+        // The fake credentials stay the same when the first user is deleted.
         users.set("ann", &User::default(), &users.secret_with(b"another"));
         assert_eq!(made_up, users.credentials("bob", Mechanism::Sha256));
     }

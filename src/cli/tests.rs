@@ -1,4 +1,4 @@
-//! What is understood, what is not, and what belongs to a later version.
+//! Tests of command line parsing: valid input, invalid input, and commands reserved for a later version.
 
 use clap::error::ErrorKind;
 
@@ -142,7 +142,7 @@ fn an_option_that_does_not_exist_is_not_offered_as_a_value() {
 fn a_verb_without_its_noun_is_found() {
     assert_eq!(command_with("produce").as_deref(), Some("did you mean `ringmain topic produce`?"));
     assert_eq!(command_with("health").as_deref(), Some("did you mean `ringmain cluster health`?"));
-    // What is not in this version is nothing to be sent to.
+    // Commands that this version lacks are not suggested.
     assert_eq!(command_with("undelete"), None);
 }
 
@@ -157,7 +157,7 @@ fn error_refers_to_the_help_of_the_intended_command() {
     assert_eq!(help("ringmain --format=json tpic"), "see `ringmain --help`");
 }
 
-/// Whoever looks a command up wants to copy one.
+/// Users who look up a command want an example to copy.
 #[test]
 fn every_help_has_an_example() {
     fn check(command: &clap::Command, path: &str) {
@@ -167,13 +167,13 @@ fn every_help_has_an_example() {
             let words = command.get_after_help().map(ToString::to_string).unwrap_or_default();
             assert!(words.contains("Example") && words.contains(path.trim()), "{path}: {words}");
         }
-        // Measurements have theirs in the README, with what came out.
+        // The benchmarks have their examples in the README, along with the results.
         verbs.filter(|verb| verb.get_name() != "bench").for_each(|verb| check(verb, &path));
     }
     check(&Arguments::command(), "");
 }
 
-/// Help is wrapped at the width of the terminal, and half an example cannot be pasted.
+/// Help is wrapped at the terminal width, and a wrapped example cannot be pasted.
 #[test]
 fn every_example_fits_a_terminal() {
     const COLUMNS_USUAL: usize = 80;

@@ -165,7 +165,7 @@ mod tests {
     #[tokio::test]
     async fn a_body_takes_room_for_what_has_arrived() {
         let room = BodyBudget::of(4 * UNIT_BYTES);
-        // None of them says how long it is.
+        // None of these requests declares its length.
         let read = |bytes| room.read(Request::new(Body::from(vec![b'x'; bytes])), 3 * UNIT_BYTES);
         let first = read(1).await.unwrap();
         let second = read(UNIT_BYTES + 1).await.unwrap();

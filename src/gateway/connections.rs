@@ -227,7 +227,7 @@ mod tests {
             Self(connection, evicted)
         }
 
-        /// Connects and begins a POST request. `None` if it is not admitted.
+        /// Connects and starts a POST request. Returns `None` if the request is not admitted.
         fn post(connections: &Arc<Connections>, now: Instant, user: &str, is_whole: bool) -> Option<Self> {
             let client = Self::connect(connections, now, 1);
             client.0.begin_request(now, Request { is_safe: false, is_whole: Arc::new(is_whole.into()) });

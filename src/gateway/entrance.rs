@@ -128,7 +128,7 @@ mod tests {
 
     const ASKED: &[u8] = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n";
 
-    /// Lets a client speak with a server that says how it sees him.
+    /// Runs `client` against a server that responds with what it knows about the client.
     fn converse<F: Future<Output = ()>>(settings: &TlsSettings, client: impl FnOnce(SocketAddr) -> F) {
         let tls = Tls::load(settings, NodeId(1), now()).unwrap();
         let entrance = Entrance::new(WrongPorts::default(), Some(Arc::new(tls)));
@@ -157,7 +157,7 @@ mod tests {
         TlsConnector::from(config).connect(name, stream).await.unwrap()
     }
 
-    /// As much as an answer has up to these words.
+    /// Reads a response up to the text `end`.
     async fn read_until(client: &mut (impl AsyncRead + Unpin), end: &str) -> String {
         let mut answer = String::new();
         while !answer.ends_with(end) {
@@ -180,7 +180,7 @@ mod tests {
                 client.write_all(ASKED).await.unwrap();
                 read_until(&mut client, "encrypted true, lacking false").await;
             }
-            // It says that it has no further request before it is answered.
+            // The client half-closes its connection before it gets the response.
             client.write_all(ASKED).await.unwrap();
             client.shutdown().await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;

@@ -139,7 +139,7 @@ mod tests {
 
     const CONNECTIONS_MAX: usize = 4;
 
-    /// Lets a client speak with a server of these routes.
+    /// Runs `client` against a server with these routes.
     fn converse<F: Future<Output = ()>>(router: Router, client: impl FnOnce(SocketAddr) -> F) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -161,7 +161,7 @@ mod tests {
         String::from_utf8(answer).unwrap()
     }
 
-    /// The answer takes longer than the client needs to say that it has no further request.
+    /// A handler that responds only after the client has had time to half-close its connection.
     async fn take_a_while() -> &'static str {
         sleep(Duration::from_millis(100)).await;
         "done"
@@ -210,7 +210,7 @@ mod tests {
         });
     }
 
-    /// Never has anything to say.
+    /// A stream that never yields.
     struct Silence(#[expect(dead_code, reason = "whoever listens hears when it goes")] mpsc::Sender<()>);
 
     impl Stream for Silence {

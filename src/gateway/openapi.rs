@@ -96,7 +96,7 @@ mod tests {
 
     const DAYS: &[Parameter] = &[Parameter { name: "days", what: "How long.", schema: u32::schema }];
 
-    // The table itself is judged from outside: it names every handler, and a test build that reaches it compiles them all.
+    // The route table is tested from outside: it names every handler, so a test build that referenced it would compile them all.
     #[test]
     fn a_route_is_described_with_its_parameters() {
         let route = Route {

@@ -169,7 +169,7 @@ mod tests {
         let mut client = TcpStream::connect(address).await.unwrap();
         client.write_all(request).await.unwrap();
         let mut answer = Vec::new();
-        // It may be cut off before it has seen the end.
+        // The connection may be reset before the client has read to the end.
         let _ = client.read_to_end(&mut answer).await;
         answer
     }

@@ -1,4 +1,4 @@
-//! A gateway without a port, before a node with one topic.
+//! Test fixture: a gateway without a listener, in front of a node with one topic.
 
 use std::sync::Arc;
 
@@ -11,15 +11,15 @@ use tokio::sync::watch;
 use super::callers::{Caller, Who};
 use super::{App, GatewayOptions};
 
-/// It has one partition.
+/// The test topic, which has one partition.
 pub(super) const TOPIC: &str = "orders";
 
-/// The gateway, with all that it stands on.
+/// The gateway and everything it depends on.
 pub(super) struct Stand {
     pub(super) app: Arc<App>,
-    /// Somebody on the same host.
+    /// A caller on the same host.
     pub(super) caller: Arc<Caller>,
-    /// Has no thread of its own: what the gateway and its client allocate, the test allocates.
+    /// Runs on the test's thread, so allocations by the gateway and its client count as the test's.
     pub(super) runtime: Runtime,
     _closing: watch::Sender<bool>,
     node: Beside,
@@ -28,7 +28,7 @@ pub(super) struct Stand {
 
 impl Stand {
     pub(super) fn start() -> Self {
-        // Not the system's: it may be in memory.
+        // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../../target")).unwrap();
         let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 1)).unwrap();
         let (closing, is_closing) = watch::channel(false);
@@ -60,7 +60,7 @@ impl Stand {
         });
     }
 
-    /// Somebody makes the topic anew, with one record. The gateway does not hear of it.
+    /// Recreates the topic with one record, without the gateway noticing.
     pub(super) fn renew_topic(&self) {
         self.runtime.block_on(async {
             let address = self.node.native().to_string();

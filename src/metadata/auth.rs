@@ -67,7 +67,7 @@ mod tests {
     use crate::level::Level;
     use Demand::{Off, Optional, Required};
 
-    /// Members report their settings, and the record goes through the log.
+    /// Has the members report their settings, and applies the resulting record through the log.
     fn report(catalog: &mut Catalog, members: &[(u32, Option<Demand>)]) -> Demand {
         let nodes: Vec<NodeId> = members.iter().map(|&(node, _)| NodeId(node)).collect();
         let reported = |node: NodeId| members.iter().find(|(member, _)| *member == node.get())?.1;

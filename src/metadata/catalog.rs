@@ -360,7 +360,7 @@ mod tests {
         let mut catalog = Catalog::default();
         catalog.apply(&members([7, 7, 7]));
         catalog.apply(&orders);
-        // One disk after the other was replaced.
+        // The disks were replaced one after the other.
         catalog.apply(&members([7, 8, 8]));
         catalog.apply(&Change::AddPartitions { id, partitions: 2 });
         let copies = |index| {

@@ -1,4 +1,4 @@
-//! What the controller decides, and when.
+//! Tests of what the controller decides, and when.
 
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::NodeId;

@@ -168,7 +168,7 @@ mod tests {
             replication_factor: 1,
             configs: vec![timeout_of("a", "50000")],
         });
-        // As logs have it in which each change names all of them.
+        // As in logs where each change lists the settings of all groups.
         let configs = vec![timeout_of("a", "50000"), timeout_of("b", "50000")];
         catalog.apply(&Change::AlterTopic { id, configs });
         let mut controller = Controller::new(1);

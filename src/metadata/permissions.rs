@@ -74,7 +74,7 @@ mod tests {
         }
     }
 
-    /// Whether something was changed.
+    /// Applies the request and returns whether anything changed.
     fn ask(catalog: &mut Catalog, request: AlterAcls) -> Result<bool, Reason> {
         let (_, change) = alter(catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
         if let Some(change) = &change {

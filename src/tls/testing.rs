@@ -1,4 +1,4 @@
-//! Certificates for tests, in files as users have them.
+//! Test certificates, in files like those that users have.
 
 #![expect(missing_docs, reason = "fixtures of tests")]
 #![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "fixtures of tests"))]
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 use super::issue::{Authority, Holder, Host, Issued};
 use super::{TlsSettings, pem, provider};
 
-/// Files as a user has them.
+/// A temporary directory of certificate and key files.
 pub struct Desk {
     directory: TempDir,
     pub authority: Authority,
@@ -51,7 +51,7 @@ impl Desk {
         self.authority.issue(holder, now().into(), 90)
     }
 
-    /// Certificate and key of a broker at this host.
+    /// Returns settings with the certificate and key of a broker at `host`.
     pub fn settings(&self, host: &str, node: Option<u32>) -> TlsSettings {
         self.put_pair("node", &self.issue(&broker(host, node)))
     }
@@ -62,7 +62,7 @@ impl Desk {
         TlsSettings { key: Some(key), ..TlsSettings::new(certificate) }
     }
 
-    /// A client that trusts the authority, and shows a certificate if it has one.
+    /// Returns a client configuration that trusts the CA and presents a certificate if one is given.
     pub fn client(&self, issued: Option<&Issued>) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
         roots.add(certificate(&fs::read(self.path("ca.pem")).unwrap())).unwrap();
@@ -78,7 +78,7 @@ impl Desk {
     }
 }
 
-/// The real time, by which rustls goes, and the same in all of a test.
+/// Returns the real time, which rustls uses. The value stays constant throughout a test.
 #[expect(clippy::disallowed_methods, reason = "rustls reads the same clock")]
 pub fn now() -> TimestampMs {
     static NOW: LazyLock<TimestampMs> = LazyLock::new(|| {

@@ -9,7 +9,7 @@ use super::testing::{Desk, broker, certificate, now, someone};
 use super::*;
 
 const DAY_MS: i64 = 86_400_000;
-/// When the fixtures are valid. What openssl and keytool have written there has the password below, if any.
+/// A time at which the fixtures are valid. Encrypted fixtures, written by openssl and keytool, use the password below.
 const NOW: TimestampMs = TimestampMs(1_800_000_000_000);
 const PASSWORD: &str = "correct horse";
 
@@ -17,7 +17,7 @@ fn load(settings: &TlsSettings) -> Result<Tls, TlsError> {
     Tls::load(settings, NodeId(1), now())
 }
 
-/// Lets both ends agree; the server's certificate, or what was wrong.
+/// Performs a handshake. Returns the server's certificate or the error.
 fn meet(server: Arc<ServerConfig>, client: Arc<ClientConfig>, host: &str) -> Result<Vec<u8>, rustls::Error> {
     let name = ServerName::try_from(host.to_owned()).unwrap();
     let mut client = Connection::from(ClientConnection::new(client, name).unwrap());
@@ -186,7 +186,7 @@ fn replaced_certificate_identifies_this_node_for_only_one_minute() {
     assert!(is_own(59) && !is_own(60));
 }
 
-/// What becomes of these fixtures.
+/// Returns the result of loading these fixtures.
 fn of_fixtures(
     desk: &Desk,
     certificate: &str,

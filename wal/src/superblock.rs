@@ -179,7 +179,7 @@ mod tests {
         }
     }
 
-    /// The two slots after the superblocks up to `write_number` were written.
+    /// Returns the two slots after the superblocks up to `write_number` were written.
     fn slots(write_number: u64) -> [Vec<u8>; 2] {
         let mut slots = [vec![0; SLOT_BYTES], vec![0; SLOT_BYTES]];
         for superblock in (1..=write_number).map(sample) {

@@ -1,4 +1,4 @@
-//! One connection of the client loop: its socket, and who speaks on it.
+//! One connection of the client loop: its socket, and the producer or consumer that uses it.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,35 +12,35 @@ use crate::traffic::Sent;
 pub(crate) enum Begins {
     /// In nanoseconds since the run began.
     At(u64),
-    /// When every record has its answer: to look for what was acknowledged.
+    /// When every record has a response, to verify the acknowledged records.
     AfterTraffic,
 }
 
-/// A consumer's connection, and for whom it reads.
+/// A consumer's connection, and the reader it belongs to.
 pub(crate) struct ConsumerLink {
     pub(crate) link: Link<dyn Consumer>,
-    /// What it reads.
+    /// The partitions that the connection reads.
     pub(crate) partitions: Vec<Partition>,
-    /// Which reader its records count for.
+    /// The reader that the connection's records count for.
     pub(crate) reader: usize,
-    /// The same number for all connections of one consumer.
+    /// The consumer's number, shared by all its connections.
     pub(crate) consumer: usize,
 }
 
 pub(super) struct Connection {
     pub(super) pipe: Pipe,
     pub(super) role: Role,
-    /// Whether the poller reports when the socket takes bytes again.
+    /// Whether the poller is watching the socket for writability.
     pub(super) watches_room: bool,
-    /// What is to be sent waits until it has another socket.
+    /// Whether the socket was lost. Outgoing data waits until there is a new one.
     pub(super) is_lost: bool,
-    /// What a consumer reads.
+    /// The partitions that a consumer reads.
     pub(super) partitions: Vec<Partition>,
-    /// Which consumer it is of.
+    /// The consumer that the connection belongs to.
     pub(super) consumer: usize,
-    /// When something was acknowledged on it last, in nanoseconds since the run began.
+    /// The time of the last acknowledgement on this connection, in nanoseconds since the run began.
     acknowledged_at: u64,
-    /// The same as it was when the connection was lost, until something is acknowledged again.
+    /// The value of `acknowledged_at` when the connection was lost. Cleared by the next acknowledgement.
     silent_since: Option<u64>,
 }
 
@@ -49,17 +49,17 @@ pub(super) enum Role {
     Consuming { protocol: Box<dyn Consumer>, reader: usize },
 }
 
-/// A connection with requests that wait for answers.
+/// The state of a producer connection, with its requests in flight.
 pub(super) struct Producing {
     protocol: Box<dyn Producer>,
-    /// Oldest first: nearly always the order of the answers.
+    /// Requests in flight, oldest first, which is nearly always the order of the responses.
     waiting: VecDeque<Waiting>,
     next_request: u32,
     /// Whether requests may have to be sent again.
     keeps_requests: bool,
 }
 
-/// A request: its number, what it holds, and its bytes where they may have to be sent again.
+/// A request in flight: its number, its contents, and its bytes if it may have to be resent.
 type Waiting = (u32, Sent, Vec<u8>);
 
 impl Connection {
@@ -87,15 +87,14 @@ impl Connection {
         })
     }
 
-    /// Its node does not serve it any more.
+    /// Marks the connection as lost, because its node no longer serves it.
     pub(super) fn handle_lost(&mut self) {
         self.pipe.close();
         self.is_lost = true;
         self.silent_since = self.silent_since.or(Some(self.acknowledged_at));
     }
 
-    /// Goes on with another socket: requests without an answer are sent again, and a consumer that `has_begun` asks for what
-    /// comes next.
+    /// Continues on a new socket. Requests without a response are resent, and a consumer that `has_begun` fetches its next records.
     pub(super) fn resume(&mut self, socket: Socket, has_begun: bool) -> io::Result<()> {
         self.pipe = Pipe::new(socket)?;
         (self.is_lost, self.watches_room) = (false, false);
@@ -111,19 +110,19 @@ impl Connection {
         Ok(())
     }
 
-    /// Something was acknowledged; for how long nothing was, if the connection was lost meanwhile.
+    /// Records an acknowledgement. Returns the length of the outage if the connection was lost since the previous one.
     pub(super) fn handle_acknowledged(&mut self, now: u64) -> Option<u64> {
         self.acknowledged_at = now;
         self.silent_since.take().map(|since| now - since)
     }
 
-    /// For how long nothing was acknowledged on a lost connection, though something was sent.
+    /// Returns the length of the current outage, if the connection was lost and has requests without a response.
     pub(super) fn open_outage(&self, now: u64) -> Option<u64> {
         let since = self.silent_since.filter(|_| self.unanswered().next().is_some());
         since.map(|since| now - since)
     }
 
-    /// The requests that wait for answers.
+    /// Returns the requests in flight.
     pub(super) fn unanswered(&self) -> impl Iterator<Item = &Sent> {
         let producing = match &self.role {
             Role::Producing(producing) => Some(producing),
@@ -134,7 +133,7 @@ impl Connection {
 }
 
 impl Producing {
-    /// Writes a request and remembers what it holds.
+    /// Encodes a request into `out` and records it as in flight.
     pub(super) fn send(&mut self, request: crate::traffic::Request<'_>, out: &mut Vec<u8>) {
         let number = self.next_request;
         self.next_request = number.wrapping_add(1);
@@ -144,13 +143,13 @@ impl Producing {
         self.waiting.push_back((number, request.sent, bytes));
     }
 
-    /// The protocol, and the requests that wait for answers.
+    /// Returns the protocol and the requests in flight.
     pub(super) fn parts(&mut self) -> (&mut dyn Producer, &mut VecDeque<Waiting>) {
         (&mut *self.protocol, &mut self.waiting)
     }
 }
 
-/// Takes out the request of that number.
+/// Removes and returns the request with the given number.
 pub(super) fn take_responded(waiting: &mut VecDeque<Waiting>, number: u32) -> Option<Sent> {
     let place = waiting.iter().position(|&(waiting, ..)| waiting == number)?;
     waiting.remove(place).map(|(_, sent, _)| sent)

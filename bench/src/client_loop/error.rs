@@ -1,4 +1,4 @@
-//! Why a run ended early.
+//! Errors that end a run early.
 
 use std::fmt;
 use std::io;
@@ -10,30 +10,30 @@ use crate::target::ProtocolError;
 pub enum LoopError {
     /// A system call failed.
     Io {
-        /// What was being done.
+        /// The operation that failed.
         during: &'static str,
-        /// The kernel's answer.
+        /// The operating system's error.
         error: io::Error,
     },
     /// The target closed a connection.
     Closed {
-        /// Which, from 0: producers first, then consumers.
+        /// The connection's index, from 0: producers first, then consumers.
         connection: usize,
-        /// Requests on it without an answer.
+        /// Number of requests on the connection without a response.
         unanswered: usize,
     },
-    /// An answer to no request that is unanswered.
+    /// A response matched no request in flight.
     Unasked {
-        /// The connection it came on.
+        /// The connection on which the response arrived.
         connection: usize,
     },
-    /// An answer that cannot be understood.
+    /// A response could not be decoded.
     Protocol(ProtocolError),
-    /// A consumer received a record that this run did not write, or that was changed on the way.
+    /// A consumer received a record that this run did not write, or that was altered in transit.
     Foreign {
         /// Topic and partition, both from 0.
         partition: (u32, u32),
-        /// Bytes of its value.
+        /// The size of the record's value.
         value_bytes: usize,
     },
 }

@@ -1,7 +1,7 @@
-//! The one client that everything is measured with: one thread, N non-blocking connections, open or closed loop.
+//! The single client used for all measurements: one thread, N non-blocking connections, open or closed loop.
 //!
-//! What travels is the business of a target's `Producer` and `Consumer`, when it travels that of `Traffic`; how long it took
-//! is booked here, so that the bare echo and every broker are driven, and charged, by the same code.
+//! A target's `Producer` and `Consumer` decide what is sent, and `Traffic` decides when. Latencies are recorded here, so that the bare echo
+//! and every broker are driven and measured by the same code.
 
 mod connection;
 mod error;
@@ -35,74 +35,74 @@ pub use stop::Stop;
 
 /// Events taken from the kernel at once.
 const EVENTS_PER_WAIT: usize = 256;
-/// Records taken from the schedule before answers are looked for again: a client that is late still hears its target.
+/// Records taken from the schedule before checking for responses again, so that a late client still reads from its target.
 const DUE_PER_TURN: usize = 256;
-/// How soon a run that waits for the kernel hears that it shall stop.
+/// How often a run that is blocked in the kernel checks for a stop request.
 const STOP_LOOKED_AT_EVERY: Duration = Duration::from_millis(100);
-/// How soon a connection is used that was made again.
+/// How often the loop checks for re-established connections.
 const RECONNECTED_LOOKED_AT_EVERY: Duration = Duration::from_millis(1);
-/// In nanoseconds: a reader that got nothing for so long, with everything acknowledged, gets nothing more.
+/// Once everything is acknowledged, a reader that receives nothing for this many nanoseconds is considered finished.
 const GIVEN_UP_AFTER: u64 = 3_000_000_000;
-/// How long a stopped run waits for the last answers, at most.
+/// The maximum time that a stopped run waits for the last responses.
 const STOPPED_DRAIN_MAX: Duration = Duration::from_secs(1);
 
-/// Everybody who takes part in a run.
+/// The participants of a run.
 pub(crate) struct Cast {
-    /// Marks the run's records.
+    /// The id stamped on the run's records.
     pub(crate) run: u64,
-    /// In the order in which [`Traffic`] counts them; those that it never names stay idle.
+    /// Producer connections, in the order in which [`Traffic`] numbers them. Those that it never selects stay idle.
     pub(crate) producers: Vec<Link<dyn Producer>>,
-    /// In any order.
+    /// Consumer connections, in any order.
     pub(crate) consumers: Vec<ConsumerLink>,
-    /// For each reader that consumers read for.
+    /// The role of each reader that consumers read for.
     pub(crate) readers: Vec<ReaderPart>,
-    /// Who finds the way again when a connection is lost; `None`: that ends the run.
+    /// Reconnects to the current leaders when a connection is lost. With `None`, a lost connection ends the run.
     pub(crate) leaders: Option<Box<dyn Leaders>>,
 }
 
-/// What a reader is there for.
+/// The role of a reader in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReaderPart {
-    /// When its consumers begin.
+    /// When the reader's consumers start.
     pub(crate) begins: Begins,
-    /// Whether its records are those whose latency and number is measured.
+    /// Whether the latency and count of this reader's records are measured.
     pub(crate) measured: bool,
-    /// Whether the run waits for it to find all that was acknowledged.
+    /// Whether the run waits for this reader to find all acknowledged records.
     pub(crate) awaited: bool,
 }
 
-/// What came of a run.
+/// The result of a run.
 pub(crate) struct Outcome {
     pub(crate) ledger: Ledger,
-    /// In the order of their parts.
+    /// The results of the readers, in the order of their roles.
     pub(crate) readers: Vec<ReaderOutcome>,
 }
 
 /// What one reader found.
 pub(crate) struct ReaderOutcome {
     pub(crate) reader: Reader,
-    /// Whether it was to find all that was acknowledged.
+    /// Whether the reader was expected to find all acknowledged records.
     pub(crate) awaited: bool,
-    /// Whether its time came at all.
+    /// Whether the reader started at all.
     pub(crate) began: bool,
-    /// Whether records still came in shortly before the end: what it did not reach may well be there.
+    /// Whether records were still arriving shortly before the end. If so, the records it did not reach may well exist.
     pub(crate) was_reading: bool,
-    /// For one that began behind the others: nanoseconds until it had all that was there when it began, and the bytes.
+    /// For a reader that started late: the nanoseconds and bytes until it had read everything that existed at its start.
     pub(crate) caught_up: Option<(u64, u64)>,
-    /// For one that began after the traffic: nanoseconds until the last record that it got, and the bytes.
+    /// For a reader that started after the traffic: the nanoseconds and bytes until its last record.
     pub(crate) read_back: Option<(u64, u64)>,
 }
 
-/// What is told of a run while it goes on.
+/// A progress report of a running benchmark.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Pulse {
     /// Seconds since the run began, warm-up included.
     pub elapsed: f64,
-    /// Seconds that it takes, warm-up included.
+    /// Planned duration in seconds, warm-up included.
     pub planned: f64,
     /// Records acknowledged so far.
     pub acknowledged_records: u64,
-    /// The same within the last second.
+    /// Records acknowledged within the last second.
     pub records_per_second: f64,
     /// Median from due to acknowledged so far, in microseconds.
     pub p50_us: Option<f64>,
@@ -110,15 +110,15 @@ pub struct Pulse {
     pub p99_us: Option<f64>,
 }
 
-/// Drives `cast` at the pace of `load` and books every record. A run that is told to stop ends its window there. `pulse`
-/// hears of it once a second.
+/// Drives `cast` at the rate of `load` and accounts for every record. A stop request ends the measured window early. `pulse` receives a
+/// progress report once per second.
 ///
 /// # Errors
-/// A failing system call, a connection that the target closes and nobody can make again, an answer that cannot be understood, a
-/// record that a consumer should not have got.
+/// Returns an error if a system call fails, the target closes a connection that cannot be re-established, a response is invalid, or a
+/// consumer receives an unexpected record.
 ///
 /// # Panics
-/// Without producers, with an empty measured window, or with a pace of 0.
+/// Panics if there are no producers, the measured window is empty, or the rate is 0.
 pub(crate) fn run(
     cast: Cast,
     traffic: Traffic,
@@ -142,24 +142,24 @@ struct Client<'a> {
     poller: OwnedFd,
     traffic: Traffic,
     schedule: Option<Schedule>,
-    /// The producer whose turn it is to have a record of the schedule.
+    /// The producer that gets the next scheduled record.
     next_producer: usize,
-    /// Since when the schedule's records could be taken in.
+    /// The time since which there has been capacity for scheduled records.
     free_since: u64,
     ledger: Ledger,
     readers: Vec<ReaderState>,
     working: Option<Working>,
     began: Stopwatch,
-    /// No record is due at or after this, in nanoseconds since `began`.
+    /// No record is due at or after this time, in nanoseconds since `began`.
     ends: u64,
-    /// Nothing is waited for after this.
+    /// The time after which the run waits for nothing more.
     drained: u64,
 }
 
 struct ReaderState {
     part: ReaderPart,
     reader: Reader,
-    /// When it began to read, once it has.
+    /// When the reader started, once it has.
     began: Option<u64>,
     latest: u64,
     bytes: u64,
@@ -254,7 +254,7 @@ impl<'a> Client<'a> {
                 self.ledger.handle_outage(outage);
             }
         }
-        // Without a schedule a record that did not leave was never due.
+        // Without a schedule, an unsent record was never due.
         if let Some(schedule) = self.schedule {
             let unsent = self.traffic.gathered_dues().chain(schedule.remaining(self.ends));
             unsent.for_each(|due| self.ledger.handle_unsent(due, now));
@@ -271,7 +271,7 @@ impl<'a> Client<'a> {
         self.ledger.cut_window(now);
     }
 
-    /// Whether everything has its answer, and everybody who is waited for has found what was acknowledged.
+    /// Returns whether every request has a response and every awaited reader has found all acknowledged records.
     fn is_complete(&self) -> bool {
         let now = self.now();
         self.has_all_responses()
@@ -282,7 +282,7 @@ impl<'a> Client<'a> {
         self.ledger.unanswered() == 0 && (self.schedule.is_none() || self.traffic.gathered() == 0)
     }
 
-    /// Has consumers ask for records once their time has come.
+    /// Starts the consumers whose start time has come.
     fn start_consumers(&mut self) -> Result<(), LoopError> {
         let now = self.now();
         let after_traffic = now >= self.ends && self.has_all_responses();
@@ -309,7 +309,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Sends every record of the schedule that is due; when to look again.
+    /// Sends every scheduled record that is due. Returns when to call again.
     fn send_due(&mut self) -> Result<u64, LoopError> {
         while let Some(producer) = self.traffic.poll_lingered(self.now()) {
             self.send_requests(producer)?;
@@ -340,7 +340,7 @@ impl<'a> Client<'a> {
         Ok(next.min(linger))
     }
 
-    /// Has consumers ask for more that have worked off their records; when to look again.
+    /// Lets consumers that have finished processing their records fetch more. Returns when to call again.
     fn send_worked_off(&mut self) -> Result<u64, LoopError> {
         let now = if self.now() < self.ends { self.now() } else { u64::MAX };
         while let Some(index) = self.working.as_mut().and_then(|working| working.poll_done(now)) {
@@ -349,12 +349,12 @@ impl<'a> Client<'a> {
         Ok(self.working.as_ref().and_then(Working::deadline).unwrap_or(u64::MAX))
     }
 
-    /// Sends the requests that a producer has and may send.
+    /// Sends the requests that a producer has ready and is allowed to send.
     fn send_requests(&mut self, producer: usize) -> Result<(), LoopError> {
         let mut filled = None;
         loop {
             let now = self.now();
-            // After the end nothing new is due in a closed loop; what a schedule has gathered still leaves.
+            // After the end, a closed loop sends nothing new, but records already batched from a schedule are still sent.
             if self.schedule.is_none() && now >= self.ends {
                 break;
             }
@@ -374,7 +374,7 @@ impl<'a> Client<'a> {
         filled.map_or(Ok(()), |link| self.flush(link))
     }
 
-    /// Sends what the socket takes, and has the poller report room for the rest.
+    /// Sends as much as the socket accepts, and registers for writability if anything is left.
     fn flush(&mut self, index: usize) -> Result<(), LoopError> {
         let connection = &mut self.connections[index];
         if connection.is_lost {
@@ -396,7 +396,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Takes all that has arrived and that the poller would not report again.
+    /// Reads everything that has arrived, including buffered data that the poller would not report again.
     fn receive(&mut self, index: usize) -> Result<(), LoopError> {
         self.receive_once(index)?;
         while self.connections[index].pipe.holds_more() && !self.connections[index].is_lost {
@@ -437,7 +437,7 @@ impl<'a> Client<'a> {
         let (protocol, waiting) = producing.parts();
         let (ledger, traffic) = (&mut self.ledger, &mut self.traffic);
         let acknowledged = ledger.acknowledged;
-        // Nearly always one: several producers never share a connection.
+        // Nearly always one producer, because producers never share a connection.
         let mut answered = None;
         let taken = connection.pipe.take_messages(|bytes, out| {
             let found = protocol.parse(bytes, out)?;
@@ -508,7 +508,7 @@ impl ReaderState {
         Self { part, reader: Reader::new(streams), began: None, latest: 0, bytes: 0, caught_up: None }
     }
 
-    /// `false` when the run has no such stream.
+    /// Accounts for a consumed record. Returns `false` if the run has no such stream.
     fn handle_record(
         &mut self,
         stamp: &Stamp,
@@ -532,13 +532,13 @@ impl ReaderState {
         self.reader.handle_record(stamp.stream, stamp.sequence)
     }
 
-    /// Whether it has found everything, or gets nothing more.
+    /// Returns whether the reader has found everything, or has stopped receiving records.
     fn is_done(&self, ledger: &Ledger, now: u64) -> bool {
         self.began.is_some() && (self.has_found(ledger) || now - self.latest > GIVEN_UP_AFTER)
     }
 
     fn has_found(&self, ledger: &Ledger) -> bool {
-        // The exact answer takes a look at every stream.
+        // The exact check scans every stream, so compare the counts first.
         self.reader.found() >= ledger.acknowledged_records && {
             let verdict = self.reader.judge(&ledger.acknowledged_sequences);
             verdict.passed_over + verdict.not_reached == 0
@@ -546,7 +546,7 @@ impl ReaderState {
     }
 
     fn finish(self, now: u64) -> ReaderOutcome {
-        /// Longer than any consumer waits for records that are there.
+        /// Longer than any consumer waits for records that are available.
         const READING_NS: u64 = 1_000_000_000;
         let (awaited, began) = (self.part.awaited, self.began.is_some());
         let was_reading = now - self.latest < READING_NS;

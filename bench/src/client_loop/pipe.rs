@@ -1,24 +1,24 @@
-//! One socket of the client loop: bytes on their way out, bytes that came in.
+//! One socket of the client loop, with its send and receive buffers.
 
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 
 use crate::target::Socket;
 
-/// Room for incoming bytes at first; it doubles when a message does not fit.
+/// The initial size of the receive buffer. It doubles when a message does not fit.
 const INCOMING_BYTES: usize = 16 * 1024;
-/// As long as reads fill it, it also doubles up to this, whatever the messages: a protocol of many small ones is read in no
-/// more pieces than one of few large ones.
+/// As long as reads fill the receive buffer, it also doubles up to this size, regardless of message size. A protocol with many small
+/// messages then needs no more reads than one with a few large ones.
 const INCOMING_BYTES_EAGER: usize = 256 * 1024;
-/// Bytes that were sent lie before others that were not up to this, or until there are more of them than of the others:
-/// moving the others costs no more than a byte for each that was sent, however many wait.
+/// Sent bytes stay at the front of the send buffer until they exceed both this size and the unsent bytes. Compacting the buffer therefore
+/// moves at most one byte per byte sent, however many are waiting.
 const SENT_BYTES_KEPT: usize = 1 << 20;
 
 /// A non-blocking socket with its buffers.
 #[derive(Debug)]
 pub(super) struct Pipe {
     socket: Socket,
-    /// What the protocol appends to.
+    /// The send buffer, to which the protocol appends.
     pub(super) outgoing: Vec<u8>,
     outgoing_sent: usize,
     incoming: Vec<u8>,
@@ -48,7 +48,7 @@ impl Pipe {
         self.socket.holds_more()
     }
 
-    /// Sends what the socket takes; whether that was everything.
+    /// Sends as much as the socket accepts. Returns whether everything was sent.
     pub(super) fn flush(&mut self) -> io::Result<bool> {
         loop {
             let rest = &self.outgoing[self.outgoing_sent..];
@@ -73,7 +73,7 @@ impl Pipe {
         Ok(true)
     }
 
-    /// Reads once; 0 means that the peer has closed, `None` that nothing was there.
+    /// Reads once. Returns 0 if the peer has closed, and `None` if no data was available.
     pub(super) fn fill(&mut self) -> io::Result<Option<usize>> {
         if self.incoming_filled == self.incoming.len() {
             self.incoming.resize(self.incoming.len() * 2, 0);
@@ -94,8 +94,8 @@ impl Pipe {
         }
     }
 
-    /// Hands the received bytes to `parse`, message by message, with where its own bytes go; it says how many it took.
-    /// Ends when it takes none.
+    /// Passes the received bytes and the send buffer to `parse`, message by message. `parse` returns how many bytes it consumed; the loop
+    /// ends when that is 0.
     pub(super) fn take_messages<E>(
         &mut self,
         mut parse: impl FnMut(&[u8], &mut Vec<u8>) -> Result<usize, E>,
@@ -138,7 +138,7 @@ mod tests {
         let waiting = socket.try_clone().unwrap();
         let mut pipe = Pipe::new(socket.into()).unwrap();
         for expected_bytes in [INCOMING_BYTES, 2 * INCOMING_BYTES, 4 * INCOMING_BYTES] {
-            // As much as that waits to be read.
+            // Wait until that many bytes are ready to be read.
             while waiting.peek(&mut vec![0; expected_bytes]).unwrap_or(0) < expected_bytes {}
             assert_eq!(pipe.fill().unwrap(), Some(expected_bytes));
             pipe.take_messages(|bytes, _| Ok::<_, io::Error>(bytes.len().min(8))).unwrap();

@@ -1,9 +1,9 @@
-//! What is told of a run while it goes on.
+//! Progress reports of a running benchmark.
 
 use super::Pulse;
 use crate::ledger::Ledger;
 
-/// Tells of a run once a second.
+/// Reports the progress of a run once per second.
 pub(super) struct Pulses<'a> {
     tell: &'a mut dyn FnMut(Pulse),
     planned: f64,

@@ -1,6 +1,6 @@
-//! Makes connections again that were lost with their node, and goes on where they ended.
+//! Re-establishes connections that were lost with their node, and resumes where they stopped.
 //!
-//! Whoever leads now is asked on a thread of its own: that blocks, and the other connections go on meanwhile.
+//! The current leaders are looked up on a separate thread, because the lookup blocks and the other connections must continue.
 
 use std::io;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
@@ -12,13 +12,13 @@ use super::connection::Role;
 use super::{Client, LoopError};
 use crate::target::{Leaders, Partition, Socket};
 
-/// How long after a loss, and how often, leaders are asked for: connections that are lost together share the answers.
+/// The delay before the first leader lookup after a loss, and between lookups. Connections that are lost together share a lookup.
 const ASKED_EVERY: Duration = Duration::from_millis(10);
 
-/// A connection, and the partitions that it is for.
+/// A lost connection and its partitions.
 type Lost = (usize, Vec<Partition>);
 
-/// Connections that are being made again.
+/// Tracks the connections that are being re-established.
 pub(super) struct Reconnector {
     lost: Sender<Lost>,
     made: Receiver<(usize, Socket)>,
@@ -26,26 +26,28 @@ pub(super) struct Reconnector {
 }
 
 impl Reconnector {
+    /// Starts the thread that looks up leaders and reconnects.
+    ///
     /// # Errors
-    /// When no thread can be started.
+    /// Returns an error if the thread cannot be started.
     pub(super) fn start(leaders: Box<dyn Leaders>) -> io::Result<Self> {
         let (lost, wanted) = channel();
         let (found, made) = channel();
-        // It ends with the run.
+        // The thread exits when the run ends.
         std::thread::Builder::new()
             .name("bench-leaders".to_owned())
             .spawn(move || search(leaders, &wanted, &found))?;
         Ok(Self { lost, made, missing: 0 })
     }
 
-    /// Whether a connection may be there at any moment.
+    /// Returns whether any connection is being re-established.
     pub(super) fn is_searching(&self) -> bool {
         self.missing > 0
     }
 
     fn handle_lost(&mut self, lost: Lost) {
         self.missing += 1;
-        // Without the thread, which has panicked then, the connection stays lost.
+        // The send fails only if the thread has panicked; the connection then stays lost.
         let _ = self.lost.send(lost);
     }
 
@@ -73,7 +75,7 @@ fn search(mut leaders: Box<dyn Leaders>, lost: &Receiver<Lost>, found: &Sender<(
             Err(RecvTimeoutError::Timeout) => {
                 if leaders.find() {
                     waiting.retain(|(connection, partitions)| match leaders.connect(partitions) {
-                        // Nobody takes it once the run is over.
+                        // The send fails once the run is over.
                         Some(socket) => found.send((*connection, socket)).is_err(),
                         None => true,
                     });
@@ -84,7 +86,7 @@ fn search(mut leaders: Box<dyn Leaders>, lost: &Receiver<Lost>, found: &Sender<(
 }
 
 impl Client<'_> {
-    /// Goes on without a connection until it is made again. Where the target does not know how, `error` ends the run.
+    /// Continues without a connection until it is re-established. If the target cannot reconnect, `error` ends the run.
     pub(super) fn handle_lost(&mut self, index: usize, error: LoopError) -> Result<(), LoopError> {
         let Some(reconnector) = &mut self.reconnector else { return Err(error) };
         let connection = &mut self.connections[index];
@@ -96,7 +98,7 @@ impl Client<'_> {
         Ok(())
     }
 
-    /// Goes on with the connections that were made again.
+    /// Resumes the connections that have been re-established.
     pub(super) fn resume_connections(&mut self) -> Result<(), LoopError> {
         while let Some((index, socket)) = self.reconnector.as_mut().and_then(Reconnector::poll_made) {
             let connection = &mut self.connections[index];

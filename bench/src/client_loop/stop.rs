@@ -1,11 +1,11 @@
-//! How somebody else ends a run early.
+//! Stops a run early from outside.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::process::ProcessSuspender;
 
-/// A wish that a run end early. Clones share it.
+/// A request to end a run early, shared by all clones.
 #[derive(Clone, Debug, Default)]
 pub struct Stop {
     requested: Arc<AtomicBool>,
@@ -14,44 +14,44 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// Asks for the end; from any thread.
+    /// Requests the end of the run. Can be called from any thread.
     pub fn request(&self) {
-        // Nothing else is handed over with it.
+        // Relaxed ordering suffices, because the flag publishes no other data.
         self.requested.store(true, Ordering::Relaxed);
     }
 
-    /// For whoever ends this process at once: brokers that stand still because another one is measured go on.
+    /// Prepares for an immediate process exit: requests the stop and resumes brokers that were paused while another one was measured.
     pub fn abandon(&self) {
         self.request();
         self.halts.end();
     }
 
-    /// Topics that the run has made on a broker and not deleted yet: whoever ends this process at once leaves them there.
+    /// Returns the topics that the run has created on a broker and not yet deleted. An immediate process exit leaves them behind.
     pub fn topics(&self) -> Vec<String> {
         self.lock_topics().clone()
     }
 
-    /// A topic is about to be made.
+    /// Records a topic that is about to be created.
     pub(crate) fn note_topic(&self, name: &str) {
         self.lock_topics().push(name.to_owned());
     }
 
-    /// All topics were deleted, or it was told which were not.
+    /// Clears the topic list, after all topics were deleted or the remaining ones were reported.
     pub(crate) fn forget_topics(&self) {
         self.lock_topics().clear();
     }
 
     fn lock_topics(&self) -> MutexGuard<'_, Vec<String>> {
-        // Whoever panicked meanwhile left a list that is still right.
+        // The list is still valid after another thread's panic.
         self.topics.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Who stands still until the end.
+    /// Returns the brokers that are paused until the run ends.
     pub(crate) fn halts(&self) -> &ProcessSuspender {
         &self.halts
     }
 
-    /// Whether the end was asked for.
+    /// Returns whether a stop was requested.
     pub fn is_requested(&self) -> bool {
         self.requested.load(Ordering::Relaxed)
     }

@@ -1,4 +1,4 @@
-//! The client loop against small servers that misbehave.
+//! Tests of the client loop against small misbehaving servers.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
@@ -11,7 +11,7 @@ use crate::traffic::Route;
 
 const REQUEST_BYTES: usize = 8;
 
-/// Requests of 8 bytes, answered in order; answers of any length, whose first byte says whether they accept.
+/// A protocol with 8-byte requests and in-order responses of any length, whose first byte indicates acceptance.
 struct Plain {
     response_bytes: usize,
     answered: u32,
@@ -36,7 +36,7 @@ impl Producer for Plain {
     }
 }
 
-/// A thread that serves one connection until it is closed: `answer` makes the answer to each request by number.
+/// Starts a thread that serves one connection until it is closed. `answer` builds the response for each request number.
 fn server(mut answer: impl FnMut(usize) -> Vec<u8> + Send + 'static) -> (TcpStream, JoinHandle<usize>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -104,7 +104,7 @@ fn run_led(
     let protocol: Box<dyn Producer> = Box::new(Plain { response_bytes, answered: 0 });
     let producers = vec![Link { socket: socket.into(), protocol }];
     let route = Route { partition: Partition { topic: 0, index: 0 }, link: 0 };
-    // A schedule has the room that it has by default.
+    // With a schedule, the default in-flight limit applies.
     let in_flight = scenario.in_flight.filter(|_| scenario.rate.is_none());
     let scenario = Scenario { in_flight, ..scenario.clone() };
     let traffic = Traffic::new(&scenario, 0, &[vec![route]]);
@@ -123,13 +123,13 @@ fn a_stall_is_charged_to_every_record_that_was_due_meanwhile() {
     let ledger = run_to_end(client, &open(1_000.0, 300.0), 16).unwrap();
     assert_eq!((ledger.sent, ledger.acknowledged), (300, 300));
     assert_eq!(thread.join().unwrap(), 300);
-    // 100 of the 300 were due during the stall; had the client waited with them, one latency would be long.
+    // 100 of the 300 records were due during the stall. If the client had postponed them, only one latency would be long.
     let p90 = ledger.send_to_ack.summary().p90_us.unwrap();
     assert!(p90 > 50_000.0, "p90 {p90} µs");
 }
 
-/// So long a stall that the producer may send no more requests: records leave late, and their wait is charged all the same,
-/// to the target.
+/// The stall is so long that the producer reaches its in-flight limit. Records are sent late, and their wait is still charged to the
+/// target.
 #[test]
 fn records_that_the_client_had_to_hold_back_are_charged_from_when_they_were_due() {
     let (client, thread) = server_that_stalls(0, Duration::from_millis(300));
@@ -162,7 +162,7 @@ fn a_server_that_does_not_read_leaves_requests_unanswered_and_does_not_block_the
     let ledger = run_plain(client, &open(100_000.0, 100.0), 16, drain, &Stop::default()).unwrap();
     assert_eq!((ledger.unanswered(), ledger.sent), (4_096, 4_096));
     assert_eq!(ledger.sent + ledger.unsent_records, 10_000);
-    // Whatever was due waited until the end, sent or not: the last one as long as the run drained.
+    // Every due record, sent or not, waited until the end; the last one waited for the drain time.
     let latency = ledger.send_to_ack.summary();
     assert_eq!(latency.samples, 10_000);
     assert!(latency.p50_us > Some(90_000.0), "{latency:?}");
@@ -191,7 +191,7 @@ fn a_closed_connection_and_a_bad_answer_end_the_run() {
     thread.join().unwrap();
 }
 
-/// Whoever serves next; nobody is found at first.
+/// The connections to successive leaders. The first lookup finds none.
 struct Successors(Vec<Option<TcpStream>>);
 
 impl Leaders for Successors {
@@ -214,7 +214,7 @@ fn a_lost_connection_is_made_again_and_takes_what_had_no_answer() {
     let ledger = run_led(client, Some(leaders), &load, 16, drain, &Stop::default()).unwrap();
     assert_eq!((ledger.sent, ledger.acknowledged, ledger.unanswered()), (200, 200, 0));
     assert_eq!((first.join().unwrap(), second.join().unwrap()), (5, 195));
-    // Leaders were asked for twice.
+    // Leaders were looked up twice.
     assert!(ledger.outages == 1 && ledger.longest_outage > 20_000_000, "{} ns", ledger.longest_outage);
 }
 
@@ -234,7 +234,7 @@ fn a_run_that_is_told_to_stop_waits_no_longer_for_answers() {
     let (client, _server) = server(move |_| {
         std::thread::sleep(Duration::from_millis(100));
         asked.request();
-        // Half an answer.
+        // Half a response.
         vec![1; 8]
     });
     let began = Stopwatch::start();

@@ -41,7 +41,7 @@ pub enum TargetError {
         /// The kernel's answer.
         error: io::Error,
     },
-    /// The broker said no.
+    /// The broker refused the request.
     Refused {
         /// What was asked, such as `CreateTopics`.
         request: String,

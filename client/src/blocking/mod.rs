@@ -512,7 +512,7 @@ mod tests {
     fn a_client_ends_while_a_name_is_looked_up() {
         let carrier = Carrier::start().unwrap();
         let ((begin, begun), (end, ended)) = (channel(), channel::<()>());
-        // On such a thread names are looked up.
+        // Name lookups run on such a blocking thread.
         carrier.handle.spawn_blocking(move || {
             begin.send(()).unwrap();
             let _ = ended.recv_timeout(Duration::from_secs(10));

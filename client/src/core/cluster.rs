@@ -454,7 +454,7 @@ mod tests {
         let error = ErrorCode::UnknownTopicOrPartition.number();
         let refused = TopicMetadata { error, name: "oders".to_owned(), ..TopicMetadata::default() };
         cluster.handle_metadata(LeadersResponse { topics: vec![refused], ..LeadersResponse::default() });
-        // Whoever wanted it has gone.
+        // The caller that wanted the topic is gone.
         cluster.handle_aged();
         assert!(cluster.stale().is_empty());
     }

@@ -257,7 +257,7 @@ mod tests {
         runtime.block_on(async {
             tokio::time::timeout(Duration::from_millis(10), hanging).await.unwrap_err();
         });
-        // It would wait for the answer if the look-up were its own.
+        // Dropping the runtime would block if the lookup ran on it.
         drop(runtime);
         answer.send(()).unwrap();
     }

@@ -184,7 +184,7 @@ mod tests {
         ClientError::TimedOut { waited_for: batch.to_string() }
     }
 
-    /// A batch of so many records fails, of which the first `sent` have futures.
+    /// Fails a batch of `records` records, of which the first `sent` have futures.
     fn fail(receipts: &mut Receipts, serial: u64, records: usize, sent: u32) -> Vec<PendingDelivery> {
         let (batch, timestamp) = (BatchSerial(serial), TimestampMs(0));
         let wait = |place| receipts.wait(Appended { batch, place, is_due: false }, timestamp);
@@ -204,10 +204,10 @@ mod tests {
         let mut receipts = Receipts::default();
         fail(&mut receipts, 0, 2, 2).iter_mut().for_each(handle);
         assert_eq!(receipts.take_failure(), None);
-        // One was posted.
+        // One record was posted, so it has no future.
         fail(&mut receipts, 1, 3, 2).iter_mut().for_each(handle);
         assert_eq!(receipts.take_failure(), Some(failure(1)));
-        // One is asked twice, the other not yet.
+        // One future is polled twice, and the other not yet.
         let mut futures = fail(&mut receipts, 2, 2, 2);
         (0..2).for_each(|_| handle(&mut futures[0]));
         assert_eq!(receipts.take_failure(), Some(failure(2)));

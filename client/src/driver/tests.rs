@@ -1,4 +1,4 @@
-//! The driver and the blocking façade over real sockets, against the fake broker.
+//! Tests of the driver and the blocking façade over real sockets, against the fake broker.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,11 +17,11 @@ use crate::fake_broker::FakeBroker;
 
 pub(super) const TOPIC: &str = "orders";
 
-/// The fake broker behind real listeners, one a shard; the first is the bootstrap too.
+/// The fake broker behind real listeners, one per shard. The first is also the bootstrap address.
 pub(super) struct Served {
     pub(super) broker: Mutex<FakeBroker>,
     changed: Notify,
-    /// Cuts every connection.
+    /// Closes every connection when notified.
     pub(super) cut: Notify,
     epoch: Instant,
     pub(super) address: String,
@@ -32,7 +32,7 @@ impl Served {
         Self::start_behind(shards, None).await
     }
 
-    /// The same, over TLS alone if there is an acceptor for that.
+    /// Starts the fake broker. With an `acceptor`, it accepts only TLS.
     pub(super) async fn start_behind(shards: u16, acceptor: Option<TlsAcceptor>) -> Arc<Self> {
         let mut listeners = Vec::new();
         for _ in 0..shards {
@@ -62,7 +62,7 @@ impl Served {
                         continue;
                     };
                     tokio::spawn(async move {
-                        // Who does not get through has heard why.
+                        // A client whose handshake fails has already received the reason.
                         let Ok(stream) = acceptor.accept(stream).await else { return };
                         served.broker.lock().unwrap().open(connection, ShardId(shard));
                         served.serve(connection, stream).await;
@@ -192,7 +192,7 @@ async fn a_seek_does_not_bring_back_a_partition_that_is_read_no_further() {
     let consumer = client.consumer(ConsumerConfig::default());
     let first = PartitionIndex(0);
     consumer.assign(TOPIC, first, Start::Beginning).await.unwrap();
-    // While the end is asked for.
+    // Unassign while the end offset is being requested.
     let unassign = async { consumer.unassign(TOPIC, first) };
     let (sought, ()) = tokio::join!(consumer.seek(TOPIC, first, Start::End), unassign);
     assert!(sought.is_err(), "{sought:?}");
@@ -229,7 +229,7 @@ async fn a_record_that_finds_no_room_in_time_says_so() {
     let delivery_timeout = Duration::from_millis(50);
     let producer =
         client.producer(ProducerConfig { buffer_bytes_max: 1, delivery_timeout, ..Default::default() });
-    // The record in the buffer is of a later time, and stays while the other one waits.
+    // The buffered record has a later time, and stays there while the other one waits.
     let (key, later) = (*client.shared().lock().receipts.keys().next().unwrap(), Duration::from_secs(600));
     let tag = crate::core::RecordTag(0);
     client.shared().lock().core.append(later, key, TOPIC, &record(0, b"stays"), tag).unwrap();
@@ -315,7 +315,7 @@ async fn a_dropped_producer_says_how_many_records_it_abandoned() {
     assert!(log.contains("WARN") && log.contains("2 records"), "{log}");
 }
 
-/// What was logged.
+/// Captured log output.
 #[derive(Clone)]
 struct Log(Arc<Mutex<Vec<u8>>>);
 

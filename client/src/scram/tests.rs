@@ -10,7 +10,7 @@ fn login(mechanism: Mechanism, password: &str) -> AwaitsChallenge {
 
 #[test]
 fn the_example_of_the_standard_is_followed_to_the_letter() {
-    // RFC 7677, section 3; that of SHA-512 was computed with Python's hashlib.
+    // RFC 7677, section 3. The SHA-512 values were computed with Python's hashlib.
     for (mechanism, proof, signature) in [
         (
             Mechanism::Sha256,

@@ -1,4 +1,4 @@
-//! An authority, and what it issues, for tests.
+//! A certificate authority and its certificates, for tests.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(crate) struct Issued {
     pub(crate) key: String,
 }
 
-/// Years in which a certificate is valid.
+/// A validity period, in years, that includes the present.
 pub(crate) const NOW: (i32, i32) = (2020, 4000);
 
 impl Authority {
@@ -36,12 +36,12 @@ impl Authority {
         self.issuer.pem()
     }
 
-    /// Its own certificate, where another one should be.
+    /// Returns the CA's own certificate, for use where a leaf certificate is expected.
     pub(crate) fn itself(&self) -> Issued {
         Issued { certificate: self.pem(), key: self.issuer.key().serialize_pem() }
     }
 
-    /// A certificate for names and addresses, valid from the first day of one year to that of another.
+    /// Issues a certificate for the given names and addresses, valid from the first day of year `from` to that of year `to`.
     pub(crate) fn issue(&self, names: &[&str], (from, to): (i32, i32)) -> Issued {
         let names: Vec<String> = names.iter().map(|&name| name.to_owned()).collect();
         let mut params = CertificateParams::new(names).unwrap();
@@ -51,7 +51,7 @@ impl Authority {
         Issued { certificate: certificate.pem(), key: key.serialize_pem() }
     }
 
-    /// The server's side of TLS, with a certificate of its own; `clients`: whose clients alone it takes.
+    /// Returns a TLS acceptor that presents `shown`. If `clients` is given, it accepts only clients with a certificate from that CA.
     pub(crate) fn acceptor(
         shown: &Issued,
         clients: Option<&Self>,

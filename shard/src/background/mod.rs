@@ -294,10 +294,10 @@ mod tests {
     use super::*;
     use crate::partition::epochs::EpochTable;
 
-    /// Nothing here takes longer unless it is broken.
+    /// Nothing in these tests takes this long unless it is broken.
     const TIMEOUT: Duration = Duration::from_secs(60);
 
-    /// Of a segment that is not there.
+    /// Builds an inspection request for a segment that does not exist.
     fn request() -> InspectionRequest {
         let (created, max_timestamp) = (TimestampMs(0), TimestampMs(0));
         let extent = SegmentExtent {
@@ -314,7 +314,7 @@ mod tests {
         InspectionRequest { kind: InspectionKind::Seal, partition, extent, epochs, bytes_per_second: 1 << 20 }
     }
 
-    /// Waits until the doorbell rings, and takes note of it.
+    /// Waits until the doorbell rings, and acknowledges it.
     fn hear(doorbell: &Doorbell) {
         let timeout = Timespec::try_from(TIMEOUT).expect("short");
         let ready = poll(&mut [PollFd::new(doorbell, PollFlags::IN)], Some(&timeout));
@@ -327,11 +327,11 @@ mod tests {
         let doorbell = Doorbell::create().expect("descriptors are left");
         let data_directory = PathBuf::from("/nowhere");
         let name = "upkeep-dies".to_owned();
-        // Its end is waited for, whatever else this machine is doing.
+        // The test waits for the thread to end, so it must run however busy the machine is.
         let is_idle = false;
         let config = BackgroundConfig { data_directory, direct_io: true, is_idle, on_ring: true, name };
         let mut background = Background::new(config, doorbell.clone());
-        // Without room for its result it panics in the midst of its executor.
+        // With no capacity for its result, the thread panics inside its executor.
         background.thread = Some(background.start(0).expect("a thread"));
         background.inspect(request());
         hear(&doorbell);

@@ -148,14 +148,14 @@ impl Turns {
 mod tests {
     use super::*;
 
-    /// Each turn takes so long.
+    /// The duration of each turn.
     const TOOK: Duration = Duration::from_millis(1);
 
     fn turn(work: Work) -> Turn {
         Turn { shares: work.shares(), used: 0, goes_on: Mono::default() }
     }
 
-    /// How many of `count` turns each has.
+    /// Runs `count` turns and returns how many each task got.
     fn count(turns: &mut Turns, tasks: &mut [Turn], count: usize) -> Vec<usize> {
         let mut counts = vec![0; tasks.len()];
         for _ in 0..count {

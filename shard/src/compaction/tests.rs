@@ -1,4 +1,4 @@
-//! Compactions of random logs against a model: what stays, where, and when deletions go.
+//! Tests compaction of random logs against a model: which records stay, at which offsets, and when tombstones are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use crate::event::FileOutcome;
 
 const RETENTION_MS: u64 = 1_000;
 
-/// A record: offset, key, value. A value is told from all others by its offset.
+/// A record: offset, key, value. The offset makes each value unique.
 type Seen = (i64, Option<u8>, Option<Vec<u8>>);
 
 /// Files by path, and which are open.
@@ -27,7 +27,7 @@ type Seen = (i64, Option<u8>, Option<Vec<u8>>);
 struct Files {
     by_path: BTreeMap<String, Vec<u8>>,
     open: BTreeMap<FileId, String>,
-    /// Operations until one fails.
+    /// Number of operations until one fails.
     fails_in: Option<usize>,
 }
 
@@ -76,11 +76,11 @@ struct Log {
     forgotten_upto: Offset,
     epochs: EpochTable,
     remembered: Vec<Offset>,
-    /// All that was ever appended, by batch: the offset behind it, and when its deletions may go.
+    /// Every batch ever appended: its records, its end offset, and when its tombstones may be removed.
     batches: Vec<(Vec<Seen>, i64, Option<i64>)>,
 }
 
-/// Keys and values of a batch, its codec, whether its producer remembers it, and whether a segment begins with it.
+/// A generated batch: its keys and values, its codec, whether its producer state refers to it, and whether it starts a segment.
 type Drawn = (Vec<(Option<u8>, bool)>, Codec, bool, bool);
 
 fn drawn() -> impl Strategy<Value = Vec<Drawn>> {
@@ -91,7 +91,7 @@ fn drawn() -> impl Strategy<Value = Vec<Drawn>> {
 }
 
 impl Log {
-    /// Appends segments; everything is of the time 0.
+    /// Appends segments. All timestamps are 0.
     fn append(&mut self, drawn: &[Drawn], epoch: LeaderEpoch) {
         let mut next = self.extents.last().map_or(0, |extent| extent.end.get());
         self.epochs.record(epoch, Offset(next));
@@ -164,7 +164,7 @@ impl Log {
         }
     }
 
-    /// Compacts, and puts what comes of it into place.
+    /// Runs a compaction and installs its result.
     fn compact(&mut self, request: CompactionRequest) -> Result<(), Obstacle> {
         let before = self.compacted_upto;
         let now = request.now.get();
@@ -182,7 +182,7 @@ impl Log {
             }
         };
         assert_eq!(self.files.open, BTreeMap::new());
-        // Its owner may not have heard of the end yet.
+        // The owner may cancel before it has learned that the compaction ended.
         compaction.cancel();
         assert!(compaction.poll().is_none() && compaction.poll_news().is_none(), "it ends twice");
         if result.is_ok() {
@@ -199,7 +199,7 @@ impl Log {
         self.forgotten_upto = self.forgotten_upto.max(forgotten_upto);
     }
 
-    /// What a whole pass means for deletions: those that are due are gone, and the others are due after a while.
+    /// Models the effect of a full pass on tombstones: those that are due are removed, and the others become due after a delay.
     fn expect_deletions(&mut self, compacted_before: i64, now: i64) {
         for (records, end, horizon) in &mut self.batches {
             match horizon {
@@ -212,7 +212,7 @@ impl Log {
         }
     }
 
-    /// The records that should be there: of each key the last below where it is compacted to, and all behind.
+    /// Returns the expected records: the last one of each key below the compacted offset, and all records from there on.
     fn expected(&self, all: &[Seen]) -> Vec<Seen> {
         let upto = self.compacted_upto.get();
         let mut last = BTreeMap::new();
@@ -224,7 +224,7 @@ impl Log {
         kept.filter(stays).cloned().collect()
     }
 
-    /// What a reader finds, and the headers of all batches; offsets have no gaps.
+    /// Returns the records that a reader finds and the headers of all batches, and checks that offsets have no gaps.
     fn found(&self) -> (Vec<Seen>, Vec<BatchHeader>) {
         let (mut records, mut headers, mut next) = (Vec::new(), Vec::new(), Offset::ZERO);
         for extent in &self.extents {
@@ -283,7 +283,7 @@ proptest! {
             prop_assert_eq!(&records, &log.expected(&all));
             let kept: BTreeSet<Offset> = headers.iter().filter(|header| header.is_idempotent()).map(|header| header.base_offset).collect();
             prop_assert!(log.remembered.iter().all(|offset| kept.contains(offset)), "copies learn of producers");
-            // A batch without records is never longer than what it stands for.
+            // A batch without records is never larger than the batches it replaces.
             prop_assert!(bytes(&log) <= bytes_before + 12 * records.len() as u64);
         }
     }
@@ -304,7 +304,7 @@ proptest! {
             for _ in 0..fails_in {
                 let Some(operation) = compaction.poll() else { break };
                 compaction.handle(log.files.perform(operation));
-                // What was written is not put into place: that is for the store to say.
+                // The written files are not installed: that is the store's decision.
                 let _ = compaction.poll_news();
             }
             compaction.cancel();
@@ -321,7 +321,7 @@ proptest! {
         let found: BTreeMap<_, _> = log.found().0.into_iter().map(|record| (record.1, record)).collect();
         prop_assert_eq!(found, last, "{:?}", result);
         log.files.fails_in = None;
-        // The next pass does the same again.
+        // The next pass repeats the work.
         prop_assert_eq!(log.compact(log.request(0, 100, 1)), Ok(()));
         prop_assert_eq!(log.found().0, log.expected(&all));
     }
@@ -350,7 +350,7 @@ fn no_tombstone_is_removed_after_unreadable_records() {
     let path = segment_file_name(PartitionId::default(), Offset(0));
     let file = log.files.by_path.get_mut(&path).unwrap();
     let length = BatchHeader::parse(file).unwrap().length as usize;
-    // The first record is shorter than nothing, and the batch sound.
+    // Give the first record a negative length, while keeping the batch checksum valid.
     file[HEADER_BYTES] = 1;
     stamp_append_time(&mut file[..length], TimestampMs(0));
     assert_eq!(log.compact(log.request(0, 100, 1)), Ok(()));

@@ -1,4 +1,4 @@
-//! Inspections over files in memory.
+//! Tests of segment inspection on in-memory files.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use crate::effect::{FileId, FileOperation, OpenMode};
 use crate::event::FileOutcome;
 use crate::partition::epochs::EpochTable;
 
-/// What the operating system says of a missing file, and of a failing device.
+/// The operating system's errors for a missing file and for a failing device.
 const MISSING: FileError = FileError::Failed(2);
 const BROKEN: FileError = FileError::Failed(5);
 
@@ -58,9 +58,9 @@ fn segment(batches: usize) -> (InspectionRequest, Vec<u8>) {
 struct Files {
     contents: BTreeMap<String, Vec<u8>>,
     open: Option<String>,
-    /// The operation in this place fails.
+    /// Index of the operation that fails.
     fails_at: Option<usize>,
-    /// Before the operation in this place it is cancelled.
+    /// Index of the operation before which the inspection is cancelled.
     cancelled_at: Option<usize>,
     operations: usize,
 }
@@ -249,7 +249,7 @@ fn failures_name_their_file_and_cancellation_ends_at_any_step() {
         match files.inspect(&request) {
             Err(Unsound::Failed { path, error: BROKEN }) if path == request.path() => named[0] += 1,
             Err(Unsound::Failed { path, error: BROKEN }) if path == request.index_path() => named[1] += 1,
-            // Of opening the index that is not there, and of closing, nothing is lost.
+            // A failure to open the nonexistent index, or to close a file, is harmless.
             result => assert_eq!(result, written(&request, None)),
         }
         let mut files = Files { cancelled_at: Some(place), ..Files::of(&request, file.clone()) };

@@ -145,7 +145,7 @@ mod tests {
             (&[], &[(4, 5)]),
             (&[(1, 0), (6, 9)], &[(1, 0), (4, 5), (6, 9)]),
             (&[(1, 0), (4, 2), (6, 9)], &[(1, 0), (4, 2), (6, 9)]),
-            // The cut of epoch 5 is lost, and of epoch 3 what began further on.
+            // The truncation of epoch 5 was lost, and so was that of an epoch 3 that started at a later offset.
             (&[(1, 0), (4, 2), (5, 3)], &[(1, 0), (4, 2)]),
             (&[(1, 0), (3, 8)], &[(1, 0), (4, 5)]),
         ];

@@ -309,7 +309,7 @@ mod tests {
         for place in 0..max {
             table.record(&header(place, 0, 0, 1), Offset(place));
         }
-        // The oldest goes on.
+        // The oldest producer becomes active again.
         table.record(&header(0, 0, 1, 1), Offset(max));
         assert_eq!(table.len(), PRODUCERS_MAX);
         table.record(&header(max, 0, 0, 1), Offset(max + 1));

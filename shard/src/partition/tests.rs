@@ -15,7 +15,7 @@ fn stamped(bytes: &Bytes, base_offset: Offset) -> Bytes {
     copy.into()
 }
 
-/// A partition with batches of two records each from one producer, of which the first `durable` are shown.
+/// Builds a partition with two-record batches from one producer, of which the first `durable` are visible.
 fn partition(batches: i32, durable: i32) -> Partition {
     let mut partition = Partition::new(PartitionId::default(), LeaderEpoch(1));
     for number in 0..batches {
@@ -128,7 +128,7 @@ fn finds_the_first_record_of_a_time() {
     assert_eq!(partition.find_timestamp(TimestampMs(5_000), 1 << 20), None);
 }
 
-/// The batches of `partition` from `from` on, up to `end`, in a segment of their own.
+/// Returns the extent of a segment that holds the batches of `partition` from `from` up to `end`.
 fn extent(from: i64, end: i64) -> SegmentExtent {
     SegmentExtent {
         base: Offset(from),

@@ -1,4 +1,4 @@
-//! Transactions in one partition: what readers are shown, what comes too late, and what is left after a cut or a start.
+//! Tests of transactions in one partition: what readers see, which requests come too late, and what remains after a truncation or restart.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -17,7 +17,7 @@ fn at(epoch: i32, offset: i64) -> CoordinatorPosition {
     CoordinatorPosition { epoch: LeaderEpoch(epoch), offset: Offset(offset) }
 }
 
-/// A batch of one record, in the transaction of a producer or in none.
+/// Builds a single-record batch, transactional if `producer` is given.
 fn records(producer: Option<i64>, epoch: i16) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::None);
     if let Some(producer) = producer {
@@ -44,7 +44,7 @@ fn empty() -> Partition {
     Partition::new(PartitionId::default(), EPOCH)
 }
 
-/// Appends a batch, which is not durable yet.
+/// Appends a batch without making it durable.
 fn append(partition: &mut Partition, batch: &[u8]) {
     let mut batch = batch.to_vec();
     stamp(&mut batch, partition.end(), EPOCH);
@@ -61,11 +61,12 @@ fn end(partition: &mut Partition, marker: Marker) {
     append(partition, &marker.encode(TimestampMs(0)));
 }
 
-/// The offsets of the batches with records that a reader gets from `offset` on, and the first offsets that it is told to be aborted.
+/// Returns the offsets of the non-empty batches that a reader gets from `offset` on, and the first offsets of the aborted transactions
+/// reported to it.
 fn shown(partition: &Partition, isolation: Isolation, offset: i64) -> (Vec<i64>, Vec<i64>) {
     let mut pieces = Vec::new();
     partition.read_records(Offset(offset), usize::MAX, true, &mut pieces).unwrap();
-    // In one piece, as out of a segment.
+    // As one contiguous slice, like data read from a segment.
     let mut pieces = vec![Bytes::from(pieces.concat())];
     let aborted = partition.isolate(isolation, &mut pieces);
     let bytes = pieces.concat();
@@ -121,7 +122,7 @@ fn nothing_that_comes_late_opens_or_ends_a_transaction() {
     let abort = marker(1, 0, false, at(1, 11));
     end(&mut partition, abort);
     assert_eq!(check(&partition, 0, Some(at(1, 10))), Err(Reason::NotEnrolled));
-    // The next transaction has the same epoch, in the older protocol.
+    // In the older protocol, the next transaction has the same epoch.
     assert_eq!(check(&partition, 0, Some(at(1, 12))), Ok(()));
     append(&mut partition, &records(Some(1), 0));
     assert_eq!(check(&partition, 0, None), Ok(()));
@@ -149,7 +150,7 @@ fn an_operator_ends_only_what_is_open() {
     assert_eq!((partition.transactions().open().count(), partition.transactions().aborted_count()), (0, 1));
 }
 
-/// A partition in which producers have appended a record, or have ended their transactions so.
+/// Builds a partition from steps, in each of which a producer appends a record or ends its transaction with the given outcome.
 fn of(steps: &[(i64, Option<bool>)]) -> Partition {
     let mut partition = empty();
     for (step, &(producer, ends)) in (0..).zip(steps) {
@@ -166,7 +167,7 @@ fn known(partition: &Partition) -> (Offset, TransactionsState) {
     (partition.stable_end(), partition.transactions().snapshot(partition.end()))
 }
 
-/// Settles the batches below `end`, and gives the state that says so.
+/// Flushes the batches below `end`, and returns the state that records this.
 fn settle(partition: &mut Partition, end: usize) -> PartitionState {
     let (base, end, created) = (Offset::ZERO, Offset(end as i64), TimestampMs(0));
     if end > base {
@@ -181,7 +182,7 @@ fn settle(partition: &mut Partition, end: usize) -> PartitionState {
         });
     }
     partition.state_logging(LogPlace::default());
-    // Its batches have no sequences that fit.
+    // Drop the producer state, because these batches have no valid sequence numbers.
     PartitionState::decode(&PartitionState { producers: Vec::new(), ..partition.state() }.encode()).unwrap()
 }
 
@@ -200,7 +201,7 @@ proptest! {
         let batches: Vec<Bytes> = whole.tail().batches().map(|batch| batch.bytes.clone()).collect();
         let state = settle(&mut whole, settled);
 
-        // The state stands in the log behind some of the batches that it does not cover.
+        // The state is logged after some of the batches that it does not cover.
         let mut replayed = empty();
         for (place, batch) in batches.iter().map(Some).chain([None]).enumerate() {
             if place == later {
@@ -212,7 +213,7 @@ proptest! {
         }
         prop_assert_eq!(known(&replayed), known(&whole));
 
-        // Or the batches that it covers are gone from the log.
+        // Alternatively, the batches that the state covers are gone from the log.
         let mut recycled = empty();
         recycled.replayed_state(state, LogPlace::default());
         for batch in &batches[settled..] {

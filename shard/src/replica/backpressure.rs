@@ -83,7 +83,7 @@ mod tests {
     use crate::replica::testing::{ID, copy_on, follower, store};
     use crate::time::Mono;
 
-    /// Of a batch for which there is never room: more than the log holds.
+    /// The size of a batch that never fits: more than the log holds.
     const TOO_MANY_BYTES: usize = 2 << 30;
 
     /// A position in the first epoch.
@@ -91,14 +91,14 @@ mod tests {
         Position { epoch: LeaderEpoch(1), offset: Offset(offset) }
     }
 
-    /// What stands behind `previous`, as the leader tells it.
+    /// Builds a leader's append of the entries after `previous`.
     fn append(previous: Position, entries: Vec<Entry>, [high_watermark, log_start]: [i64; 2]) -> Body {
         let (high_watermark, log_start) = (Offset(high_watermark), Offset(log_start));
         let forgotten_upto = Offset::ZERO;
         Body::Append(Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto })
     }
 
-    /// What the copy says when it hears this from that `node`, in `epoch`.
+    /// Delivers a message from `node` in `epoch` and returns the replica's response.
     fn hear(
         (store, replicas): &mut (Store, Replicas),
         (node, epoch): (u32, i32),
@@ -110,7 +110,7 @@ mod tests {
         replicas.poll_message(store).map(|(_, message)| message.body)
     }
 
-    /// A copy on node 1 that has 9 records of node 2, and no room for the next.
+    /// Creates a replica on node 1 that has 9 records from node 2 and no capacity for the next.
     fn without_room() -> (Store, Replicas) {
         let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
         assert_eq!(copy.1.poll_message(&copy.0), None, "nothing is durable");
@@ -136,7 +136,7 @@ mod tests {
         let Role::Follower(following) = &mut copy.1.copies.get_mut(&ID).unwrap().role else {
             panic!("it follows")
         };
-        // So nothing is on its way to the disk.
+        // Ensures that no write to the disk is pending.
         following.proven = Position::default();
         let Body::Append(asked) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
         let asked = Body::Append(Append { round: 1, ..asked });

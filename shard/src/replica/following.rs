@@ -392,7 +392,7 @@ mod tests {
         let voters = Voters(vec![me, leader]);
         let (mut store, mut replicas) = (store(64 << 20), Replicas::new(me.node, 1));
         store.create_replica(id);
-        // Both have a record of the epoch before, and have lost that it was committed.
+        // Both replicas have a record of the previous epoch, but no longer know that it was committed.
         store.begin_epoch(id, LeaderEpoch(1), voters.clone(), true).unwrap();
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(0), None, Some(b"a topic"), &[]);

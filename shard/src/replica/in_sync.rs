@@ -152,7 +152,7 @@ mod tests {
         assert!(!pace.lags(at(5), Offset(0), Offset(9), IN_SYNC_LAG_MAX), "it has begun just now");
         assert!(pace.lags(at(6), Offset(0), Offset(9), IN_SYNC_LAG_MAX));
         assert!(!pace.lags(at(60), Offset(9), Offset(9), IN_SYNC_LAG_MAX), "nothing is lacking");
-        // Always one second behind a log that grows.
+        // The replica stays one second behind a growing log.
         for second in 10..40 {
             pace.handle_matched(at(second), Offset(second as i64 - 1), Offset(second as i64));
             assert!(

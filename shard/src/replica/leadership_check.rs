@@ -125,7 +125,7 @@ mod tests {
 
     const EPOCH: LeaderEpoch = LeaderEpoch(2);
 
-    /// Node 1, which leads three copies and hears node 2. That has all there is.
+    /// Node 1, the leader of three replicas. It is in contact with node 2, which is fully caught up.
     struct Leader(Store, Replicas);
 
     impl Leader {
@@ -144,7 +144,7 @@ mod tests {
             leader
         }
 
-        /// The round of the last append that it sends now.
+        /// Returns the round of the last append that the leader sends at `now`.
         fn asks(&mut self, now: Mono) -> Option<u32> {
             let Self(store, replicas) = self;
             replicas.feed_followers::<()>(now, store, &mut Vec::new());

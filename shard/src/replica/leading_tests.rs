@@ -1,4 +1,4 @@
-//! What a leader makes of the answers of one follower.
+//! Tests of how a leader handles the responses of one follower.
 
 use ringmain_wal::state::Voters;
 use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
@@ -85,7 +85,7 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
 fn known_lag_of_a_catching_up_replica_shrinks() {
     let other = copy_on(2);
     let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), other]), 9);
-    // It leads since, and the other one has nothing any more.
+    // This replica has since become leader, and the other one has lost all its data.
     let newer = LeaderEpoch(2);
     let copy = replicas.copies.get_mut(&ID).unwrap();
     copy.epoch = newer;
@@ -127,7 +127,7 @@ fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
 fn follower_waiting_for_old_records_learns_immediately_that_they_exist() {
     let (mut store, id) = (store(8 << 20), PartitionId::new(TopicId([1; 16]), PartitionIndex(0)));
     store.create_replica(id);
-    // Nothing before that is in memory.
+    // No earlier records are in memory.
     let (_, state) = store.partition(id).unwrap().beginning(Offset(5));
     store.restart::<()>(id, state, &mut Vec::new()).unwrap();
     let partition = store.partition(id).unwrap();

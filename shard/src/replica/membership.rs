@@ -214,7 +214,7 @@ mod tests {
         let [me, other, learner] = copies;
         let (store, mut replicas) = follower(now, &Voters(vec![me, other]), 9_000);
 
-        // It leads since. The learner has 4,000 records by now, and said so when there were `end`.
+        // This replica has since become leader. The learner has 4,000 records, and reported that when the log ended at `end`.
         replicas.looked_at = now;
         let mut next_voters = |end| {
             let mut leading = Leading::new([other, learner].into_iter(), Position::default(), now);

@@ -154,7 +154,7 @@ mod tests {
         };
         replicas.poll_timers(now, &mut store);
         assert_eq!(standing(&replicas), ELECTIONS_MAX);
-        // These are decided.
+        // These elections end.
         (0..2 * ELECTIONS_MAX).for_each(|index| replicas.elections.end(id(index)));
         replicas.poll_timers(now, &mut store);
         assert_eq!(standing(&replicas), 2 * ELECTIONS_MAX);

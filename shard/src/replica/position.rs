@@ -90,11 +90,11 @@ mod tests {
 
     use super::*;
 
-    /// An entry of a log, as the functions above never see it.
+    /// A log entry in the model. The functions above never see individual entries.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
     enum Entry {
         Start(i32),
-        /// A record, and its epoch.
+        /// A record with its epoch.
         Record(i32),
     }
 
@@ -107,7 +107,8 @@ mod tests {
         Position { epoch: LeaderEpoch(epoch), offset: Offset(records) }
     }
 
-    /// Lengths that leave this position before them: where several do, the entries between are nothing but the same.
+    /// Returns the longest log prefix that ends at position `wanted`. If several prefixes do, the entries between them do not change the
+    /// position.
     fn find(log: &[Entry], wanted: Position) -> Option<usize> {
         (0..=log.len()).rev().find(|&length| position(&log[..length]) == wanted)
     }
@@ -132,7 +133,7 @@ mod tests {
         }
     }
 
-    /// A log of some epochs with some records each.
+    /// Builds a log from pairs of epoch and record count.
     fn log(epochs: &[(i32, usize)]) -> Vec<Entry> {
         let entries = |&(epoch, records): &(i32, usize)| {
             core::iter::once(Entry::Start(epoch)).chain(core::iter::repeat_n(Entry::Record(epoch), records))
@@ -173,7 +174,7 @@ mod tests {
             let largest = (dropped..=log.len()).map(|length| position(&log[..length])).rfind(|&own| own <= asked);
             let expected = largest.unwrap_or(position(&log[..dropped]));
             let answer = table.shape().at_most(asked);
-            // Records of an epoch behind the offset that was asked for are not beyond its epoch.
+            // Records of an epoch that lie after the requested offset are still not beyond the requested epoch.
             prop_assert!(answer >= expected && table.shape().holds(answer), "{answer:?} for {expected:?}");
             prop_assert!(answer <= asked || answer == table.start);
         }
@@ -184,7 +185,7 @@ mod tests {
         ) {
             let base = common.iter().map(|row| row.0).max().unwrap_or(0);
             let longer = |more: &[(i32, usize)], odd: i32| {
-                // No epoch has two leaders, so epochs behind the common part are not the same.
+                // No epoch has two leaders, so the epochs after the common prefix differ.
                 let more: Vec<_> = more.iter().map(|&(epoch, records)| (base + 2 * epoch + odd, records)).collect();
                 [log(&common), log(&more)].concat()
             };

@@ -1,4 +1,4 @@
-//! A store without a disk, for tests of what copies do with it.
+//! A store without a disk, for testing how replicas use it.
 
 use bytes::Bytes;
 use ringmain_wal::commit::GroupCommitConfig;
@@ -16,15 +16,15 @@ use super::Replicas;
 use super::message::{Append, Body, Entry, Message};
 use super::position::Position;
 
-/// A partition.
+/// The test partition.
 pub(super) const ID: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
 
-/// Its copy on that node.
+/// Returns the id of the test partition's replica on `node`.
 pub(super) const fn copy_on(node: u32) -> ReplicaId {
     ReplicaId { node: NodeId(node), copy: 1 }
 }
 
-/// The copy on node 1. It has so many records from node 2, which leads in the first epoch; nothing of that is durable.
+/// Creates the replica on node 1, with `records` records from node 2, the leader of the first epoch. None of them is durable.
 pub(super) fn follower(now: Mono, voters: &Voters, records: i64) -> (Store, Replicas) {
     let (mut store, mut replicas) = (store(1 << 20), Replicas::new(NodeId(1), 1));
     store.create_replica(ID);
@@ -45,7 +45,7 @@ pub(super) fn follower(now: Mono, voters: &Voters, records: i64) -> (Store, Repl
     (store, replicas)
 }
 
-/// With so much memory, and a new log.
+/// Creates a store with `memory_bytes` of memory and a new log.
 pub(super) fn store(memory_bytes: usize) -> Store {
     let commit = GroupCommitConfig::new(Generation(1), LogId(0), LogSalt(7));
     let config = StoreConfig {

@@ -255,7 +255,7 @@ mod tests {
         connections.insert(any_descriptor(), Party::Client)
     }
 
-    /// Ends `id`, which nothing is under way on.
+    /// Closes connection `id`, which has no operation in flight.
     fn end(connections: &mut Connections, id: ConnectionId) {
         connections.get(id).phase = Phase::Closing;
         connections.settle(id);

@@ -208,7 +208,7 @@ mod tests {
         SocketAddr::from(([127, 0, 0, last], 7))
     }
 
-    /// A dial of a name with two addresses that has 100 units of time.
+    /// Creates a dial of a name that resolved to two addresses, with a timeout of 100 time units.
     fn resolved() -> Dials {
         let mut dials = Dials::default();
         dials.insert_named(DIAL, "peer".to_owned(), 7, Mono(100));

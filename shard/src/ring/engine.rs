@@ -97,7 +97,7 @@ mod tests {
     use crate::ring::pacing::{PIECE_BYTES, TURN_BYTES};
     use crate::ring::uring::Uring;
 
-    /// Pieces that a turn has room for.
+    /// Number of chunks that fit in one iteration.
     const PIECES: usize = TURN_BYTES / PIECE_BYTES;
 
     fn connection(slot: u32) -> ConnectionId {
@@ -115,7 +115,7 @@ mod tests {
         engine.start(Operation::Send { connection, socket, outgoing })
     }
 
-    /// What has completed, with its result.
+    /// Returns the completed operations with their results.
     fn completed(engine: &mut impl Engine) -> Vec<(OperationId, Result<usize, i32>)> {
         let mut completed = Vec::new();
         while let Some(Completion { token, result, .. }) = engine.completion() {

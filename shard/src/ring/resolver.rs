@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_name_that_leads_nowhere_is_told_with_the_reason() {
-        // Refused by the resolver itself, which asks nobody.
+        // The resolver rejects this name itself, without querying a name server.
         let error = addresses_of("no name at all").expect_err("it has blanks");
         assert!(error.to_string().starts_with("the name no name at all leads to no address: "), "{error}");
     }

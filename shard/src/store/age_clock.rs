@@ -59,7 +59,7 @@ mod tests {
         Now { mono: Mono(mono_ms.unsigned_abs() * 1_000_000), wall: TimestampMs(wall_ms) }
     }
 
-    /// What it says when the steady clock and the wall clock say these milliseconds.
+    /// Returns the age clock's reading for the given monotonic and wall clock times, in milliseconds.
     fn read(clock: &mut AgeClock, mono_ms: i64, wall_ms: i64) -> i64 {
         clock.read(at(mono_ms, wall_ms)).get()
     }
@@ -97,7 +97,7 @@ mod tests {
         let mut clock = AgeClock::default();
         clock.set_last_seen(TimestampMs(1_000 * HOUR_MS));
         assert_eq!(read(&mut clock, 0, 2_000 * HOUR_MS), 1_000 * HOUR_MS);
-        // A host that forgets the time while it is off, until a time service tells it.
+        // A host that loses the time while it is off, until a time service sets it.
         let mut clock = AgeClock::default();
         clock.set_last_seen(TimestampMs(1_000 * HOUR_MS));
         assert_eq!(read(&mut clock, 0, 0), 0);

@@ -425,7 +425,7 @@ mod tests {
 
     const FILE: PrepareFile = PrepareFile { number: 1, bytes: 16 * 4096 };
 
-    /// Ends the operation under way; gives the next one.
+    /// Completes the pending operation and returns the next one.
     fn end(preparation: &mut Preparation, result: Result<FileOutcome, FileError>) -> Option<FileOperation> {
         let mut effects: Effects<()> = Vec::new();
         assert_eq!(preparation.handle_step(Mono(0), result, &mut effects), Ok(None));
@@ -475,7 +475,7 @@ mod tests {
         assert_eq!(end(&mut preparation, Ok(FileOutcome::Done)), Some(renamed));
         let synced = FileOperation::SyncDirectory { path: "logs".to_owned() };
         assert_eq!(end(&mut preparation, Ok(FileOutcome::Done)), Some(synced));
-        // Whatever goes wrong from here on concerns the new name.
+        // From here on, any failure concerns the new name.
         let removed = FileOperation::Remove { path: "logs/1".to_owned() };
         assert_eq!(end(&mut preparation, Err(FileError::Exhausted)), Some(removed));
     }

@@ -69,7 +69,7 @@ impl Store {
 mod tests {
     use super::*;
 
-    /// The verdicts after each of so many writes of so many bytes, which take so many of every 10 ms.
+    /// Performs `writes` writes of `bytes` each, one every 10 ms and taking `taken_ms`. Returns the verdict after each.
     fn verdicts(pauses: &mut Pauses, now: &mut Mono, writes: usize, bytes: u64, taken_ms: u64) -> Vec<bool> {
         let mut write = |_| {
             pauses.note(*now, bytes);

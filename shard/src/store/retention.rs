@@ -194,15 +194,16 @@ mod tests {
     use crate::partition::tail::LogPlace;
     use crate::partition::testing::{batch, header};
 
-    /// When what lies in the log came.
+    /// The arrival time of the records in the log.
     const ARRIVED: i64 = 700;
 
-    /// Two segments of two records each, the newer one of time 2,000, and two records in the log of time 1,001.
+    /// Builds a partition with two segments of two records each, the newer with timestamp 2,000, and two records in the log with timestamp
+    /// 1,001.
     fn partition() -> Partition {
         partition_with([1_000, 2_000], TimestampMs(1_001))
     }
 
-    /// The same with other times; the segments were made at 500.
+    /// Builds the test partition with the given timestamps. The segments were created at time 500.
     fn partition_with(segments: [i64; 2], in_log: TimestampMs) -> Partition {
         let mut partition = Partition::new(PartitionId::default(), LeaderEpoch(1));
         for number in 0..3 {

@@ -1,4 +1,4 @@
-//! Computations beside the loop: the loop serves meanwhile, and hears what came of them.
+//! Tests of computations off the event loop: the loop keeps serving and receives their results.
 
 use std::io::{Read, Write};
 use std::sync::mpsc;
@@ -10,7 +10,7 @@ use ringmain_shard::event::{ConnectionId, Event, Received};
 
 use crate::harness::{Reacting, Running, TIMEOUT};
 
-/// Asked for `?`, it answers with what a computation gives that ends only when a later client sends `!`.
+/// The host responds to `?` with the result of a computation that ends only when a later client sends `!`.
 #[test]
 pub(crate) fn clients_are_served_while_something_is_computed() {
     let (end, ends) = mpsc::channel::<u8>();

@@ -1,4 +1,4 @@
-//! Connections that a host asks for: made, refused, never answered, and used as accepted ones are.
+//! Tests of outgoing connections: established, refused, timed out, and used like accepted ones.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -12,15 +12,15 @@ use socket2::{Domain, Socket, Type};
 
 use crate::harness::{Reacting, Running, TIMEOUT};
 
-/// What came of a dial: who answered with what, or why nobody did.
+/// The outcome of a dial: the peer's response, or the error.
 type Outcome = (DialToken, Result<Vec<u8>, DialError>);
 
-/// Dials `address`, says hello to whoever answers, and tells what comes back.
+/// Dials `address`, sends a hello, and reports the response.
 fn dial(address: String, within: Duration) -> (Running, Receiver<Outcome>) {
     let (tell, told) = mpsc::channel();
     let mut dialled = DialToken(0);
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
-        // Whoever connects sets it going, each a dial of its own.
+        // Each incoming connection triggers one dial.
         Event::Accepted { .. } => {
             dialled.0 += 1;
             effects.push(Effect::Connect { dial: dialled, address: address.clone(), within });
@@ -49,7 +49,7 @@ fn listener() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// A socket that listens and never answers, for as long as both are open: as many wait there as it has room for.
+/// Returns a listener that never responds as long as both sockets are open, because its backlog is full.
 fn silent() -> ([Socket; 2], SocketAddr) {
     let socket = || Socket::new(Domain::IPV4, Type::STREAM, None).expect("descriptors are left");
     let (silent, waiting) = (socket(), socket());
@@ -60,7 +60,7 @@ fn silent() -> ([Socket; 2], SocketAddr) {
     ([silent, waiting], address)
 }
 
-/// Answers one hello.
+/// Responds to one hello.
 fn answer(listener: &TcpListener) {
     let (mut stream, _) = listener.accept().expect("dialled");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
@@ -73,7 +73,7 @@ fn answer(listener: &TcpListener) {
 #[test]
 pub(crate) fn a_connection_that_was_asked_for_is_as_one_that_was_accepted() {
     let (listener, address) = listener();
-    // A name of both kinds of addresses, one of which nobody listens on.
+    // A name with both IPv4 and IPv6 addresses, only one of which has a listener.
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
         let (running, told) = dial(address, TIMEOUT);
         answer(&listener);

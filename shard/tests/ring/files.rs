@@ -1,4 +1,4 @@
-//! Files: what is written, synced, read and refused.
+//! Tests of file operations: writes, syncs, reads and errors.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,13 +21,13 @@ const FILE: FileId = FileId(7);
 
 type Outcome = Result<FileOutcome, FileError>;
 
-/// Works through batches of operations, each batch at once and after the one before, and tells the outcomes of all.
+/// A host that runs batches of operations in sequence, each batch concurrently, and reports all outcomes.
 struct Batches {
     waiting: std::vec::IntoIter<Vec<FileOperation>>,
     under_way: usize,
     outcomes: BTreeMap<FileToken, Outcome>,
     tell: mpsc::Sender<Vec<Outcome>>,
-    /// Stops with the last batch just started.
+    /// Whether to stop right after starting the last batch.
     stop_early: bool,
 }
 
@@ -88,12 +88,12 @@ fn start(
         stop_early: false,
     };
     let running = Running::start_in(directory, host, |config| config.direct_io &= direct_io);
-    // The first connection sets it going.
+    // The first connection starts the operations.
     drop(running.connect());
     (running, told)
 }
 
-/// Outcomes of `batches` below `directory`, and nothing left open.
+/// Runs `batches` in `directory`, checks that nothing is left open, and returns the outcomes.
 fn outcomes(directory: tempfile::TempDir, batches: Vec<Vec<FileOperation>>, direct_io: bool) -> Vec<Outcome> {
     let (running, told) = start(directory, batches, direct_io);
     let outcomes = told.recv_timeout(TIMEOUT).expect("all batches end");
@@ -151,7 +151,7 @@ fn failed(errno: i32) -> Outcome {
     Err(FileError::Failed(errno))
 }
 
-/// What a read gave.
+/// Returns the bytes of a read's outcome.
 fn bytes_of(outcome: &Outcome) -> &[u8] {
     match outcome {
         Ok(FileOutcome::Read(bytes)) => bytes,
@@ -316,7 +316,7 @@ fn a_file_grows_by_deferred_writes_while_it_is_read() {
         bytes: aligned(2, fill),
         sync: WriteSync::Deferred,
     };
-    // Each write repeats the last block of the one before, as settling does.
+    // Each write repeats the last block of the previous one, as flushing does.
     let mut batches = vec![vec![open("segment", OpenMode::Replace)], vec![deferred(0, 7)]];
     batches.extend((1..9).map(|block| vec![deferred(block, 7), read(block - 1, 2), read(block, 1)]));
     batches.push(vec![FileOperation::Sync { file: FILE }, read(0, 16)]);
@@ -334,7 +334,7 @@ fn a_file_grows_by_deferred_writes_while_it_is_read() {
 #[test]
 fn a_read_that_the_device_fails_says_so() {
     let directory = directory();
-    // Nothing is mapped at address 0, which the kernel reports as it does a broken device.
+    // Nothing is mapped at address 0, which the kernel reports like a device failure.
     std::os::unix::fs::symlink("/proc/self/mem", directory.path().join("broken")).expect("writable");
     let batches = vec![vec![open("broken", OpenMode::Read)], vec![read(0, 1)], vec![CLOSE]];
     assert_eq!(outcomes(directory, batches, false), [done(), failed(libc::EIO), done()]);
@@ -358,7 +358,7 @@ fn a_full_disk_is_told_as_such() {
     assert_eq!(outcomes[1], Err(FileError::Full));
 }
 
-/// The flags of the open file at `path`, as the kernel tells them.
+/// Returns the flags of the open file at `path`, as the kernel reports them.
 fn open_flags(path: &Path) -> i32 {
     for entry in fs::read_dir("/proc/self/fd").expect("mounted") {
         let entry = entry.expect("readable");

@@ -1,4 +1,4 @@
-//! Runs loops on threads of their own, and hosts that the tests have in common.
+//! Runs event loops on their own threads, and provides the hosts that the tests share.
 
 use std::convert::Infallible;
 use std::net::{SocketAddr, TcpStream};
@@ -19,10 +19,10 @@ use ringmain_shard::ring::{
 use ringmain_shard::time::{Mono, Now};
 use tempfile::TempDir;
 
-/// Nothing in these tests takes longer unless it is broken.
+/// Nothing in these tests takes this long unless it is broken.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A directory on the disk that the build is on; `/tmp` may be memory.
+/// Creates a directory on the disk that holds the build, because `/tmp` may be in memory.
 pub(crate) fn directory() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the target directory is writable")
 }
@@ -42,7 +42,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// Runs `host`, with the configuration as `adjust` leaves it, and returns when it listens.
+    /// Runs `host` with the configuration modified by `adjust`, and returns once it listens.
     pub(crate) fn start<H>(host: H, adjust: impl FnOnce(&mut RingConfig)) -> Self
     where
         H: Host + Send + 'static,
@@ -81,18 +81,18 @@ impl Running {
         stream
     }
 
-    /// Asks for the end.
+    /// Requests a shutdown and waits for it.
     pub(crate) fn shut_down(self) -> Ended {
         self.doorbell.request_shutdown();
         self.join_and(|ended, _| ended)
     }
 
-    /// Waits for an end that its host brings about by a panic.
+    /// Waits for the event loop to end with a panic of its host.
     pub(crate) fn join_panic(self) {
         assert!(self.thread.join().is_err(), "the host panics");
     }
 
-    /// Waits for an end that comes by itself, and looks at the data directory before it is removed.
+    /// Waits for the event loop to end on its own, and calls `look` on the data directory before it is removed.
     pub(crate) fn join_and<T>(self, look: impl FnOnce(Ended, &Path) -> T) -> T {
         let ended = self.thread.join().expect("the loop does not panic").expect("the loop does not fail");
         look(ended, self.directory.path())
@@ -102,7 +102,7 @@ impl Running {
 /// A host made of one function. Stops when asked to shut down.
 pub(crate) struct Reacting<F> {
     react: F,
-    /// When to stop by itself, counted from the first turn.
+    /// When to stop automatically, measured from the first iteration.
     pub(crate) stop_after: Option<Duration>,
     deadline: Option<Mono>,
 }

@@ -1,4 +1,4 @@
-//! Shards that talk and sleep.
+//! Tests of shards that exchange messages and sleep.
 
 use std::convert::Infallible;
 use std::thread;
@@ -14,15 +14,15 @@ use ringmain_wire::ids::ShardId;
 
 use crate::harness::{TIMEOUT, config, directory};
 
-/// Answers each number with the next one, until `last`.
+/// A host that responds to each number with the next one, up to `last`.
 struct Player {
     shard: ShardId,
     other: ShardId,
-    /// Balls to be served.
+    /// Number of balls to serve.
     serves: u64,
-    /// Ends the game.
+    /// The number that ends the game.
     last: u64,
-    /// When mail came last.
+    /// When the last message arrived.
     heard: Mono,
 }
 

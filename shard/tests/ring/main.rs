@@ -1,4 +1,4 @@
-//! The ring loop over real sockets, real files and real threads.
+//! Tests of the event loop with real sockets, files and threads.
 
 mod computing;
 mod dialling;
@@ -8,5 +8,5 @@ mod mail;
 mod network;
 mod start;
 
-/// What all loops of these tests stand on. `../ring_epoll.rs` runs them with the other one.
+/// The driver of all event loops in these tests. `../ring_epoll.rs` runs them with the other driver.
 const DRIVER: ringmain_shard::ring::Driver = ringmain_shard::ring::Driver::Uring;

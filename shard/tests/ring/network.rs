@@ -1,4 +1,4 @@
-//! Connections: bytes in and out, and every way in which they end.
+//! Tests of connections: sending, receiving, and every way in which they end.
 
 #![expect(
     clippy::disallowed_methods,
@@ -20,10 +20,10 @@ use ringmain_shard::time::{Mono, Now};
 
 use crate::harness::{Reacting, Running, TIMEOUT, echo};
 
-/// Long enough for anything wrong to happen.
+/// Long enough for any misbehaviour to show.
 const WHILE: Duration = Duration::from_millis(200);
 
-/// Bytes that differ from place to place, so that a mix-up shows.
+/// Returns bytes that vary by position, so that a mix-up is detected.
 fn pattern(length: usize, seed: usize) -> Vec<u8> {
     (0..length).map(|place| (place / 251 + place * 7 + seed) as u8).collect()
 }
@@ -50,11 +50,11 @@ pub(crate) fn an_echo_takes_two_enters_and_idleness_none() {
     }
     thread::sleep(WHILE);
     let counters = running.shut_down().counters;
-    // Accept, first receive, shutdown and the end take a few more.
+    // The accept, the first receive, the shutdown and the exit need a few more.
     assert!(counters.enters <= 2 * rounds + 10, "{counters:?}");
 }
 
-/// Cannot tell how long to sleep while something that it sends has not left.
+/// A host that panics if it is asked for its deadline while a send is still pending.
 struct Hurried<H> {
     host: H,
     is_sending: bool,
@@ -89,7 +89,7 @@ fn answers_leave_before_it_is_known_how_long_to_sleep() {
     running.shut_down();
 }
 
-/// Goes on with a turn only when the client has what was sent in it.
+/// A host that continues an iteration only when the client has received what was sent in it.
 struct Patient<H> {
     host: H,
     is_sending: bool,
@@ -184,7 +184,7 @@ fn receives_that_find_no_buffer_are_not_lost() {
     });
     let running = Running::start(host, |config| config.receive_buffers = 2);
     let mut streams: Vec<_> = (0..32).map(|_| running.connect()).collect();
-    // While the host stands still, bytes arrive on all the others.
+    // While the host is blocked, bytes arrive on all other connections.
     thread::sleep(WHILE);
     for (number, stream) in streams.iter_mut().enumerate() {
         stream.write_all(&pattern(100, number)).expect("open");
@@ -197,12 +197,12 @@ fn receives_that_find_no_buffer_are_not_lost() {
         assert_eq!(back, pattern(100, number));
     }
     let counters = running.shut_down().counters;
-    // Without io_uring one buffer serves all, one after the other.
+    // Without io_uring, one buffer serves all connections in turn.
     let is_short = crate::DRIVER == Driver::Uring;
     assert_eq!(counters.receives_without_buffer > 0, is_short, "{counters:?}");
 }
 
-/// Gathers frames of a fixed length in one buffer each, and sends them back in segments of 1,000 bytes.
+/// Collects each fixed-length frame in one buffer, and sends it back in segments of 1,000 bytes.
 fn reframe(length: usize) -> impl FnMut(Event<'_, ()>, &mut Effects<()>) {
     move |event, effects| match event {
         Event::Accepted { connection, .. } => {
@@ -274,7 +274,7 @@ fn a_peer_that_sends_no_more_still_gets_everything() {
     running.shut_down();
 }
 
-/// What a [`flood`] tells.
+/// The events that a [`flood`] reports.
 #[derive(Debug, PartialEq, Eq)]
 enum Flood {
     Sent(usize),
@@ -283,7 +283,7 @@ enum Flood {
 
 const FLOOD_SEGMENTS: usize = 64;
 
-/// Sends 64 MiB to whoever connects, with a receive under way, and closes at once if `close`.
+/// Sends 64 MiB to each client with a receive pending, and closes immediately if `close` is set.
 fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &mut Effects<()>) {
     let segment = Bytes::from(pattern(1 << 20, 9));
     move |event, effects| match event {
@@ -337,7 +337,7 @@ fn a_reset_during_a_send_gives_the_segments_back() {
     let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
     let stream = running.connect();
     thread::sleep(Duration::from_millis(50));
-    // Bytes that were never read make this a reset.
+    // Closing with unread bytes causes a reset.
     drop(stream);
     assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
     assert!(told.recv_timeout(WHILE).is_err(), "closed is the last event");
@@ -441,7 +441,7 @@ fn what_was_asked_of_a_connection_that_failed_meanwhile_comes_back() {
     let victim = running.connect();
     let mut other = running.connect();
     let mut third = running.connect();
-    // While the host stands still, one connection fails and another gives it a reason to send there.
+    // While the host is blocked, one connection fails and another makes the host send on it.
     thread::sleep(WHILE);
     other.write_all(b"wait").expect("open");
     thread::sleep(WHILE);
@@ -462,7 +462,7 @@ fn a_host_that_panics_takes_only_its_own_loop_down() {
         echo(event, effects);
     });
     let running = Running::start(host, |_| ());
-    // The kernel holds receives, an accept and a read while everything around them goes away.
+    // The kernel still holds receives, an accept and a read while everything around them is dropped.
     let mut streams: Vec<_> = (0..8).map(|_| running.connect()).collect();
     for stream in &mut streams {
         expect_echo(stream, b"hello");

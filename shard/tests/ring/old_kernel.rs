@@ -1,4 +1,4 @@
-//! The loop on a kernel that knows none of the newer system calls.
+//! Tests the event loop on a kernel without any of the newer system calls.
 
 use std::io;
 use std::ops::Range;
@@ -6,12 +6,12 @@ use std::thread;
 
 use seccompiler::{BpfProgram, SeccompAction, SeccompFilter, TargetArch, apply_filter};
 
-/// What came to x86-64 after Linux 4.4, from `copy_file_range` on, with room for what is yet to come.
+/// The system calls added to x86-64 after Linux 4.4, from `copy_file_range` on, with a margin for future ones.
 const NEWER_CALLS: Range<i64> = 326..512;
-/// `rseq`: the C library found it when this process started, and ends the process where a new thread is refused it.
+/// `rseq`: the C library detected it at process start, and aborts the process if it is denied to a new thread.
 const FOUND_BEFORE: i64 = 334;
 
-/// For this thread, and for all that it starts from now on.
+/// Blocks the newer system calls for this thread and all threads it starts from now on.
 fn forget_newer_calls() -> io::Result<()> {
     let refused = NEWER_CALLS.filter(|&call| call != FOUND_BEFORE);
     let rules = refused.map(|call| (call, Vec::new())).collect();

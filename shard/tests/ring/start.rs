@@ -1,4 +1,4 @@
-//! How loops begin, and how they do not.
+//! Tests of event loop startup and its failures.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -16,7 +16,7 @@ use ringmain_shard::ring::{
 
 use crate::harness::{Reacting, TIMEOUT, config, directory, echo};
 
-/// A host that could not be made.
+/// The error of a host that could not be created.
 #[derive(Debug, PartialEq, Eq)]
 struct Unrecovered;
 
@@ -26,7 +26,7 @@ impl fmt::Display for Unrecovered {
     }
 }
 
-/// Parts of all shards of a node, and where they listen.
+/// Returns the parts of all shards of a node, and their listening address.
 fn node(directory: &std::path::Path, shards: usize) -> (Vec<ShardParts<()>>, SocketAddr) {
     let sockets = BoundSocket::bind_shared(SocketAddr::from(([127, 0, 0, 1], 0)), shards).expect("free");
     let address = sockets[0].address();

@@ -1,7 +1,7 @@
 use super::*;
 use Operation::{All, Alter, Create, Describe, Read, Write};
 
-/// `allow ann read topic orders`, with `orders*` for a beginning, and an address at the end.
+/// Parses an ACL such as `allow ann read topic orders`, with `orders*` for a prefix and an optional address at the end.
 fn acl(words: &str) -> Acl {
     let words: Vec<&str> = words.split(' ').collect();
     let [verb, user, operation, kind, name, ..] = words[..] else { panic!("{words:?}") };
@@ -53,7 +53,7 @@ fn names_match_literally_by_prefix_or_by_wildcard() {
         check(&[&format!("allow ann read topic {name}")], "ann", Read, "orders", true);
     }
     check(&["allow ann read topic orders*"], "ann", Read, "order", false);
-    // A beginning may end within a letter of another name.
+    // A prefix length may fall inside a multi-byte character of another name.
     check(&["allow ann read topic é*"], "ann", Read, "aé", false);
     check(&["allow ann read topic ab*"], "ann", Read, "aé", false);
 }
@@ -64,7 +64,7 @@ fn deny_wins_regardless_of_specificity() {
         check(&["allow ann read topic orders", ban], "ann", Read, "orders", false);
     }
     check(&["allow ann all topic *", "deny ann write topic orders"], "ann", Read, "orders", true);
-    // A ban on writing hides nothing.
+    // Denying writes does not deny describing.
     check(&["allow ann all topic *", "deny ann write topic orders"], "ann", Describe, "orders", true);
 }
 

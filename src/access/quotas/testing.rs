@@ -2,7 +2,7 @@
 
 use super::{AlterQuota, Entity};
 
-/// A change, written as `user=ann client-id` for that user with the default client.
+/// Parses a quota change. The entity `user=ann client-id` means that user with the default client id.
 pub fn change(entity: &str, key: &str, value: Option<f64>) -> Result<AlterQuota, String> {
     let parts = entity.split_whitespace();
     let parts =

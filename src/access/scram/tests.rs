@@ -10,13 +10,13 @@ fn credentials(mechanism: Mechanism, password: &str) -> Credentials {
     Credentials::of_password(mechanism, password, salt, 4096).unwrap()
 }
 
-/// What the broker says last to a client that says these two things.
+/// Returns the broker's final message to a client that sends these two messages.
 fn log_in(credentials: Credentials, opening: &str, answer: &str) -> Result<String, Refusal> {
     let (challenge, _) = Opening::parse(opening.as_bytes())?.challenge(credentials, SERVER_NONCE);
     challenge.finish(answer.as_bytes())
 }
 
-/// The same of a client that does it right, with its password and a nonce.
+/// Returns the broker's final message to a correct client with the given password and nonce.
 fn client_logs_in(
     credentials: Credentials,
     user: &str,
@@ -102,7 +102,7 @@ fn a_user_that_does_not_exist_looks_like_one_with_another_password() {
         assert_ne!(ghost.salt(), invented("ghoul", b"secret").salt());
         assert_ne!(ghost.salt(), invented("ghost", b"public").salt(), "anybody could work it out");
         assert_eq!(ghost.iterations(), ITERATIONS_DEFAULT);
-        // Even who finds the keys does not get in.
+        // Even a client that finds the keys cannot log in.
         let (stored, _) = ghost.keys();
         assert!(!ghost.is_kept(stored));
     }

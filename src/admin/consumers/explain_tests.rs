@@ -26,7 +26,8 @@ fn standing(state: &str, members: &[&str]) -> GroupStatus {
     standing
 }
 
-/// A partition with `lag` unread records behind offset 100, whose group committed and whose records wait since then.
+/// Builds a partition with `lag` unread records after offset 100. The last commit is `committed_ms` old, and the records have waited
+/// `waits_ms`.
 fn share(partition: u32, lag: i64, member: Option<&str>, committed_ms: i64, waits_ms: i64) -> Share {
     Share {
         topic: "orders".to_owned(),
@@ -103,7 +104,7 @@ fn poison_record_is_shown_with_a_way_to_skip_it() {
     );
     assert!(findings[0].advice.contains("ringmain topic consume orders -p 3 --from 100 -n 1"));
     assert!(findings[0].advice.ends_with("ringmain group seek billing --topic orders -p 3 --to 101"));
-    // It commits: what waits is on its way.
+    // The consumer is committing, so the waiting records are being processed.
     stuck.shares[1] = share(3, 50, Some("a"), 4_000, 5_000);
     assert_eq!(codes(&stuck), ["well"]);
 }
@@ -121,7 +122,7 @@ fn lag_suggests_more_consumers_more_partitions_or_other_keys() {
     let findings = explain(&slow, NOW);
     assert_eq!(findings[0].code, "hot_partition");
     assert!(findings[0].what.ends_with("most of them are in orders/1"), "{}", findings[0].what);
-    // All have got as many records.
+    // All partitions have received the same number of records.
     for share in &mut slow.shares {
         let committed = Offset(1_000 - share.lag().unwrap());
         share.committed = Some((committed, ago(3_000)));

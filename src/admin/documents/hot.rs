@@ -270,7 +270,7 @@ mod tests {
         FrequentKey { head: Some(head.to_vec()), length: u32::try_from(head.len()).unwrap(), share }
     }
 
-    /// 100,000 records a second, each a batch, in one of 100 partitions on four shards.
+    /// Builds a load of 100,000 single-record batches per second on one of 100 partitions on four shards.
     fn sale(keys: Option<Vec<FrequentKey>>) -> BusyDocument {
         sale_at(4, "processor", keys)
     }

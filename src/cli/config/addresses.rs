@@ -87,7 +87,7 @@ mod tests {
                 .into_iter()
                 .all(|text| local(text).is_err())
         );
-        // What a file of the first release may say.
+        // Values that a configuration file of the first release may contain.
         for name in ["listen.kafka", "listen.http", "listen.rpc"] {
             let check = find(name).unwrap().check;
             assert_eq!((check(""), check("broker-1:9092")), (Ok(()), Ok(())), "{name}");

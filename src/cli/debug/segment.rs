@@ -364,7 +364,7 @@ mod tests {
 
     use super::*;
 
-    /// Batches of so many records each from offset 10 on, and where each begins.
+    /// Builds a segment from offset 10 on, with the given record count per batch. Returns its bytes and the position of each batch.
     fn segment(batches: &[u32]) -> (Vec<u8>, Vec<usize>) {
         let (mut bytes, mut starts, mut offset) = (Vec::new(), Vec::new(), 10);
         for &records in batches {
@@ -381,7 +381,7 @@ mod tests {
         (bytes, starts)
     }
 
-    /// What is printed of a segment with these bytes, and its damage.
+    /// Returns the lines printed for a segment with these bytes, and any damage found.
     fn printed(bytes: &[u8], format: Format) -> (Vec<String>, Option<Damage>) {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("00000000000000000010.log");

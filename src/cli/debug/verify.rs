@@ -263,7 +263,7 @@ mod tests {
 
     use super::*;
 
-    /// A directory that a broker was started on once.
+    /// Creates a data directory on which a broker has been started once.
     fn started() -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         let mut directory = DataDirectory::lock(root.path()).unwrap();
@@ -310,7 +310,7 @@ mod tests {
         assert!(format!("{failure:?}").contains("is damaged in 1 place\""), "{failure:?}");
     }
 
-    /// Whose reader has gone.
+    /// A writer whose reader has closed the pipe.
     struct Closed;
 
     impl Write for Closed {

@@ -307,7 +307,7 @@ mod tests {
             Seen::Elected(killed + ms(95)),
             Seen::Elected(killed + ms(90)),
         ];
-        // The first was answered before.
+        // The first acknowledgement predates the election.
         let acknowledged = [1, 120, 150].map(|after| killed + ms(after));
         let timeline = Timeline::of(killed, &seen, &acknowledged);
         let (message, document) = tell(NodeId(2), 4, &timeline, &Ledger::default());

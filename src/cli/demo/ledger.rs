@@ -185,7 +185,7 @@ mod tests {
 
     const AFTER: Duration = Duration::from_millis(30);
 
-    /// That many orders sent at once, and a moment after that.
+    /// Returns a ledger with `orders` orders sent at once, and an instant shortly afterwards.
     fn sent(orders: u64) -> (Ledger, Instant) {
         let (mut ledger, at) = (Ledger::default(), instant());
         (0..orders).for_each(|order| ledger.send(order, at));
@@ -197,7 +197,7 @@ mod tests {
         let (mut ledger, later) = sent(3);
         ledger.acknowledge(0, later);
         ledger.consume(0, later + AFTER);
-        // In the other order: a reader may see it first.
+        // In reverse order: a consumer may see the record before it is acknowledged.
         ledger.consume(1, later);
         ledger.acknowledge(1, later);
         ledger.acknowledge(2, later);

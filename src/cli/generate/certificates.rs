@@ -263,7 +263,7 @@ mod tests {
         certificates: CertificatesArguments,
     }
 
-    /// Whether each file was made anew, by name.
+    /// Runs the command. Returns each file's name and whether it was newly created.
     fn generate(out: &Path, line: &[&str], now: Moment) -> Result<Vec<(String, bool)>, Failure> {
         let out = ["certificates", "--out", out.to_str().expect("a path in UTF-8")];
         let arguments =

@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of these settings on a host of four cores.
+    /// Checks these settings on a host with four cores.
     fn check(settings: &[(&'static str, &str)]) -> Result<(), Failure> {
         let flags = settings.iter().map(|&(name, text)| (name, text.to_owned())).collect();
         let values = Values::resolve(&flags, std::iter::empty(), None).unwrap();
@@ -114,7 +114,7 @@ mod tests {
         ] {
             assert_eq!(check(&settings), Ok(()), "{settings:?}");
         }
-        // The defaults of the others give way.
+        // The default ports of the other listeners yield to an explicit one.
         assert_eq!(check(&[("listen.native", "127.0.0.1:8080")]), Ok(()));
         assert_eq!(check(&[("listen.native", "127.0.0.1:9092")]), Ok(()));
     }

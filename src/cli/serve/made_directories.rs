@@ -74,7 +74,7 @@ mod tests {
         made.remove_unused();
         assert!(data_dir.join("logs").exists() && data_dir.join("lock").exists());
 
-        // It was there before, however empty.
+        // The directory existed before, so it stays even though it is empty.
         let empty = root.path().join("empty");
         fs::create_dir(&empty).expect("a directory");
         let made = MadeDirectories::expect(&empty);

@@ -1,4 +1,4 @@
-//! What `serve` makes of its settings.
+//! Tests of how `serve` interprets its settings.
 
 use std::time::Duration;
 

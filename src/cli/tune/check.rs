@@ -212,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    /// A host with `discard`, a scheduler, and much that cannot be seen.
+    /// Returns the findings for a host with `discard`, an IO scheduler, and many settings that cannot be inspected.
     fn findings() -> Vec<Finding> {
         let scheduler = "/sys/block/vda/queue/scheduler".to_owned();
         check(&Capture {

@@ -187,7 +187,7 @@ mod tests {
         }
     }
 
-    /// Node 3 has not said it: it runs an older version.
+    /// Returns the nodes' drivers. Node 3 reports none, because it runs an older version.
     fn drivers() -> Vec<NodeDriver> {
         let of = |node, driver: &str, reason: &str| NodeDriver {
             node: NodeId(node),

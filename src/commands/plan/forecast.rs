@@ -228,7 +228,7 @@ mod tests {
         }
     }
 
-    /// Ten seconds of a node with half of its megabyte free.
+    /// Builds ten seconds of observations of a node with 1 MB of disk, half of it free.
     fn watched(appended_bytes: u64, sizes: &[(TopicId, u64, u64)]) -> Watched {
         let before =
             Look { topic_bytes: sizes.iter().map(|size| (size.0, size.1)).collect(), ..Look::default() };

@@ -1,4 +1,4 @@
-//! A coordinator with a log that fails, partitions that do not answer, and successors.
+//! Tests of a transaction coordinator with a failing log, unresponsive partitions and successor coordinators.
 
 use core::time::Duration;
 
@@ -27,9 +27,9 @@ struct World {
     now: Now,
     log: Vec<Vec<u8>>,
     end: Offset,
-    /// Batches are stored, and the coordinator is told that nobody knows.
+    /// Whether batches are stored but reported to the coordinator with an unknown outcome.
     is_in_doubt: bool,
-    /// Markers are taken by partitions; else they wait in `unanswered`.
+    /// Whether partitions accept markers. If not, markers wait in `unanswered`.
     takes_markers: bool,
     markers: Vec<Marker>,
     unanswered: Vec<Delivery>,
@@ -54,7 +54,7 @@ impl World {
         }
     }
 
-    /// One whose id is held by whom this gives, in a transaction with one partition.
+    /// Returns a world with an open transaction on one partition, and the producer that holds the id.
     fn ongoing() -> (Self, Incarnation) {
         let mut world = Self::new();
         let holder = world.holder(INIT);
@@ -70,7 +70,7 @@ impl World {
         base
     }
 
-    /// Time passes, with all that is due meanwhile.
+    /// Advances time, running everything that becomes due.
     fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         loop {
@@ -106,7 +106,7 @@ impl World {
         }
     }
 
-    /// The answer, if it needs no time.
+    /// Sends a request and returns the response, if it is immediate.
     fn ask(&mut self, wish: Wish) -> Option<Answer> {
         self.coordinator.handle(self.now, 0, ID, wish);
         self.pass(Duration::ZERO);
@@ -131,7 +131,7 @@ impl World {
         self.coordinator.list(self.now.wall, false).pop().map(|told| told.state)
     }
 
-    /// Another coordinator takes over.
+    /// Replaces the coordinator with a successor.
     fn replace(&mut self) {
         self.epoch += 1;
         self.coordinator = Coordinator::new(LeaderEpoch(self.epoch));
@@ -161,7 +161,7 @@ fn next(holder: Incarnation) -> Incarnation {
 
 #[test]
 fn ids_map_to_the_same_partitions_as_in_kafka() {
-    // The hashes of Java: 97, and -2^31 for the second; the third one's is negative.
+    // Java's hash codes are 97 for the first id, -2^31 for the second, and negative for the third.
     assert_eq!(["a", "polygenelubricants", "payments-10"].map(|id| partition_of(id, 50)), [47, 0, 41]);
 }
 
@@ -318,7 +318,7 @@ fn an_id_that_is_not_used_for_a_week_is_forgotten() {
     assert_eq!(world.refusal(enrol(holder, 0, false)), Code::UnknownProducer);
 }
 
-/// An abort of the transaction that is open now, as it arrives over the wire.
+/// Builds an abort of the currently open transaction, as it arrives over the wire.
 fn abort_of_open(world: &World) -> Wish {
     let target = AbortTarget::of(&world.coordinator.list(world.now.wall, true)[0]).unwrap();
     Wish::AbortOnly(AbortTarget::decode(&target.encode()).unwrap())

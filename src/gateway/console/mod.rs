@@ -82,10 +82,10 @@ mod tests {
     #[test]
     fn pages_load_only_existing_local_assets() {
         for File(path, _, text) in FILES {
-            // The namespace of SVG is a name, and loads nothing.
+            // The SVG namespace is only a name and loads nothing.
             let elsewhere = text.replace("http://www.w3.org/2000/svg", "").contains("://");
             assert!(!elsewhere, "{path} names another host");
-            // Relative, so that it also works where a proxy has put it below a path.
+            // Paths must be relative, so that the console also works behind a proxy with a path prefix.
             assert!(!text.contains("=\"/"), "{path} names something by its place on the host");
             for name in text.split('"').filter(|word| word.starts_with("./") || word.starts_with("console/"))
             {

@@ -111,7 +111,7 @@ mod tests {
     use super::*;
     use crate::traffic::now;
 
-    /// What a browser sends that was given this.
+    /// Returns the headers that a browser sends after receiving this cookie.
     fn sent(cookie: &str) -> HeaderMap {
         let pair = cookie.split(';').next().unwrap();
         HeaderMap::from_iter([(COOKIE, format!("other=1; {pair}").parse().unwrap())])

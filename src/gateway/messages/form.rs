@@ -372,7 +372,7 @@ mod tests {
         assert!(said("").contains("not as expected"));
         let line = Records::from_lines(b"{\"value\":1}\n\n{\"value\":}\n").unwrap_err().text();
         assert!(line.contains("line 3: "), "{line}");
-        // What is wrong behind the last that counts is not looked at.
+        // Invalid input beyond the record limit is not parsed.
         let many = format!("{}x", "{\"value\":1}\n".repeat(RECORDS_TAKEN));
         assert!(Records::from_lines(many.as_bytes()).unwrap_err().text().contains("too many records"));
     }

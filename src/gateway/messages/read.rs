@@ -284,7 +284,7 @@ mod tests {
     use super::*;
     use crate::testing::{Stand, TOPIC};
 
-    /// Records that are looked for, and the size of those between them.
+    /// The number of matching records, and the size of the records between them.
     const FOUND: usize = 160;
     const OTHER_BYTES: usize = 100_000;
 

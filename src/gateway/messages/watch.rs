@@ -246,7 +246,7 @@ mod tests {
             while ids.len() < RECORDS {
                 let event = poll_fn(|context| Pin::new(&mut *stream).poll_next(context));
                 let event = runtime.block_on(event).unwrap().unwrap();
-                // The others are comments.
+                // Events without an id are comments.
                 let named =
                     event.strip_prefix(b"id: ").and_then(|event| event.split(|&byte| byte == b'\n').next());
                 ids.extend(named.map(|id| String::from_utf8_lossy(id).into_owned()));

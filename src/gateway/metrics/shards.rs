@@ -311,7 +311,7 @@ mod tests {
 
     use super::*;
 
-    /// Of these, nodes tell health in words of their own.
+    /// Metrics for which the health report has its own messages.
     const IN_WORDS: [&str; 2] = ["without_quorum", "clock_difference_ms"];
 
     #[test]

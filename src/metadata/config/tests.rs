@@ -1,4 +1,4 @@
-//! Which values topic settings take, and what they mean.
+//! Tests of which values topic settings accept, and what they mean.
 
 use super::*;
 
@@ -6,7 +6,7 @@ fn entry(key: &str, value: &str) -> ConfigEntry {
     ConfigEntry { key: key.to_owned(), value: value.to_owned() }
 }
 
-/// What a value means to records, if it is sound.
+/// Returns the topic settings that result from a value, if it is valid.
 fn read(key: &str, value: &str) -> Result<TopicSettings, String> {
     check(&entry(key, value))?;
     Ok(TopicSettings::of(&BTreeMap::from([(key.to_owned(), value.to_owned())])))

@@ -1,4 +1,4 @@
-//! The layout as a state machine: wishes are decided and applied as the controller does.
+//! Tests of the layout as a state machine: requested changes are decided and applied as the controller does it.
 
 use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
@@ -24,7 +24,7 @@ fn found(catalog: &mut Catalog, count: u32) {
     catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members: members.collect() });
 }
 
-/// So many nodes, and a partition on the first three.
+/// Creates a catalog with `count` nodes and one partition on the first three.
 fn cluster(count: u32) -> Catalog {
     let mut catalog = Catalog::default();
     found(&mut catalog, count);
@@ -32,7 +32,7 @@ fn cluster(count: u32) -> Catalog {
     catalog
 }
 
-/// Whether anything was logged, or why not.
+/// Decides and applies a layout change. Returns whether anything was logged, or the reason for refusing it.
 fn ask(catalog: &mut Catalog, wish: LayoutChange) -> Result<bool, String> {
     let (_, change) = decide(catalog, wish, &[]).map_err(|refusal| refusal.message)?;
     Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
@@ -64,7 +64,7 @@ fn leave(catalog: &mut Catalog, node: u32) -> Result<bool, String> {
     ask(catalog, LayoutChange::Leave { node: NodeId(node), is_leaving: true, throttle: None })
 }
 
-/// Everything is carried out that the cluster wants by itself.
+/// Carries out all changes that the cluster initiates automatically.
 fn settle(catalog: &mut Catalog) {
     loop {
         for id in catalog.layout.moving.clone() {

@@ -261,7 +261,7 @@ mod tests {
     use crate::host::testing::{config, connect_with_other};
     use crate::peer::{Introduction, PeerAddress};
 
-    /// Node 1, which sends Kafka clients to 127.0.0.1:7311, connected to node 2, which is found at `host`.
+    /// Creates node 1, which advertises 127.0.0.1:7311 to Kafka clients, connected to node 2 at `host`.
     fn connected(host: &str) -> ShardHost {
         let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
         let address = PeerAddress { node: NodeId(2), host: host.to_owned(), port: 1 };
@@ -276,7 +276,7 @@ mod tests {
         host
     }
 
-    /// What is said of the cluster when node 2 sends Kafka clients to this address.
+    /// Returns the cluster problem reported when node 2 advertises the given address to Kafka clients.
     fn told(host: &mut ShardHost, address: &str, port: u16) -> Option<String> {
         host.state.cluster.as_mut().unwrap().note_kafka_address(
             NodeId(2),

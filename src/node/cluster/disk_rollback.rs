@@ -287,7 +287,7 @@ mod tests {
     const DISK: [u8; 16] = [3; 16];
     const OTHER: NodeId = NodeId(2);
 
-    /// Shard 1 in that start, on a disk with logs of the start before it.
+    /// Returns the history of shard 1 in the given run, on a disk with the logs of the previous run.
     fn past(generation: u32, start: u64, former: [u64; 2]) -> Past {
         let this = Introduction { disk: DISK, generation, shard: ShardId(1), ..Introduction::default() };
         let ends = (0..).zip(former).map(|(log, last)| LogExtent {
@@ -310,9 +310,9 @@ mod tests {
             |remembered: &DiskProgress| past(7, 70, [20, 30]).handle_remembered(OTHER, remembered, 5);
         let same = [
             DiskProgress::default(),
-            // What was written and not told is more.
+            // The disk may hold more than was reported to the peers.
             progress(6, 60, &[(0, 20), (1, 29)]),
-            // Its logs may be settled and gone, and nobody knows any more where they ended.
+            // The logs of that run may have been flushed and removed, so their ends are no longer known.
             progress(5, 50, &[(0, 900)]),
             progress(7, 70, &[(0, 900), (1, 5)]),
             DiskProgress { disk: [4; 16], ..progress(9, 90, &[(0, 900)]) },
@@ -321,11 +321,11 @@ mod tests {
         let newer = [
             progress(8, 80, &[]),
             progress(7, 71, &[]),
-            // The copy has been started more often than the original.
+            // The copied disk has been started more often than the original.
             progress(6, 61, &[]),
             progress(6, 60, &[(0, 21)]),
             progress(6, 60, &[(1, 31)]),
-            // The host went on from a picture of its memory.
+            // The host was resumed from a memory snapshot.
             progress(7, 70, &[(1, 6)]),
             DiskProgress { is_set_back: true, ..progress(3, 30, &[]) },
         ];
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(hear(progress(6, 60, &[(0, 4)])), progress(6, 60, &[(0, 5), (1, 9)]));
         assert_eq!(hear(progress(7, 70, &[(0, 1)])), progress(7, 70, &[(0, 1)]));
         assert_eq!(hear(progress(6, 60, &[(0, 99)])), progress(7, 70, &[(0, 1)]), "it came late");
-        // However often it is started again.
+        // The flag persists across any number of restarts.
         assert!(hear(DiskProgress { is_set_back: true, ..progress(7, 71, &[]) }).is_set_back);
         assert!(hear(progress(9, 90, &[(0, 1)])).is_set_back);
         let replaced = DiskProgress { disk: [4; 16], ..progress(1, 10, &[]) };

@@ -86,7 +86,7 @@ mod tests {
 
     const PEER: Peer = Peer { node: NodeId(2), shard: ShardId(0) };
 
-    /// Looks at times in milliseconds from when the peer was asked on, and says at which of them it counts as deaf.
+    /// Checks the peer at each of `looks`, in milliseconds after the request, and returns the times at which it counts as unresponsive.
     fn deaf_at(looks: &[u64], responded_at: Option<u64>) -> Vec<u64> {
         let at = |millis| Mono(1_000_000_000) + Duration::from_millis(millis);
         let owing = BTreeSet::from([PEER]);

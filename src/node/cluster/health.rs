@@ -427,13 +427,13 @@ mod tests {
             clock.unwrap().ahead
         };
         assert_eq!(hear(5, 2), [2, 0]);
-        // What was sent in a minute comes at once, the oldest first.
+        // A minute's worth of messages arrives at once, oldest first.
         for late in (1..12).rev() {
             hear(70, -5_000 * late);
         }
         assert_eq!(hear(70, -3), [-3, 2]);
         assert_eq!(hear(75, 1), [1, -3]);
-        // It really is behind.
+        // Now the clock really is behind.
         hear(80, -60_000);
         assert_eq!(hear(85, -60_000), [-60_000, -60_000]);
     }

@@ -240,7 +240,7 @@ mod tests {
     use crate::host::testing;
     use crate::peer::{Introduction, Links, PeerAddress};
 
-    /// One turn of a shard that gets mail from the other one, and what it sends there.
+    /// Runs one iteration of a shard that receives `mail` from the other shard, and returns the messages it sends there.
     fn turn(host: &mut ShardHost, mail: Vec<Mail>) -> Vec<Mail> {
         let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) };
         let from = ShardId(1 - host.state.identity.shard.get());
@@ -267,7 +267,7 @@ mod tests {
         let partition = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
         let mut queue = Vec::new();
         for index in 0..PARTITIONS {
-            // Each election ends in a turn of its own.
+            // Each election ends in a separate iteration.
             let change =
                 LeaderChange { partition: partition(index), epoch: LeaderEpoch(2), leader: Some(NodeId(2)) };
             here.state.cluster.as_mut().unwrap().announcements.leaders.push(change);
@@ -321,7 +321,7 @@ mod tests {
             leader_epoch: LeaderEpoch(-1),
             from_leader: true,
         };
-        // Whether records are taken here, and whether they are read here.
+        // Whether this shard accepts writes, and whether it serves reads.
         let serves = |host: &ShardHost| {
             (host.state.led_elsewhere(partition), host.state.readable(&part).map(Partition::id))
         };

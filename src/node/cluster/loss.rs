@@ -257,7 +257,7 @@ mod tests {
         ReplicaId { node: NodeId(node), copy }
     }
 
-    /// As the cluster knows them.
+    /// Returns the members as recorded in the cluster metadata.
     fn members() -> Vec<ReplicaId> {
         vec![copy(1, 0), copy(2, 5), copy(3, 5)]
     }
@@ -270,7 +270,7 @@ mod tests {
         Introduction { node: NodeId(1), ..Introduction::default() }
     }
 
-    /// Another node has said that its disk is new, and whether it is in a cluster all the same.
+    /// Records that `node` has reported a new disk, and whether it is nevertheless a cluster member.
     fn hear(host: &mut ShardHost, node: u32, is_member: bool) {
         let standing = Standing {
             cluster: is_member.then_some([1; 16]),
@@ -282,12 +282,12 @@ mod tests {
         founding.heard.insert(NodeId(node), standing);
     }
 
-    /// Whether a node whose peers have new disks leads its cluster in the end, and lets them in. They may have stopped since they said
-    /// so.
+    /// Returns whether a node whose peers have new disks ends up leading its cluster and admitting them. The peers may have stopped since
+    /// they reported their disks.
     fn goes_on(accepts_loss: bool, has_other_member: bool, are_there: bool) -> bool {
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this(), [2, 3].into_iter().map(NodeId), 1);
-            // What it has to say to them is lost.
+            // Messages to the peers are dropped.
             let host = host.linked(Links::new(this(), Vec::new()));
             host.in_cluster(cluster).with_loss_accepted(accepts_loss)
         });
@@ -317,8 +317,8 @@ mod tests {
         assert!(!goes_on(true, false, false), "they may come back on the disks that they had");
     }
 
-    /// Whether a partition with copies on the nodes 1 and 2 is led by node 1 in the end, where the metadata has a leader and node 2 has had
-    /// its disk replaced, perhaps. The new one would vote for node 1.
+    /// Returns whether node 1 ends up leading a partition with replicas on nodes 1 and 2, while the metadata has a leader. Node 2's disk
+    /// may have been replaced; the new replica would vote for node 1.
     fn partition_goes_on(accepts_loss: bool, is_replaced: bool, is_there: bool) -> bool {
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this(), [NodeId(2)].into_iter(), 1);

@@ -259,7 +259,7 @@ mod tests {
             orders_entry(),
             Entry::EpochStart { epoch: LeaderEpoch(5), voters: Voters::default() },
         ];
-        // Whether the topic is known, and what is said of one that is not.
+        // Whether the topic is known, and the error returned for an unknown topic.
         let told = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
@@ -267,10 +267,10 @@ mod tests {
                 (controller, host.catalog().by_name("orders").is_some(), host.state.why_unknown())
             })
         };
-        // All nodes were without power, and the new controller does not know yet that the topic was committed.
+        // All nodes lost power, and the new controller does not know yet that the topic was committed.
         hear(&mut node, 5, Position::default(), entries, Offset::ZERO);
         assert_eq!(told(&node), [(Some(NodeId(2)), false, Reason::NotLeader); 2]);
-        // Nor does its node count as whole: it may be to have copies of which it knows nothing.
+        // The node also counts as catching up: it may have been assigned replicas that it does not know about.
         let catching_up = |node: &TestNode| [0, 1].map(|shard| node.shard(shard).state.catching_up());
         assert_eq!(catching_up(&node), [1; 2]);
         let end = Position { epoch: LeaderEpoch(5), offset: Offset(1) };
@@ -283,7 +283,7 @@ mod tests {
     fn older_nodes_get_all_group_settings_after_a_change_of_one() {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| host.linked(Links::new(this.clone(), Vec::new())));
-        // Alone, it founds a cluster of one.
+        // On its own, the node founds a single-node cluster.
         node.pass(Duration::from_secs(1));
         assert!(node.shard(0).catalog().cluster().is_some());
         let setting = |value: &str| {

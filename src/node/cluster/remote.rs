@@ -246,7 +246,7 @@ mod tests {
     const PEERS: [Peer; 2] =
         [Peer { node: NodeId(2), shard: ShardId(0) }, Peer { node: NodeId(3), shard: ShardId(0) }];
 
-    /// Two requests to each of two nodes, in turns; the later a request is made the sooner it is due.
+    /// Creates two requests to each of two nodes, alternating. Later requests have earlier deadlines.
     fn asked() -> RemoteRequests {
         let mut requests = RemoteRequests::new(0, ShardId(0));
         for (to, due) in PEERS.into_iter().cycle().zip([40, 30, 20, 10]) {

@@ -403,7 +403,7 @@ mod tests {
         (PartitionId::default(), Offset(offset))
     }
 
-    /// Batches of one record each from an offset on.
+    /// Builds `count` single-record batches, starting at `offset`.
     fn batches(offset: i64, count: i64) -> Bytes {
         let one = |offset| {
             let mut builder = BatchBuilder::new(Codec::None);

@@ -106,7 +106,7 @@ mod tests {
         Position { epoch: LeaderEpoch(epoch), offset: Offset(offset) }
     }
 
-    /// The node gets a topic with a record on each shard, from a leader whose epoch has begun so.
+    /// Gives the node a topic with one record on each shard, from a leader whose epoch starts with `begun`.
     fn write_records(node: &mut TestNode, begun: &Entry) -> [PartitionId; 2] {
         let topic = TopicId([2; 16]);
         node.apply(&Change::CreateTopic {
@@ -135,7 +135,8 @@ mod tests {
         };
         assert_eq!(ends(&node), [Some(Offset(1)); 2]);
 
-        // Both hear new leaders before the controller is heard: one whose log begins behind theirs, and one that has gone on from before.
+        // Both replicas hear from new leaders before the controller: one whose log starts after theirs ends, and one that continued from an
+        // earlier position.
         let beginning = node.shard(0).store().partition(first).unwrap().beginning(Offset(9)).1;
         let state = Bytes::from(beginning.encode());
         let restart = Body::Restart(Restart { round: 1, state, replaces: false });
@@ -144,7 +145,7 @@ mod tests {
         tell(&mut node, second, 100_005, without_it.clone());
         assert_eq!(ends(&node), [Some(Offset(1)); 2]);
 
-        // The controller has all that this node knows to be decided, so they follow.
+        // The controller has everything that this node knows to be committed, so the replicas follow their leaders.
         hear(&mut node, 4, Position::default(), vec![begun(4)], Offset::ZERO);
         tell(&mut node, first, 100_005, restart);
         tell(&mut node, second, 100_005, without_it);
@@ -173,7 +174,7 @@ mod tests {
     fn node_whose_cluster_continued_without_its_topics_reports_it_and_shows_none() {
         let (mut node, voters) = follower();
         let begun = |epoch| Entry::EpochStart { epoch: LeaderEpoch(epoch), voters: voters.clone() };
-        // Whether each shard knows the topic, and what it says of one that it does not know.
+        // Whether each shard knows the topic, and the error it returns for an unknown topic.
         let told = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
@@ -192,7 +193,7 @@ mod tests {
         hear(&mut node, 5, at(4, 1), vec![begun(5)], Offset(1));
         assert_eq!((told(&node), is_reported(&node)), ([(true, Reason::UnknownTopicOrPartition); 2], false));
 
-        // One that was the last to be left went on from before it.
+        // A controller that was the last surviving node continued from a position before the topic was created.
         hear(&mut node, 100_005, at(4, 0), vec![begun(100_005)], Offset::ZERO);
         assert_eq!((told(&node), is_reported(&node)), ([(false, Reason::NotLeader); 2], true));
         let log = node.shard(0).store().partition(PartitionId::METADATA).unwrap();
@@ -202,7 +203,7 @@ mod tests {
             "its directory is left alone"
         );
 
-        // Nothing that is decided later brings a part of it back.
+        // No later metadata change brings any part of the old metadata back.
         node.apply(&orders());
         assert_eq!(told(&node), [(false, Reason::NotLeader); 2]);
     }

@@ -1,4 +1,4 @@
-//! One of two nodes, for tests of what it makes of the controller on the other one.
+//! Test fixture: one node of a two-node cluster whose controller is on the other node.
 
 use bytes::Bytes;
 use ringmain_metadata::catalog::Change;
@@ -15,7 +15,7 @@ use crate::host::ShardHost;
 use crate::host::testing::TestNode;
 use crate::peer::{Introduction, Links, Peer};
 
-/// Node 1 with two shards and an empty copy of the metadata, and who votes there.
+/// Returns node 1, with two shards and an empty metadata replica, and the voters of the metadata partition.
 pub(super) fn follower() -> (TestNode, Voters) {
     follower_with(|host| host)
 }
@@ -27,7 +27,7 @@ pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNo
         let this =
             Introduction { node: NodeId(1), shard: host.state.identity.shard, ..Introduction::default() };
         let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-        // What it has to say to the other node is lost.
+        // Messages to the other node are dropped.
         host.linked(Links::new(this, Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
@@ -45,7 +45,7 @@ pub(crate) fn grant_lease(host: &mut ShardHost) {
     host.state.cluster.as_mut().unwrap().lease.extend(Mono(u64::MAX));
 }
 
-/// There is a topic `orders`.
+/// Returns the change that creates the topic `orders`.
 pub(crate) fn orders() -> Change {
     Change::CreateTopic {
         id: TopicId([1; 16]),
@@ -56,7 +56,7 @@ pub(crate) fn orders() -> Change {
     }
 }
 
-/// That, as the first record of the metadata, which the controller of epoch 4 has written.
+/// Returns the creation of `orders` as the first metadata record, written by the controller of epoch 4.
 pub(super) fn orders_entry() -> Entry {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(TimestampMs(0), None, Some(&orders().encode()), &[]);
@@ -65,7 +65,7 @@ pub(super) fn orders_entry() -> Entry {
     Entry::Batch(Bytes::from(batch))
 }
 
-/// The controller on node 2 says what stands behind `previous` in its log, and what is committed of it.
+/// Delivers an append from the controller on node 2: the entries after `previous`, and its high watermark.
 pub(super) fn hear(
     node: &mut TestNode,
     epoch: i32,
@@ -76,13 +76,13 @@ pub(super) fn hear(
     tell(node, PartitionId::METADATA, epoch, append(previous, entries, high_watermark));
 }
 
-/// What a leader says then.
+/// Builds a leader's append message.
 pub(super) fn append(previous: Position, entries: Vec<Entry>, high_watermark: Offset) -> Body {
     let (log_start, forgotten_upto) = (Offset::ZERO, Offset::ZERO);
     Body::Append(Append { round: 0, previous, entries, high_watermark, log_start, forgotten_upto })
 }
 
-/// The leader of a partition on node 2 says something to the copy on this one.
+/// Delivers a message from a partition's leader on node 2 to the replica on this node.
 pub(super) fn tell(node: &mut TestNode, partition: PartitionId, epoch: i32, body: Body) {
     let from = ReplicaId { node: NodeId(2), copy: 0 };
     let message = Message { partition, epoch: LeaderEpoch(epoch), from, body };

@@ -118,7 +118,7 @@ mod tests {
     use crate::peer::{Introduction, Links, PeerAddress, Proof};
 
     const ID: PartitionId = PartitionId::new(TopicId([2; 16]), PartitionIndex(0));
-    /// With the only shard of node 2.
+    /// The connection to the only shard of node 2.
     const LINK: ConnectionId = ConnectionId { slot: u32::MAX, generation: 0 };
 
     /// Connects the first shard of node 1 with node 2.
@@ -139,7 +139,7 @@ mod tests {
         node.shard_mut(0).state.links = Some(links);
     }
 
-    /// What node 2 was asked since this was called last.
+    /// Returns the requests sent to node 2 since the last call.
     fn questions(node: &mut TestNode) -> Vec<ReadOn> {
         let (sent, mut consumed, mut questions) = (node.take_sent(LINK), 0, Vec::new());
         while let Some((found, length)) = frame::split(&sent[consumed..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
@@ -151,7 +151,7 @@ mod tests {
         questions
     }
 
-    /// Node 1, whose copy has a record that may not be committed.
+    /// Creates node 1, whose replica has a record that is not known to be committed.
     fn follower_of_a_record() -> TestNode {
         let (mut node, voters) = follower();
         connect(&mut node);
@@ -169,7 +169,7 @@ mod tests {
         node
     }
 
-    /// A client waits for records from there on.
+    /// Starts a fetch that waits for records from `offset` on.
     fn fetch(node: &mut TestNode, offset: i64, bytes_min: u32) -> ConnectionId {
         let client = node.greet(0);
         node.take_sent(client);
@@ -185,11 +185,11 @@ mod tests {
         client
     }
 
-    /// Node 2 answers a question.
+    /// Delivers node 2's response to a request.
     fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
         let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
         assert!(node.shard_mut(0).state.handle_watermark(question.request, &fetched));
-        // Another turn, at the same time.
+        // Triggers another iteration without advancing time.
         node.greet(0);
     }
 
@@ -246,7 +246,7 @@ mod tests {
         assert!(watermarks.has_requested(ID, &Question { requested_at: at(4), ..question }));
         let others = [
             Question { epoch: LeaderEpoch(5), ..question },
-            // The answer may be on its way already, and say no more than that.
+            // The response may already be in flight and cover only the earlier offset.
             Question { offset: Offset(8), ..question },
             Question { requested_at: at(5), ..question },
         ];

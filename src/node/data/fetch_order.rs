@@ -84,7 +84,7 @@ mod tests {
         indexes.map(part).collect()
     }
 
-    /// The bytes that each partition gets of 120 responses, if the first ones in serving order get `amounts`.
+    /// Returns the bytes each partition gets over 120 responses, if the first partitions in serving order get `amounts`.
     fn totals(partitions: u32, amounts: &[usize]) -> Vec<usize> {
         let (mut order, mut totals) = (FetchOrder::default(), vec![0; partitions as usize]);
         for _ in 0..120 {

@@ -178,7 +178,7 @@ mod tests {
     const NOW: i64 = 1_000_000;
     const TAKES_ALL: RecordRules = RecordRules { needs_keys: false, times: None };
 
-    /// Records of these times, every one with a key where `has_key` says so.
+    /// Builds a batch of records with the given timestamps. `has_key` selects the records that have a key.
     fn batch(codec: Codec, times: &[i64], has_key: impl Fn(usize) -> bool) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
         for (place, &time) in times.iter().enumerate() {

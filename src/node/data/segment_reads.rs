@@ -228,12 +228,12 @@ mod tests {
         blank(Offset(base), Offset(end), EPOCH).to_vec()
     }
 
-    /// A node with one partition, which consists of these segments.
+    /// Creates a node with one partition that consists of `segments`.
     fn node(segments: &[&[Vec<u8>]]) -> TestNode {
         node_of((1, 1), segments)
     }
 
-    /// A node of so many shards and partitions; the first partition consists of these segments.
+    /// Creates a node with the given numbers of shards and partitions. The first partition consists of `segments`.
     fn node_of((shards, partitions): (u16, u32), segments: &[&[Vec<u8>]]) -> TestNode {
         let id = PartitionId::new(TOPIC, PartitionIndex(0));
         let mut partition = Partition::new(id, EPOCH);
@@ -276,7 +276,7 @@ mod tests {
         node
     }
 
-    /// The offsets that each batch takes, and how many records are in it.
+    /// Returns the offset range and record count of each batch.
     fn told(batches: &[u8]) -> Vec<(i64, i64, u32)> {
         let headers = Batches::new(batches).map(|batch| batch.unwrap().0);
         headers.map(|header| (header.base_offset.get(), header.next_offset().get(), header.records)).collect()
@@ -286,7 +286,7 @@ mod tests {
         ask_kafka_for(node, 0, &[(0, fetch_offset)])
     }
 
-    /// Asks a shard for partitions from these offsets on.
+    /// Sends a shard a Kafka fetch for the given partitions and offsets.
     fn ask_kafka_for(node: &mut TestNode, shard: usize, wanted: &[(i32, i64)]) -> ConnectionId {
         let connection = node.connect(shard, Listener::Kafka);
         let part = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {

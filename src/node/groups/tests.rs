@@ -1,4 +1,4 @@
-//! A shard and its coordinators: what they leave for another turn, and when they begin.
+//! Tests of a shard and its coordinators: which work is deferred to another iteration, and when coordinators start.
 
 use core::time::Duration;
 
@@ -30,7 +30,7 @@ use crate::coordinator_runtime::SlotId;
 use crate::host::{ShardHost, testing};
 use crate::peer::Introduction;
 
-/// A topic with one partition.
+/// Returns the change that creates a topic with one partition.
 fn create(id: u8, name: &str) -> Change {
     Change::CreateTopic {
         id: TopicId([id; 16]),
@@ -41,7 +41,7 @@ fn create(id: u8, name: &str) -> Change {
     }
 }
 
-/// A shard that is about to coordinate groups, of which `record` is on its way into the log.
+/// Sets up a shard that is about to coordinate groups, with `record` still being written to the log.
 fn begin(mut host: ShardHost, record: &Record) -> ShardHost {
     host.apply(&create(1, OFFSETS_TOPIC), &mut Vec::new());
     write(&mut host, record);
@@ -67,12 +67,12 @@ fn events_after_the_group_phase_trigger_another_iteration() {
         assert_eq!(host.groups.deadline(), None);
     };
     finish_turn(&mut host);
-    // As where this node's disk is the last of a majority, which is found out after groups had their part.
+    // As when this node's disk completes a majority, which is detected after the groups' phase of the iteration.
     let slot = SlotId { partition: PartitionIndex(0), number: 1 };
     host.groups.note_appended(slot, AppendNumber(0), Err(Reason::NotLeader));
     assert_eq!(host.groups.deadline(), Some(Mono(0)));
     finish_turn(&mut host);
-    // As where two shards ask for the topic at a time: the second is told that it is there.
+    // As when two shards request the topic concurrently: the second learns that it already exists.
     host.handle_offsets_topic(&Ok(Decided::Valid));
     assert_eq!(host.groups.deadline(), Some(Mono(0)));
     finish_turn(&mut host);
@@ -90,14 +90,14 @@ fn no_warning_when_another_shard_created_the_topic_first() {
 
 #[test]
 fn coordinator_starts_once_all_records_of_its_predecessors_are_committed() {
-    // As where the voters of a partition change while its leader writes a group down.
+    // As when a partition's voters change while its leader is writing a group record.
     let record = Record::Group { group: "readers".into(), generation: Some(Generation::default()) };
     let mut node = testing::TestNode::new(1, |host| begin(host, &record));
     node.pass(Duration::from_secs(1));
     assert_eq!(node.shard(0).groups.count(), 1);
 }
 
-/// An offset that was committed for the topic "orders".
+/// Returns the record of an offset committed for the topic "orders".
 fn offset() -> Record {
     let committed = Committed {
         offset: Offset(5),
@@ -111,7 +111,7 @@ fn offset() -> Record {
     Record::Offset { group, topic, partition: PartitionIndex(0), committed: Some(committed) }
 }
 
-/// How many offsets the node's groups have.
+/// Returns the number of committed offsets in the node's groups.
 fn committed(node: &testing::TestNode) -> usize {
     let coordinator = node.shard(0).groups.slots.open[&PartitionIndex(0)].serving().unwrap();
     coordinator.groups.values().map(|group| group.offsets.iter().count()).sum()
@@ -135,7 +135,7 @@ fn offsets_of_a_topic_deleted_during_loading_do_not_apply_to_its_successor() {
 
 #[test]
 fn offsets_of_a_topic_deleted_before_the_coordinator_started_do_not_apply_to_its_successor() {
-    // They were committed at 1.
+    // The offsets were committed at timestamp 1.
     for (deleted_at, kept) in [(0, 1), (1, 0)] {
         let record = offset();
         let mut node = testing::TestNode::new(1, |mut host| {
@@ -144,7 +144,7 @@ fn offsets_of_a_topic_deleted_before_the_coordinator_started_do_not_apply_to_its
                 host.notify_groups(&change, None);
                 host.state.catalog.apply(&change);
             }
-            // Another node coordinates until now.
+            // Another node was the coordinator until now.
             host.pass_on(Now { mono: Mono(1), wall: TimestampMs(deleted_at) });
             begin(host, &record)
         });
@@ -173,7 +173,7 @@ fn offsets_are_kept_if_the_deletion_time_of_a_same_named_topic_is_unknown() {
     let record = offset();
     let mut node = testing::TestNode::new(1, |mut host| {
         host.state.catalog.apply(&create(2, "orders"));
-        // As where a node joins a cluster whose founder is older than clusters are.
+        // As when a node joins a cluster whose founding node predates cluster support.
         for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.apply_late(&change, TimestampMs(0), &mut Vec::new());
         }
@@ -189,7 +189,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
     let now = Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) };
     let generation = Generation { protocol_type: Some("consumer".to_owned()), ..Generation::default() };
     let group = Record::Group { group: "readers".into(), generation: Some(generation) };
-    // What has been there for long was begun, or is read as the members want.
+    // A partition added long ago already has a starting offset, or is read from wherever the members choose.
     for (minutes_ago, begun) in [(0, Some(Offset::ZERO)), (2, None)] {
         let at = TimestampMs(now.wall.get() - minutes_ago * 60_000);
         let mut node = testing::TestNode::new(1, |mut host| {
@@ -197,7 +197,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
             let grown = Change::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
             host.notify_groups(&grown, Some(at));
             host.state.catalog.apply(&grown);
-            // Another node coordinates until now.
+            // Another node was the coordinator until now.
             host.pass_on(now);
             let mut host = begin(host, &group);
             write(&mut host, &offset());
@@ -265,7 +265,7 @@ fn commit_queued_during_a_node_pause_does_not_rewind_the_group() {
         frame::decode::<GroupResults>(answer.body).unwrap().error
     };
     assert_eq!(commit_after(Duration::from_millis(100)), 0);
-    // Its client may have committed more through another node by now.
+    // The client may have committed later offsets through another node by now.
     assert_eq!(commit_after(Duration::from_secs(2)), GroupErrorCode::NotCoordinator.number());
     assert_eq!(commit_after(Duration::from_millis(300)), 0, "it is still there, and asks again");
 }

@@ -464,7 +464,7 @@ mod tests {
         )
     }
 
-    /// Has received the head of a large frame.
+    /// Returns a connection that has received the start of a large frame.
     fn half_way(slot: u32) -> Connection {
         let mut connection = connection(slot);
         connection.greet();
@@ -473,7 +473,7 @@ mod tests {
         connection
     }
 
-    /// Polls, and gives the capacity of the buffer that it wants to receive into; none if it is not read.
+    /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.
     fn poll(connection: &mut Connection, budget: &mut FrameBudget) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
         connection.poll(Mono(0), budget, &mut effects);

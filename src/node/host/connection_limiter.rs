@@ -257,7 +257,7 @@ mod tests {
         ask(node, connection, Api::Hello, &hello).map(|()| connection)
     }
 
-    /// Opened, closed and refused.
+    /// Returns the numbers of opened, closed and refused connections.
     fn counts(node: &TestNode, shard: usize) -> Vec<u64> {
         node.shard(shard).access.connection_counters().map(|counter| counter.value).collect()
     }

@@ -244,7 +244,7 @@ mod tests {
         }
     }
 
-    /// Room that six large frames have taken.
+    /// Returns a budget that six large frames have used up.
     fn full(now: Mono) -> FrameBudget {
         let mut room = FrameBudget::new(FRAME_BYTES_MAX);
         assert!((0..6).all(|slot| room.ask(id(slot), LARGE, now)));
@@ -311,7 +311,7 @@ mod tests {
         assert_eq!(room.poll_overdue(complete_by + SILENT_AT_MOST), None, "it is being cut");
     }
 
-    /// Polls, and gives the capacity of the buffer that it is to receive into; none if it is not read.
+    /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.
     fn poll(client: &mut Connection, room: &mut FrameBudget) -> Option<usize> {
         let mut effects: Effects<()> = Vec::new();
         client.poll(Mono(0), room, &mut effects);

@@ -100,7 +100,7 @@ mod tests {
         assert!(!here.is_empty());
         let mut said: Vec<usize> =
             letters.into_iter().flat_map(|envelope| there.open(HERE, envelope)).collect();
-        // The other shard has nothing to say, but for that.
+        // The other shard has nothing to send except the acknowledgement.
         let [told] = <[_; 1]>::try_from(sent(&mut there)).unwrap();
         assert!(here.open(THERE, told).is_empty());
         said.extend(sent(&mut here).into_iter().flat_map(|envelope| there.open(HERE, envelope)));

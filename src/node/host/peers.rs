@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(peers.admit(), None, "one place, one connection");
         peers.handle_over(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), Some(waits(1)));
-        // It has gone, or asks another shard now.
+        // The client has disconnected, or is now sending to another shard.
         assert_eq!(peers.admit(), Some(waits(2)));
         assert_eq!(peers.admit(), None);
         assert!(peers.has_room(PEER, RequestKind::Request));
@@ -204,7 +204,7 @@ mod tests {
         (0..REQUESTS_MAX).for_each(|_| peers.handle_asked(PEER, RequestKind::Request));
         let waits = ConnectionId { slot: 0, generation: 1 };
         for _ in 0..2 {
-            // Its next request is looked at again with each answer that its client takes.
+            // The connection's next request is checked again each time its client reads a response.
             (0..3).for_each(|_| peers.stall(PEER, RequestKind::Request, waits));
             peers.handle_over(PEER, RequestKind::Request);
             assert_eq!(peers.admit(), Some(waits));

@@ -1,4 +1,4 @@
-//! A node of several shards without disk and network, for tests of what clients are answered.
+//! A multi-shard node without disk or network, for testing responses to clients.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -27,7 +27,7 @@ const EPOCH: LeaderEpoch = LeaderEpoch(3);
 const MEMORY_BYTES: usize = 64 << 20;
 const LOG_BYTES: u64 = 256 << 20;
 
-/// Connects `host`, which is node 1 and was linked with node 2 alone, with that one.
+/// Connects `host`, which must be node 1 with node 2 as its only peer, to node 2.
 pub(crate) fn connect_with_other(host: &mut ShardHost) {
     let now = Now { mono: Mono(1_000_000_000), wall: TimestampMs(0) };
     let mut effects = Vec::new();
@@ -43,46 +43,46 @@ pub(crate) fn connect_with_other(host: &mut ShardHost) {
     host.handle(now, Event::Received { connection, data: Received::Lent(&welcome) }, &mut effects);
 }
 
-/// The node. Files are there at once and keep nothing that is written; mail is never late.
+/// An in-memory node. File operations complete immediately and discard writes; cross-shard messages are never delayed.
 pub(crate) struct TestNode {
     shards: Vec<ShardHost>,
-    /// What is read, by path; nothing of all others.
+    /// File contents returned by reads, by path. All other files read as empty.
     pub(crate) files: BTreeMap<String, Vec<u8>>,
     open: BTreeMap<(usize, FileId), String>,
     pub(crate) now: Now,
     queued: VecDeque<QueuedEvent>,
-    /// What was sent on each connection and not taken yet.
+    /// Bytes sent on each connection that the test has not taken yet.
     sent: BTreeMap<ConnectionId, Vec<u8>>,
     closed: BTreeSet<ConnectionId>,
     next_slot: u32,
-    /// Since a test took it last.
+    /// Cross-shard traffic since a test last took this value.
     pub(crate) crossings: Crossings,
 }
 
-/// What has gone from shard to shard.
+/// Statistics of cross-shard traffic.
 #[derive(Debug, Default)]
 pub(crate) struct Crossings {
     pub(crate) messages: usize,
-    /// Who got some, and would have had to be woken.
+    /// Shards that received messages and would have needed a wakeup.
     pub(crate) receivers: BTreeSet<ShardId>,
-    /// Of batches that were copied for that.
+    /// Bytes of batches copied in order to send them to another shard.
     pub(crate) copied_bytes: usize,
 }
 
-/// Something that a shard is about to be told.
+/// An event waiting to be delivered to a shard.
 struct QueuedEvent {
     shard: usize,
     event: Event<'static, Mail>,
 }
 
 impl TestNode {
-    /// A node that serves, each shard made ready by `prepare`.
+    /// Creates a running node, with each shard set up by `prepare`.
     pub(crate) fn new(shards: u16, prepare: impl Fn(ShardHost) -> ShardHost) -> Self {
         let hosts = (0..shards).map(|shard| ShardHost::new(config(ShardId(shard), shards)));
         Self::of(hosts.map(prepare).collect())
     }
 
-    /// A node of these shards, which serves.
+    /// Creates a running node from `shards`.
     pub(crate) fn of(shards: Vec<ShardHost>) -> Self {
         let mut node = Self {
             shards,
@@ -104,17 +104,17 @@ impl TestNode {
         &self.shards[shard]
     }
 
-    /// A shard whose turns a test takes itself.
+    /// Returns a shard, for tests that drive its iterations themselves.
     pub(crate) fn shard_mut(&mut self, shard: usize) -> &mut ShardHost {
         &mut self.shards[shard]
     }
 
-    /// A client connects to a shard, as that listener wants it.
+    /// Connects a client to a shard, with TLS if `listener` requires it.
     pub(crate) fn connect(&mut self, shard: usize, listener: Listener) -> ConnectionId {
         self.accept(shard, listener, (listener == Listener::KafkaTls).then(Encryption::default))
     }
 
-    /// The same, encrypted or not.
+    /// Connects a client to a shard, with or without encryption.
     pub(crate) fn accept(
         &mut self,
         shard: usize,
@@ -126,7 +126,7 @@ impl TestNode {
         self.accept_at(shard, listener, ends, encryption)
     }
 
-    /// The same between these addresses.
+    /// Connects a client to a shard, with the given local and remote addresses.
     pub(crate) fn accept_at(
         &mut self,
         shard: usize,
@@ -144,7 +144,7 @@ impl TestNode {
         connection
     }
 
-    /// The same with the native protocol's hello.
+    /// Connects a native client to a shard and sends its hello.
     pub(crate) fn greet(&mut self, shard: usize) -> ConnectionId {
         let connection = self.connect(shard, Listener::Native);
         let hello = HelloRequest {
@@ -156,7 +156,7 @@ impl TestNode {
         connection
     }
 
-    /// It sends bytes, and everything comes of them that needs no time.
+    /// Sends bytes from a client and runs the node until it is idle, without advancing time.
     pub(crate) fn send(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let shard = connection.generation as usize;
         let mut effects = Vec::new();
@@ -167,7 +167,7 @@ impl TestNode {
         self.settle();
     }
 
-    /// It sends bytes and resets its connection before the shard's turn ends.
+    /// Sends bytes from a client and resets its connection before the shard's iteration ends.
     pub(crate) fn send_and_reset(&mut self, connection: ConnectionId, bytes: &[u8]) {
         let shard = connection.generation as usize;
         let mut effects = Vec::new();
@@ -179,7 +179,7 @@ impl TestNode {
         self.settle();
     }
 
-    /// Several clients send at once: all of that is there before anything comes of it.
+    /// Sends from several clients at once: all bytes are queued before any are processed.
     pub(crate) fn send_at_once(&mut self, sent: impl IntoIterator<Item = (ConnectionId, BytesMut)>) {
         self.queued.extend(sent.into_iter().map(|(connection, bytes)| QueuedEvent {
             shard: connection.generation as usize,
@@ -188,17 +188,17 @@ impl TestNode {
         self.settle();
     }
 
-    /// What was sent on a connection since this was asked last.
+    /// Returns the bytes sent on a connection since the last call.
     pub(crate) fn take_sent(&mut self, connection: ConnectionId) -> Vec<u8> {
         self.sent.remove(&connection).unwrap_or_default()
     }
 
-    /// Whether the broker has closed it.
+    /// Returns whether the broker has closed the connection.
     pub(crate) fn is_closed(&self, connection: ConnectionId) -> bool {
         self.closed.contains(&connection)
     }
 
-    /// The metadata says that something has changed.
+    /// Applies a metadata change on every shard.
     pub(crate) fn apply(&mut self, change: &Change) {
         for shard in 0..self.shards.len() {
             let mut effects = Vec::new();
@@ -208,7 +208,7 @@ impl TestNode {
         self.settle();
     }
 
-    /// Time passes, with all that is due meanwhile.
+    /// Advances time, running everything that becomes due.
     pub(crate) fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         while let Some(due) = self.shards.iter().filter_map(Host::deadline).min().filter(|&due| due <= end) {
@@ -220,7 +220,7 @@ impl TestNode {
         self.now.mono = end;
     }
 
-    /// Until nothing happens any more without time.
+    /// Runs the node until it is idle, without advancing time.
     fn settle(&mut self) {
         loop {
             while let Some(QueuedEvent { shard, event }) = self.queued.pop_front() {
@@ -287,13 +287,13 @@ impl TestNode {
     }
 }
 
-/// A request of the native protocol.
+/// Encodes a native protocol request.
 pub(crate) fn request<T: Body>(api: Api, body: &T, payload: &[u8]) -> Vec<u8> {
     let length = u32::try_from(payload.len()).unwrap();
     [&frame::encode(api.number(), false, 0, 1, body, length)[..], payload].concat()
 }
 
-/// What a shard starts with on a node that has nothing yet.
+/// Returns the configuration of a shard on an empty node.
 pub(crate) fn config(shard: ShardId, shards: u16) -> HostConfig {
     let upkeep = UpkeepConfig { scrub_every: None, ..UpkeepConfig::default() };
     let metadata = || vec![Partition::new(PartitionId::METADATA, EPOCH)];

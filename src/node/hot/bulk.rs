@@ -216,8 +216,8 @@ mod tests {
         PartitionId::new(TopicId([1; 16]), PartitionIndex(index))
     }
 
-    /// A bulk load beside one other write in each interval, for 20 s. One batch is stored in each `STEP`, and acknowledged `latency` later.
-    /// Returns the part of the last second in which storage was busy, and the longest queue in front of it then, in batches.
+    /// Runs a bulk load for 20 s, with one other write per interval. One batch is stored per `STEP` and acknowledged `latency` later.
+    /// Returns the fraction of the last second in which storage was busy, and the longest storage queue in that second, in batches.
     fn saturate(latency: Duration) -> (f64, i64) {
         let (mut windows, mut loads, mut now) = (BulkWindows::default(), Loads::default(), Mono(0));
         let (mut appended, mut stored, mut committed, mut acks) = (0, 0, 0, VecDeque::new());

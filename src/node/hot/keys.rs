@@ -165,7 +165,7 @@ impl FrequentKeys {
 mod tests {
     use super::*;
 
-    /// What is told of so many batches, whose records are numbered through.
+    /// Returns the frequent keys reported after `batches` batches, whose records are numbered consecutively.
     fn told(batches: u32, records: u32, key_of: impl Fn(u32) -> Option<Vec<u8>>) -> Vec<FrequentKey> {
         let (mut keys, mut sample) = (FrequentKeys::NONE, Sample::default());
         for batch in 0..batches {

@@ -1,4 +1,4 @@
-//! A shard under loads, as its looks see them; and whole nodes, as clients do.
+//! Tests of hot partition detection: one shard under load, as its samples see it, and whole nodes, as clients see them.
 
 use core::time::Duration;
 
@@ -27,25 +27,25 @@ use crate::peer::Peer;
 const ORDERS: TopicId = TopicId([1; 16]);
 const OTHERS: TopicId = TopicId([2; 16]);
 const BATCH_BYTES: usize = 60 << 10;
-/// Batches between two looks that take all the time of a shard.
+/// The number of batches per sampling interval that saturates a shard.
 const CAPACITY: u32 = 400;
 
 fn partition(index: u32) -> PartitionId {
     PartitionId::new(ORDERS, PartitionIndex(index))
 }
 
-/// A shard whose producers keep to its pace, having come to `senders` shards.
+/// A shard whose producers obey its throttle rate and are connected to `senders` shards.
 struct Shard {
     watch: Watch,
     now: Mono,
     senders: f64,
-    /// Of its time, as so many batches take, goes to readers and copies.
+    /// Time spent on readers and replicas, expressed as a number of batches.
     other_work: u32,
-    /// What the batches of the first partition find, and those of all others.
+    /// The backlog ahead of the first partition's batches, and ahead of all other batches.
     ahead: [Backlog; 2],
-    /// How large they are.
+    /// The batch size of the first partition, and of all others.
     bytes: [usize; 2],
-    /// Whether those of the first two are sent on.
+    /// Whether the batches of each of the first two partitions are forwarded.
     is_sent_on: [bool; 2],
 }
 
@@ -64,7 +64,8 @@ impl Shard {
         }
     }
 
-    /// So many looks, between which partitions 0, 1, … are offered so many batches. Gives how many the first one got done last.
+    /// Runs `looks` sampling intervals, offering partition `i` `offered[i]` batches in each. Returns how many batches the first partition
+    /// completed in the last interval.
     fn run(&mut self, looks: u32, offered: &[u32]) -> u32 {
         let mut first = 0;
         for _ in 0..looks {
@@ -194,7 +195,7 @@ fn hot_partition_gets_the_configured_fraction_when_a_queue_persists() {
 #[test]
 fn large_batches_that_only_delay_others_get_exactly_the_configured_fraction() {
     for percent in [5, 60] {
-        // Theirs is less than a hundredth of the work.
+        // The other partitions account for less than 1% of the work.
         let mut shard = Shard { bytes: [BATCH_BYTES, 100], ..Shard::new() };
         (shard.watch.hot_share, shard.ahead[1].unwritten) = (Some(percent), 512 << 10);
         let (done, batches) = (shard.run(60, &[1_000, 1]), CAPACITY / 100 * u32::from(percent));
@@ -204,7 +205,7 @@ fn large_batches_that_only_delay_others_get_exactly_the_configured_fraction() {
 
 #[test]
 fn disk_stall_leaves_no_steady_load_throttled_even_if_neighbours_always_waited() {
-    // A load that has lasted for 6 s only is not usual yet.
+    // A load that has lasted only 6 s does not count as usual yet.
     for (looks, waited) in [(400, 512 << 10), (24, 512 << 10), (400, 0)] {
         let mut shard = Shard::new();
         shard.ahead[1].unwritten = waited;
@@ -303,7 +304,7 @@ fn limits(shard: &Shard) -> Vec<(u32, Limit)> {
 #[test]
 fn forwarded_load_is_hot_when_cpu_bound_and_reevaluated_on_leader_change() {
     let mut shard = Shard { is_sent_on: [true, false], ..Shard::new() };
-    // That a trickle waits for the disk does not hide it.
+    // A trickle that waits for the disk does not mask the hot partition.
     shard.ahead[1].unwritten = 4 << 20;
     shard.run(6, &[4 * CAPACITY, 5]);
     assert_eq!(limits(&shard), [(0, Limit::Forwarding)]);
@@ -327,7 +328,7 @@ fn forwarded_load_is_ignored_when_the_disk_is_the_bottleneck() {
     shard.ahead[0].unwritten = 4 << 20;
     shard.run(20, &[CAPACITY / 4, CAPACITY / 3]);
     assert_eq!((limits(&shard), shard.watch.pace()), (vec![(0, Limit::Disk)], None));
-    // For a neighbour that is led here it is pushed back, and stays so.
+    // With a neighbour that is led locally, the hot partition is throttled and stays throttled.
     let offered = [CAPACITY / 4, CAPACITY / 3, 2];
     shard.run(4, &offered);
     assert!((0..20).all(|_| shard.run(1, &offered) <= CAPACITY / 30));
@@ -340,7 +341,7 @@ fn node() -> TestNode {
     node
 }
 
-/// A node of two shards with permissions, on which everybody may write.
+/// Creates a two-shard node with ACLs that allow everyone to write.
 fn default_node() -> TestNode {
     let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
@@ -366,7 +367,7 @@ fn greet(node: &mut TestNode, shard: usize) -> ConnectionId {
     connection
 }
 
-/// A request for the partition of `topic` that the first shard owns.
+/// Builds a produce request for the partition of `topic` that the first shard owns.
 fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
     let is_on_first =
         |index: &PartitionIndex| node.shard(0).state.owner(PartitionId::new(topic, *index)) == ShardId(0);
@@ -378,7 +379,7 @@ fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
     request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &batch)
 }
 
-/// How many answers have come, all of which are acknowledgements.
+/// Returns the number of responses received, all of which must be acknowledgements.
 fn acknowledged(node: &mut TestNode, connection: ConnectionId) -> usize {
     let (sent, mut taken, mut count) = (node.take_sent(connection), 0, 0);
     while let Some((answer, length)) = frame::split(&sent[taken..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
@@ -401,7 +402,7 @@ fn told(node: &mut TestNode) -> Vec<BusyPartition> {
         .collect()
 }
 
-/// Small requests keep the first shard busy until it pushes back.
+/// Keeps the first shard busy with small requests until it throttles.
 fn overload(node: &mut TestNode) {
     let (buyer, other) = (greet(node, 0), greet(node, 0));
     let (orders, trickle) = (produce(node, ORDERS, 10).repeat(200), produce(node, OTHERS, 10));
@@ -426,7 +427,7 @@ fn producers_of_a_hot_partition_wait_on_every_shard_and_lose_nothing_and_others_
     let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, BATCH_BYTES));
     for shard in [0, 1] {
         let (buyer, other) = (greet(&mut node, shard), greet(&mut node, shard));
-        // Another shard learns of the pace with an answer.
+        // Another shard learns the throttle rate from a response.
         node.send(buyer, &order);
         node.send(buyer, &order.repeat(5));
         node.send(other, &trickle.repeat(5));
@@ -466,8 +467,8 @@ fn shard_that_has_been_idle_reports_no_hot_partitions() {
     assert_eq!(told(&mut node), []);
 }
 
-/// Loads the first shard in bulk, with or without a neighbour. Then a connection of `shard` sends 200 large batches, and another one a
-/// small one, while the disk writes nothing. Returns how many requests were forwarded and how many batches appended by then.
+/// Puts a bulk load on the first shard, with or without a neighbour. Then, while the disk writes nothing, one connection of `shard` sends
+/// 200 large batches and another sends a small one. Returns how many requests were forwarded and how many batches appended by then.
 fn burst(mut node: TestNode, shard: usize, has_neighbour: bool) -> (usize, u64) {
     let (loader, other) = (greet(&mut node, shard), greet(&mut node, shard));
     let (order, trickle) = (produce(&node, ORDERS, BATCH_BYTES), produce(&node, OTHERS, 10));

@@ -154,7 +154,7 @@ mod tests {
                 (ErrorCode::None, ROWS.len() - 2),
                 "nobody logs in"
             );
-            // Older clients of librdkafka compress only for brokers that have it.
+            // Older librdkafka clients compress only if the broker advertises Produce v0.
             assert!(response.api_keys.iter().any(|api| api.api_key == 0 && api.min_version == 0));
         }
     }

@@ -213,10 +213,10 @@ mod tests {
     use crate::kafka::testing::{Client, batch};
 
     const VERSION: i16 = 11;
-    /// Longer than anything waits for room.
+    /// Longer than any request waits for capacity.
     const A_WHILE: Duration = Duration::from_secs(20);
 
-    /// A request with these batches for the first partitions of a topic, as its client sends it.
+    /// Encodes a produce request with these batches for the first partitions of a topic.
     fn request<'a>(acks: i16, batches: &[&'a [u8]]) -> BytesMut {
         let part = |(index, &batch): (i32, &&'a [u8])| PartitionProduceData {
             index,
@@ -229,7 +229,7 @@ mod tests {
         BytesMut::from(&request.encode(7, "test", VERSION).into_bytes()[..])
     }
 
-    /// Error and base offset of each partition.
+    /// Returns the error and base offset of each partition.
     fn produced(client: &mut Client, connection: ConnectionId) -> Vec<(KafkaError, i64)> {
         let answer = client.answer(connection, VERSION).expect("an answer");
         let response: ProduceResponse<'_> = answer.read();
@@ -254,7 +254,7 @@ mod tests {
         client.node.pass(A_WHILE);
         assert_eq!(produced(&mut client, connection), vec![(KafkaError::None, 0); 42]);
 
-        // The same for a producer that waits for no answer.
+        // Repeat with a producer that expects no response (acks=0).
         client.node.send_at_once([(connection, request(0, &[&legal[..]; 18]))]);
         client.node.pass(A_WHILE);
         assert!(client.answer(connection, VERSION).is_none() && !client.node.is_closed(connection));
@@ -287,7 +287,7 @@ mod tests {
             let connections = [0; 3].map(|shard| client.node.connect(shard, Listener::Kafka));
             client.node.send_at_once(connections.map(|connection| (connection, sent.clone())));
             client.node.pass(A_WHILE);
-            // With two shards they wait for the lane between them instead.
+            // With two shards, the requests wait for the cross-shard lane instead.
             assert!(
                 shards > 1 || client.node.shard(0).produces_held_back() > 0,
                 "there is no room for all at once"
@@ -328,7 +328,7 @@ mod tests {
         let (now, host) = (client.node.now, client.node.shard_mut(0));
         host.handle(now, Event::Received { connection, data: Received::Filled(sent) }, &mut Vec::new());
         assert!(host.kafka_work.portions.requests[&connection].is_under_way);
-        // As when the node stops.
+        // As happens when the node shuts down.
         host.clients.connections.get_mut(&connection).unwrap().close();
         client.node.send_at_once([]);
         client.node.pass(A_WHILE);
@@ -351,7 +351,7 @@ mod tests {
         assert_eq!(is_closed, [false, true]);
         assert_eq!(client.node.shard(0).clients.slow_clients.cut_off(), 1);
 
-        // Nothing but batches makes a request so large.
+        // Only record batches can make a request this large.
         let mut metadata = BytesMut::from(&(17_i32 << 20).to_be_bytes()[..]);
         metadata.extend_from_slice(&Api::Metadata.key().to_be_bytes());
         metadata.resize((17 << 20) + 4, 0);

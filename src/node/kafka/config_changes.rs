@@ -277,8 +277,8 @@ mod tests {
 
     use super::*;
 
-    /// What a topic that has set `configs` has set in the end, when each of two clients asks for its changes before the controller
-    /// has decided on those of the other.
+    /// Returns the final settings of a topic that starts with `configs`, when two clients each request changes before the controller has
+    /// decided on the other's.
     fn both_at_once(configs: &[(&str, &str)], asked: [(&str, Change<'_>, bool); 2]) -> String {
         let entry =
             |&(key, value): &(&str, &str)| ConfigEntry { key: key.to_owned(), value: value.to_owned() };

@@ -1,4 +1,4 @@
-//! What the requests of a Kafka client cost between shards. It has one connection to a node, wherever its partitions are.
+//! Tests of the cross-shard cost of Kafka requests. A Kafka client has one connection per node, whichever shards own its partitions.
 
 use core::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::host::testing::Crossings;
 const TOPIC: &str = "orders";
 const PARTITIONS: i32 = 32;
 
-/// Messages, shards that got some, and bytes that were copied, since the last time.
+/// Returns the numbers of messages, receiving shards and copied bytes since the last call.
 fn taken(client: &mut Client) -> [usize; 3] {
     let Crossings { messages, receivers, copied_bytes } = core::mem::take(&mut client.node.crossings);
     [messages, receivers.len(), copied_bytes]
@@ -53,13 +53,13 @@ fn cross_shard_cost_grows_with_the_shards_involved_not_the_shard_count() {
         taken(&mut client);
         let (shards, others) = (usize::from(shards), usize::from(shards) - 1);
 
-        // Of two neighbours one at least is on another shard than the connection.
+        // At least one of two adjacent partitions is on a different shard than the connection.
         let one = [0, 1].map(|index| produce(&mut client, &[index], &batch));
         assert_eq!(one.into_iter().max(), Some([2, 2, batch.len()]), "{shards} shards");
         let elsewhere = all.len() / shards * others;
         assert_eq!(produce(&mut client, &all, &batch), [2 * others, shards, elsewhere * batch.len()]);
 
-        // There, back, and the memory of the records home again.
+        // Three messages: the request, the response, and the return of the record buffers.
         let one = [0, 1].map(|index| fetch(&mut client, &[index]));
         assert_eq!(one.into_iter().max(), Some([3, 2, 0]), "{shards} shards");
         assert_eq!(fetch(&mut client, &all), [3 * others, shards, 0]);

@@ -1,4 +1,4 @@
-//! Capped fetches serve every partition in turn, whatever caps them and in whichever order the client names them.
+//! Tests that capped fetches serve every partition in turn, whichever limit applies and in whichever order the client lists them.
 
 use core::time::Duration;
 
@@ -19,7 +19,7 @@ const VALUE_BYTES: usize = 10_000;
 
 #[derive(Clone, Copy, Debug)]
 enum Protocol {
-    /// With this session epoch: 0 asks for a session, -1 does not.
+    /// Kafka protocol with this session epoch: 0 requests a session, -1 does not.
     Kafka(i32),
     Native,
 }
@@ -65,7 +65,7 @@ fn send(client: &mut Client, connection: ConnectionId, protocol: Protocol, caps:
     }
 }
 
-/// The bytes of each part of the response, if it has arrived.
+/// Returns the size of each part of the response, if it has arrived.
 fn receive(client: &mut Client, connection: ConnectionId, protocol: Protocol) -> Option<Vec<usize>> {
     if let Protocol::Native = protocol {
         let sent = client.node.take_sent(connection);
@@ -83,7 +83,8 @@ fn receive(client: &mut Client, connection: ConnectionId, protocol: Protocol) ->
     )
 }
 
-/// The bytes that each partition gets of 32 fetches. Each has a backlog, and the client rotates them by `step` after each fetch.
+/// Returns the bytes each partition gets over 32 fetches. Every partition has a backlog, and the client rotates their order by `step` after
+/// each fetch.
 fn consume(shards: u16, protocol: Protocol, caps: Caps, step: usize) -> [usize; PARTITIONS as usize] {
     let mut client = Client::new(shards);
     client.create("orders", PARTITIONS.cast_signed());

@@ -194,7 +194,7 @@ mod tests {
         KafkaRequest { max_wait_ms: 500, min_bytes: 1, topics: vec![topic], ..Default::default() }
     }
 
-    /// Error, high watermark and base offsets of each partition.
+    /// Returns the error, high watermark and base offsets of each partition.
     fn fetched(response: &FetchResponse<'_>) -> Vec<(KafkaError, i64, Vec<i64>)> {
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
         let told = |part: &PartitionData<'_>| {
@@ -294,7 +294,7 @@ mod tests {
         let mut wanted = request("orders", NO_TOPIC, &parts);
         wanted.max_bytes = 2_000_000;
         wanted.topics[0].partitions.iter_mut().for_each(|part| part.partition_max_bytes = i32::MAX);
-        // A new connection is given little at first.
+        // A new connection starts with small responses.
         let answers = (0..6).map(|_| fetched(&client.ask_shard(0, 12, &wanted).read())[3].2.len());
         let batches: Vec<usize> = answers.collect();
         assert_eq!(batches.last(), Some(&19), "{batches:?}");

@@ -170,7 +170,7 @@ mod tests {
         (altered.error_code, altered.error_message.as_deref().unwrap_or_default().to_owned())
     }
 
-    /// Values and where they come from.
+    /// Returns the values of the group's settings and their sources.
     fn described(client: &mut Client) -> Vec<(String, i8)> {
         let billing = DescribeConfigsResource {
             resource_type: GROUP,

@@ -92,14 +92,14 @@ mod tests {
     use crate::kafka::testing::Client;
 
     const VERSION: i16 = 12;
-    /// More than are told of in some turns.
+    /// More topics than can be listed in a few iterations.
     const TOPICS: u32 = 20_000;
 
     fn topic_id(number: u32) -> TopicId {
         TopicId(u128::from(number + 1).to_be_bytes())
     }
 
-    /// A node with that many topics.
+    /// Returns a client of a node with `TOPICS` topics.
     fn client_of_many() -> Client {
         let mut client = Client::new(1);
         let catalog = &mut client.node.shard_mut(0).state.catalog;

@@ -185,7 +185,7 @@ mod tests {
     use crate::kafka::testing::Client;
     use crate::peer::{Introduction, Links, PeerAddress};
 
-    /// Error, name and number of partitions of each topic.
+    /// Returns the error, name and partition count of each topic.
     fn topics(
         client: &mut Client,
         version: i16,
@@ -247,7 +247,7 @@ mod tests {
         assert_eq!(told(Reason::InvalidPartitions), KafkaError::InvalidPartitions);
     }
 
-    /// A client of a node that hears no controller.
+    /// Returns a client of a node that has no contact with a controller.
     fn client_without_controller() -> Client {
         let mut client = Client::new(1);
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
@@ -275,7 +275,7 @@ mod tests {
     #[test]
     fn admin_requests_do_not_report_a_topic_missing_that_other_nodes_may_know() {
         let mut client = client_without_controller();
-        // A lease says nothing of topics that were created.
+        // A lease does not guarantee that the node knows all created topics.
         grant_lease(client.node.shard_mut(0));
         let topics = vec![TopicRequest { name: "orders" }];
         let answer = client.ask(&DescribeTopicPartitionsRequest { topics, ..Default::default() });
@@ -291,7 +291,7 @@ mod tests {
         let response: DescribeConfigsResponse<'_> = answer.read();
         assert_eq!(response.results[0].error_code, KafkaError::LeaderNotAvailable);
 
-        // Who takes it for deleted would leave it there.
+        // A client that believed the topic deleted would leave it in place.
         let topics = vec![DeleteTopicState { name: Some("orders"), topic_id: NO_TOPIC }];
         let answer = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
         let response: DeleteTopicsResponse<'_> = answer.read();
@@ -316,7 +316,7 @@ mod tests {
         assert_eq!(result.error_code, KafkaError::NotController);
     }
 
-    /// A node that is to be in a cluster with two others.
+    /// Creates a node configured for a cluster with two other nodes.
     fn one_of_three() -> ShardHost {
         let peer = |node| PeerAddress { node: NodeId(node), host: "broker".to_owned(), port: 1 };
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
@@ -324,7 +324,7 @@ mod tests {
         ShardHost::new(config(ShardId(0), 1)).linked(links)
     }
 
-    /// The brokers that a client is told who asks for these topics, or for all.
+    /// Returns the brokers listed in the response to a request for these topics, or for all topics.
     fn brokers_told(host: &ShardHost, names: Option<&[&str]>) -> Vec<i32> {
         let topics = names.map(|names| Topics {
             names: names.iter().map(|&name| name.to_owned()).collect(),
@@ -391,7 +391,7 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         client.node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this, [NodeId(2)].into_iter(), 1);
-            // What it has to say to the other node is lost.
+            // Messages to the other node are dropped.
             host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
@@ -461,7 +461,7 @@ mod tests {
         client.create("orders", 3);
         let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;
         let by_id = |topic_id, name| MetadataRequestTopic { topic_id, name };
-        // Java's client sends an empty name, others none.
+        // The Java client sends an empty name; other clients send null.
         let topics_wanted = vec![by_id(id, Some("")), by_id(TopicId([9; 16]), None)];
         let wanted = MetadataRequest { topics: Some(topics_wanted), ..Default::default() };
         let mut found = topics(&mut client, 13, &wanted);

@@ -1,4 +1,4 @@
-//! What a node tells clients of topics that others may have deleted while it did not hear them.
+//! Tests of what a node reports about topics that may have been deleted while it was out of contact with its cluster.
 
 use core::time::Duration;
 
@@ -30,13 +30,13 @@ use crate::peer::{Introduction, LinkEvent, Links, Loss, Peer};
 const ORDERS: TopicId = TopicId([1; 16]);
 const VERSION: i16 = 12;
 
-/// A client of a node that has just started and has the topic `orders` from before, with its only copy.
+/// Returns a client of a node that has just restarted and holds the only replica of the existing topic `orders`.
 fn client() -> Client {
     let mut client = Client::new(1);
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     client.node = TestNode::new(1, |host| {
         let cluster = Cluster::new(&this, [2, 3].map(NodeId).into_iter(), 1);
-        // What it has to say to the other nodes is lost.
+        // Messages to the other nodes are dropped.
         host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
@@ -51,14 +51,14 @@ fn client() -> Client {
     client
 }
 
-/// The node hears who the controller is; `None`: nobody any more.
+/// Notifies the node of the current controller; `None` means there is none.
 fn hear(client: &mut Client, epoch: i32, leader: Option<u32>) {
     let (partition, leader) = (PartitionId::METADATA, leader.map(NodeId));
     let change = LeaderChange { partition, epoch: LeaderEpoch(epoch), leader };
     client.node.shard_mut(0).note_leaders(&[change]);
 }
 
-/// The node catches up with a controller, and then hears it no more.
+/// Lets the node catch up with a controller and then lose contact with it.
 fn lose_controller(client: &mut Client) {
     hear(client, 4, Some(2));
     client.node.shard_mut(0).state.note_current();
@@ -71,7 +71,7 @@ fn named(name: &str) -> MetadataRequest<'_> {
     MetadataRequest { topics: Some(vec![topic]), ..Default::default() }
 }
 
-/// Error, id and leader of `orders`, if there is an answer.
+/// Returns the error, id and leader of `orders`, if there is a response.
 fn told(client: &mut Client, request: &MetadataRequest<'_>) -> Option<(ErrorCode, TopicId, Option<i32>)> {
     let connection = client.connection(0);
     client.send(connection, VERSION, request);
@@ -171,7 +171,7 @@ fn a_node_that_lost_its_controller_names_no_topic_once_its_lease_has_ended() {
     client.send(other, VERSION, &MetadataRequest { topics: None, ..Default::default() });
     assert!(client.node.is_closed(other), "its client gets the list from another node");
 
-    // The other one is heard again, and has decided something meanwhile.
+    // Contact with the other node is restored, and it has committed a change in the meantime.
     hear(&mut client, 5, Some(2));
     let resource =
         DescribeConfigsResource { resource_type: TOPIC, resource_name: "orders", configuration_keys: None };

@@ -263,7 +263,7 @@ mod tests {
         ProduceRequest { acks, timeout_ms: 1_000, topic_data: vec![topic], ..Default::default() }
     }
 
-    /// Error and base offset of each partition.
+    /// Returns the error and base offset of each partition.
     fn produced(client: &mut Client, request: &ProduceRequest<'_>) -> Vec<(KafkaError, i64)> {
         let answer = client.ask(request);
         let response: ProduceResponse<'_> = answer.read();
@@ -340,7 +340,7 @@ mod tests {
         };
         assert_eq!(ask(6), [(KafkaError::UnsupportedCompressionType, -1), (KafkaError::None, 0)]);
         assert_eq!(ask(7), [(KafkaError::None, 0), (KafkaError::None, 1)]);
-        // Who waits for no answer hears of the one that was refused, though the other one has landed.
+        // With acks=0, the disconnect signals the rejected batch, although the other batch was appended.
         let connection = client.connection(1);
         client.send(connection, 6, &request(0, "orders", &[(0, &packed), (1, &plain)]));
         assert!(client.answer(connection, 6).is_none() && client.node.is_closed(connection));
@@ -365,14 +365,14 @@ mod tests {
         assert_eq!(send(0, 0).0, KafkaError::InvalidProducerEpoch);
     }
 
-    /// A batch of these records whose header says that there are `told`.
+    /// Builds a batch of these records whose header claims a record count of `told`.
     fn miscounted(codec: Codec, values: &[&str], told: i32) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
         values.iter().for_each(|value| builder.append(TimestampMs(5), None, Some(value.as_bytes()), &[]));
         let mut batch = builder.finish().unwrap().to_vec();
         batch[23..27].copy_from_slice(&(told - 1).to_be_bytes());
         batch[57..61].copy_from_slice(&told.to_be_bytes());
-        // Makes the checksum right.
+        // Recomputes the checksum.
         stamp_max_timestamp(&mut batch, TimestampMs(5));
         batch
     }
@@ -412,7 +412,7 @@ mod tests {
             builder.append(TimestampMs(time), None, Some(b"a"), &[]);
         }
         let mut batch = builder.finish().unwrap().to_vec();
-        // The header does not tell.
+        // The header carries no timestamp.
         stamp_max_timestamp(&mut batch, TimestampMs(-1));
         let answer = client.ask(&request(-1, "orders", &[(0, &batch)]));
         let response: ProduceResponse<'_> = answer.read();
@@ -446,20 +446,20 @@ mod tests {
         let send = |client: &mut Client, index, sequence, value: &str| {
             produced(client, &request(-1, "orders", &[(index, &stamped(sequence, 1, value))]))[0]
         };
-        // No partition has heard of the producer, and each takes any sequence of it.
+        // No partition knows the producer, so each would accept any sequence number from it.
         let again = (KafkaError::RequestTimedOut, -1);
         assert_eq!(send(&mut client, 0, 4, "a"), (KafkaError::UnknownTopicOrPartition, -1));
         client.create("orders", 3);
         assert_eq!(send(&mut client, 0, 5, "b"), again);
         assert_eq!([4, 5].map(|sequence| send(&mut client, 0, sequence, "a").1), [0, 1]);
-        // Java sends what is too large again in parts.
+        // The Java client splits an oversized batch and resends the parts.
         let too_large = "x".repeat(2 << 20);
         for index in 1..3 {
             assert_eq!(send(&mut client, index, 4, &too_large), (KafkaError::MessageTooLarge, -1));
             assert_eq!(send(&mut client, index, 5, "b"), again);
             assert_eq!([4, 5].map(|sequence| send(&mut client, index, sequence, "a").1), [0, 1]);
         }
-        // Nor is a known producer told of a gap that it can close.
+        // A known producer likewise gets no sequence error for a gap that it can still close.
         assert_eq!(send(&mut client, 1, 6, &too_large), (KafkaError::MessageTooLarge, -1));
         assert_eq!(send(&mut client, 1, 7, "b"), again);
         client.node.pass(Duration::from_secs(60));

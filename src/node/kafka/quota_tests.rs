@@ -1,4 +1,4 @@
-//! Quotas as Kafka clients meet them, on nodes whose time is told.
+//! Tests of quotas as Kafka clients see them, on nodes with simulated time.
 
 use core::time::Duration;
 
@@ -38,14 +38,14 @@ fn fetch() -> FetchRequest<'static> {
     FetchRequest { max_bytes: 1 << 20, topics: vec![topic], ..Default::default() }
 }
 
-/// A node of two shards with a topic, and a batch of some 10,000 bytes.
+/// Returns a client of a two-shard node with one topic, and a batch of about 10,000 bytes.
 fn node() -> (Client, Vec<u8>) {
     let mut client = Client::new(2);
     client.create("orders", 1);
     (client, batch(5, &[&"x".repeat(9_850)]))
 }
 
-/// Four connections to two shards ask again as soon as they are answered, for 20 s. Gives how often each was served.
+/// For 20 s, four connections on two shards send a new request as soon as they get a response. Returns how often each was served.
 fn served(
     client: &mut Client,
     mut ask: impl FnMut(&mut Client, ConnectionId, bool) -> Option<bool>,
@@ -63,7 +63,7 @@ fn served(
     served
 }
 
-/// At 5 a second, with what is given at once and the last one of each.
+/// Asserts a fairly shared rate of 5 per second, allowing for the initial burst and each connection's last request.
 fn assert_shared(served: [u32; 4]) {
     assert!((100..=110).contains(&served.iter().sum::<u32>()), "{served:?}");
     assert!(served.iter().all(|&served| served >= 20), "each has its turn: {served:?}");

@@ -209,7 +209,7 @@ mod tests {
     use crate::host::testing::TestNode;
     use crate::kafka::testing::Client;
 
-    /// A client of a node that demands a login, and has a user.
+    /// Returns a client of a node that requires authentication and has one user.
     fn client() -> Client {
         let (mut client, voucher) = (Client::new(1), ImpersonationAuth::new([9; 32]));
         let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(voucher.clone());
@@ -429,7 +429,7 @@ mod tests {
             assert!(is_served(&mut client, bob));
             assert!(!is_served(&mut client, undescribed) && client.node.is_closed(undescribed));
             assert_eq!(client.node.shard(0).access.login_manager.failed(), 1, "it is told why");
-            // A login does as well, and goes before a certificate.
+            // SASL authentication also works, and takes precedence over a certificate.
             for connection in [without, bob] {
                 assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
                 assert!(is_served(&mut client, connection));

@@ -20,11 +20,11 @@ use super::KafkaSettings;
 use super::registry;
 use crate::host::testing::TestNode;
 
-/// A node with one connection a shard.
+/// A node with one client connection per shard.
 pub(super) struct Client {
     pub(super) node: TestNode,
     connections: BTreeMap<usize, ConnectionId>,
-    /// Frames that were sent and belong to no answer yet.
+    /// Bytes received from the node that have not been returned as a response yet.
     received: Vec<u8>,
 }
 
@@ -38,7 +38,7 @@ impl Client {
         Self { node, connections: BTreeMap::new(), received: Vec::new() }
     }
 
-    /// One who has not logged in, and may do only this with these things.
+    /// Creates an unauthenticated client that is allowed only the given operations on the given resources.
     pub(super) fn permitted(shards: u16, permitted: &[(Operation, Resource<'_>)]) -> Self {
         let mut client = Self::new(shards);
         let logins = || Logins::new(Demand::Optional, &[7; 32]);
@@ -47,7 +47,7 @@ impl Client {
         client
     }
 
-    /// From now on it may do this as well. In a trial, everything is done that is not permitted.
+    /// Grants the client additional permissions. In trial mode, denied operations are carried out anyway.
     pub(super) fn permit(&mut self, permitted: &[(Operation, Resource<'_>)], trial: Option<bool>) {
         let acl = |&(operation, resource): &(Operation, Resource<'_>)| Acl {
             principal: format!("{USER}{ANONYMOUS}"),
@@ -62,25 +62,25 @@ impl Client {
         self.node.apply(&Change::AlterAcls(AlterAcls { add, remove: Vec::new(), trial }));
     }
 
-    /// The connection to a shard.
+    /// Returns the connection to a shard.
     pub(super) fn connection(&mut self, shard: usize) -> ConnectionId {
         *self.connections.entry(shard).or_insert_with(|| self.node.connect(shard, Listener::Kafka))
     }
 
-    /// Asks shard 0 in the newest version that is served; gives the frame of the answer for [`read`].
+    /// Sends a request to shard 0 in the newest supported version, and returns the response frame for [`read`].
     pub(super) fn ask<'a>(&mut self, request: &impl Request<'a>) -> Answer {
         let version = newest(request);
         self.ask_shard(0, version, request)
     }
 
-    /// Asks in a version.
+    /// Sends a request to `shard` in the given version, and returns the response.
     pub(super) fn ask_shard<'a>(&mut self, shard: usize, version: i16, request: &impl Request<'a>) -> Answer {
         let connection = self.connection(shard);
         self.send(connection, version, request);
         if let Some(answer) = self.answer(connection, version) {
             return answer;
         }
-        // It may take several turns.
+        // The response may take several iterations.
         self.node.pass(Duration::ZERO);
         self.answer(connection, version).expect("an answer that needs no time")
     }
@@ -90,7 +90,7 @@ impl Client {
         self.node.send(connection, &request.encode(7, "test", version).into_bytes());
     }
 
-    /// The next answer, if it is there.
+    /// Returns the next response, if it has arrived.
     pub(super) fn answer(&mut self, connection: ConnectionId, version: i16) -> Option<Answer> {
         self.received.extend(self.node.take_sent(connection));
         let (frame, length) = frame::split(&self.received, u32::MAX).unwrap()?;
@@ -117,11 +117,11 @@ impl Client {
         assert_eq!(deleted.responses[0].error_code, ErrorCode::None, "{deleted:?}");
     }
 
-    /// Appends a batch, through whichever shard.
+    /// Appends a batch, whichever shard owns the partition.
     pub(super) fn produce(&mut self, name: &str, index: i32, batch: &[u8]) {
         let part = PartitionProduceData { index, records: Records::Within(batch) };
         let topic = TopicProduceData { name, partition_data: vec![part], ..Default::default() };
-        // A connection of its own: others may wait for a fetch.
+        // Use a separate connection, because the others may be blocked on a fetch.
         let connection = self.node.connect(0, Listener::Kafka);
         let request = ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() };
         self.node.send(connection, &request.encode(7, "test", 11).into_bytes());
@@ -131,7 +131,7 @@ impl Client {
     }
 }
 
-/// The frame of an answer, without its size.
+/// A response frame without its size prefix.
 pub(super) struct Answer {
     frame: Vec<u8>,
     version: i16,
@@ -145,12 +145,12 @@ impl Answer {
     }
 }
 
-/// The newest version of a request that is served.
+/// Returns the newest supported version of a request.
 fn newest<'a, T: Request<'a>>(_: &T) -> i16 {
     *registry::find(T::API).expect("served").versions.end()
 }
 
-/// A batch with these values, a millisecond apart from `time` on.
+/// Builds a batch of these values, with timestamps one millisecond apart starting at `time`.
 pub(super) fn batch(time: i64, values: &[&str]) -> Vec<u8> {
     let mut builder = BatchBuilder::new(Codec::None);
     for (place, value) in (0..).zip(values) {

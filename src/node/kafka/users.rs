@@ -214,7 +214,7 @@ mod tests {
 
     const SALTED: [u8; 64] = [7; 64];
 
-    /// A user's name, what was wrong, and how it logs in.
+    /// A user's name, error code and credentials (mechanism and iterations).
     type Described = (String, KafkaError, Vec<(i8, i32)>);
 
     fn upsertion(name: &str, mechanism: i8) -> ScramCredentialUpsertion<'_> {

@@ -86,14 +86,14 @@ mod tests {
 
     const RETRIABLE: u16 = ErrorCode::NotLeader.number();
 
-    /// A member that has just started, with the topic `orders` from before.
+    /// Creates a cluster member that has just restarted and already has the topic `orders`.
     fn started(logins: impl Fn() -> Logins) -> TestNode {
         let (mut node, _) = follower_with(|host| host.with_logins(logins()));
         node.apply(&orders());
         node
     }
 
-    /// The node catches up with the controller, or loses it.
+    /// Makes the node catch up with the controller, or lose it if `leader` is `None`.
     fn follow(node: &mut TestNode, leader: Option<NodeId>) {
         for shard in 0..2 {
             let host = node.shard_mut(shard);
@@ -113,7 +113,7 @@ mod tests {
         connection
     }
 
-    /// The error of the response, or of its only topic or partition.
+    /// Returns the error of the response, or of its only topic or partition.
     fn error_of(node: &mut TestNode, api: Api, body: &impl Body) -> u16 {
         let connection = greet(node);
         error_on(node, connection, api, body)
@@ -131,7 +131,7 @@ mod tests {
         }
     }
 
-    /// The errors of requests for users, for a topic and for its records.
+    /// Returns the errors of a request for users, one for a topic, and one for its records.
     fn errors(node: &mut TestNode) -> [u16; 3] {
         let (topic, partition, leader_epoch) = (TopicId([1; 16]), PartitionIndex(0), LeaderEpoch(-1));
         let parts =

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
     use crate::host::testing::{TestNode, request};
 
-    /// A node that demands a login, and has a user.
+    /// Creates a node that requires authentication and has one user.
     fn node() -> TestNode {
         let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Required, &[7; 32])));
         let mechanism = Mechanism::Sha256;

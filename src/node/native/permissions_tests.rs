@@ -1,4 +1,4 @@
-//! Each API with and without the permission that it needs.
+//! Tests each API with and without the permission it requires.
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -37,7 +37,7 @@ use crate::host::testing::{TestNode, request};
 
 const TOPIC: TopicId = TopicId([1; 16]);
 
-/// A node where permissions count, with a topic that nobody may do anything with.
+/// Creates a node with ACLs enabled and a topic that no ACL grants access to.
 fn node(trial: bool) -> TestNode {
     let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", TOPIC), ("salaries", TopicId([2; 16]))] {
@@ -73,7 +73,7 @@ fn greet(node: &mut TestNode) -> ConnectionId {
     connection
 }
 
-/// Whether what it asks for is refused for want of permission, as a whole or in its one part.
+/// Returns whether the request, or its only part, is denied for lack of permission.
 fn is_refused(node: &mut TestNode, request: &[u8]) -> bool {
     let connection = greet(node);
     node.send(connection, request);
@@ -289,7 +289,7 @@ fn about_the_cluster() -> Vec<Asked> {
 #[test]
 fn each_api_needs_its_permission_and_no_other() {
     let all = [about_topics(), about_groups(), about_transactions(), about_the_cluster()].concat();
-    // Lists leave out what may not be seen, greetings are for everybody, and the gateway of the node shows that it is that.
+    // Lists omit what the user may not see, hellos are open to everyone, and the node's gateway proves its own identity.
     let of_gateway = [Api::Vouch, Api::CheckPassword];
     let of_nobody = [
         &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
@@ -301,7 +301,7 @@ fn each_api_needs_its_permission_and_no_other() {
     }
     for (api, request, operation, resource) in all {
         let mut node = node(false);
-        // What concerns two things, such as a group and its topics, needs both.
+        // A request that involves two resources, such as a group and its topics, needs permission for both.
         let of_id = Resource::transactional_id("transfers");
         match api {
             Api::ProduceInTransaction | Api::CommitInTransaction if resource.kind != of_id.kind => {
@@ -371,7 +371,7 @@ fn superuser_needs_no_acl() {
     }
 }
 
-/// A node with the broker's own topics. The group `billing` has a setting.
+/// Creates a node with the internal topics. The group `billing` has one setting.
 fn node_with_internal_topics() -> TestNode {
     let mut node = node(false);
     for (name, id) in [(OFFSETS_TOPIC, 3), (TRANSACTIONS_TOPIC, 4), (KEYS_TOPIC, 5)] {
@@ -385,7 +385,7 @@ fn node_with_internal_topics() -> TestNode {
 
 const GROUP_KEY: &str = "consumer.session.timeout.ms:billing";
 
-/// The keys of the settings in the response to a request about a topic.
+/// Returns the keys of the settings in the response to a topic request.
 fn shown_settings(node: &mut TestNode, request: &[u8]) -> Vec<String> {
     let connection = greet(node);
     node.send(connection, request);

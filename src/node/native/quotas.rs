@@ -93,13 +93,13 @@ mod tests {
     use super::*;
     use crate::host::testing::{TestNode, request};
 
-    /// The error of the answer, if there is an answer.
+    /// Returns the error code of the response, if one has arrived.
     fn answer(node: &mut TestNode, connection: ConnectionId) -> Option<ErrorCode> {
         let sent = node.take_sent(connection);
         ErrorCode::from_number(frame::split(&sent, u32::MAX).unwrap()?.0.header.error)
     }
 
-    /// A node with a topic, and a client that has this quota and has created it.
+    /// Returns a node with one topic, and the client that created it, which has the given quota.
     fn limited(key: &str, rate: f64) -> (TestNode, ConnectionId) {
         let mut node = TestNode::new(2, |host| host);
         let connection = node.connect(1, Listener::Native);

@@ -287,7 +287,7 @@ mod tests {
     use crate::host::testing::TestNode;
     use crate::peer::Introduction;
 
-    /// A client that has greeted the node.
+    /// Connects a client that has completed the hello.
     fn greet(node: &mut TestNode) -> ConnectionId {
         let connection = node.connect(0, Listener::Native);
         let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
@@ -297,7 +297,7 @@ mod tests {
         connection
     }
 
-    /// Asks, and gives the error of the answer.
+    /// Sends a request and returns the error code of the response.
     fn ask<T: Body>(node: &mut TestNode, connection: ConnectionId, api: Api, body: &T) -> Option<ErrorCode> {
         node.send(connection, &frame::encode(api.number(), false, 0, 2, body, 0));
         let sent = node.take_sent(connection);
@@ -305,7 +305,8 @@ mod tests {
         ErrorCode::from_number(answer.header.error)
     }
 
-    /// A node that has joined its cluster, hears that controller, and has caught up with it, as far as that is so.
+    /// Creates a node in the given state: whether it has joined its cluster, which controller it is in contact with, and whether it has
+    /// caught up.
     fn node_with(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> TestNode {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let mut node = TestNode::new(1, |host| {
@@ -324,7 +325,7 @@ mod tests {
         node
     }
 
-    /// What such a node answers whoever asks for a topic that it does not know.
+    /// Returns the errors with which a node in the given state responds to requests for an unknown topic.
     fn answers(has_joined: bool, controller: Option<NodeId>, is_current: bool) -> [Option<ErrorCode>; 2] {
         let mut node = node_with(has_joined, controller, is_current);
         let connection = greet(&mut node);
@@ -370,7 +371,7 @@ mod tests {
             host.in_cluster(cluster)
         });
         let connection = greet(&mut node);
-        // Whoever asks for all topics, and then for those that the node knows.
+        // Requests all topics, and then only the topics that the node knows.
         let told = |node: &mut TestNode| {
             let all = MetadataRequest { topics: None };
             [

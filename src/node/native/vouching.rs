@@ -184,7 +184,7 @@ mod tests {
     const SECRET: [u8; 32] = [9; 32];
     const THERE: [u8; 16] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff, 10, 1, 2, 3];
 
-    /// A node that demands a login, with a gateway and one user.
+    /// Creates a node that requires authentication, with a gateway and one user.
     fn node() -> TestNode {
         let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET));
         let mut node = TestNode::new(1, |host| host.with_logins(logins()));
@@ -207,7 +207,7 @@ mod tests {
         }
     }
 
-    /// Connects for somebody.
+    /// Opens a connection on behalf of a user.
     fn vouch(
         node: &mut TestNode,
         secret: [u8; 32],

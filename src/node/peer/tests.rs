@@ -1,4 +1,4 @@
-//! Shards of several nodes, on a network that does at once what it is asked for.
+//! Tests of links between the shards of several nodes, on a simulated network without delays.
 
 use std::collections::VecDeque;
 
@@ -7,10 +7,10 @@ use ringmain_wire::native::frame;
 
 use super::*;
 
-/// Bytes that arrive at a time.
+/// Number of bytes delivered at a time.
 const PIECE_BYTES: usize = 5_000;
 
-/// One shard, and what is under way on its connections.
+/// One shard and the operations in flight on its connections.
 struct Place {
     links: Links,
     port: u16,
@@ -30,7 +30,7 @@ enum Reach {
 struct End {
     other: Option<(usize, ConnectionId)>,
     arrived: BytesMut,
-    /// A receive is under way, with that buffer.
+    /// The pending receive and its buffer, if any.
     receive: Option<Option<BytesMut>>,
     is_over: bool,
 }
@@ -41,7 +41,7 @@ struct Net {
     places: Vec<Place>,
     connections: u32,
     effects: VecDeque<(usize, Effect<()>)>,
-    /// What each place heard of whom.
+    /// Received messages: the index of the receiving shard, the sender and the payload.
     heard: Vec<(usize, Sender, Vec<u8>)>,
     events: Vec<(usize, LinkEvent)>,
 }
@@ -58,7 +58,7 @@ fn introduction(node: u32, shard: u16, generation: u32, ports: &[u16]) -> Introd
     }
 }
 
-/// Nodes 1 to 3 are found at ports 10, 20 and 30.
+/// Returns the addresses of nodes 1 to 3, at ports 10, 20 and 30.
 fn peers() -> Vec<PeerAddress> {
     let peer =
         |node: u16| PeerAddress { node: NodeId(node.into()), host: "host".to_owned(), port: 10 * node };
@@ -70,7 +70,7 @@ fn peer(node: u32, shard: u16) -> Peer {
 }
 
 impl Net {
-    /// A node starts with as many shards as ports.
+    /// Starts a node with one shard per port.
     fn start(&mut self, node: u32, generation: u32, ports: &[u16]) {
         for (shard, &port) in (0..).zip(ports) {
             self.place(introduction(node, shard, generation, ports), port);
@@ -84,25 +84,25 @@ impl Net {
         self.places.len() - 1
     }
 
-    /// Starts a process with one shard and an instance id, as nodes of this release have.
+    /// Starts a process with one shard and an instance id, which nodes of this release have.
     fn start_instance(&mut self, node: u32, generation: u32, port: u16) {
         let index = self.place(introduction(node, 0, generation, &[port]), port);
         self.places[index].links.set_instance(index as u64 + 1);
         self.run();
     }
 
-    /// The process that the shard at `port` takes for `node`, by the port at which that listens.
+    /// Returns the listening port of the process that the shard at `port` accepts as `node`.
     fn accepted(&self, port: u16, node: u32) -> Option<u16> {
         let instance = self.places[self.at(port)].links.instance_of(NodeId(node));
         instance.checked_sub(1).map(|index| self.places[index as usize].links.introduction().ports[0])
     }
 
-    /// The shard that listens at `port`.
+    /// Returns the index of the shard that listens at `port`.
     fn at(&self, port: u16) -> usize {
         self.places.iter().position(|place| place.port == port).expect("it was started")
     }
 
-    /// The process of a shard ends: its host tells all others.
+    /// Kills the process of a shard. Its host notifies all other shards.
     fn kill(&mut self, port: u16) {
         let index = self.at(port);
         self.places[index].reach = Reach::Refusing;
@@ -124,7 +124,7 @@ impl Net {
         self.run();
     }
 
-    /// Until nothing more happens at this time.
+    /// Runs the network until it is idle, without advancing time.
     fn run(&mut self) {
         for _ in 0..1_000 {
             for index in 0..self.places.len() {
@@ -204,7 +204,7 @@ impl Net {
         }
     }
 
-    /// The other end reads to its end.
+    /// Signals end of stream to the other end of the connection.
     fn end_other(&mut self, end: End, _: ConnectionId) {
         let Some((other, theirs)) = end.other else { return };
         let Some(end) = self.places[other].ends.get_mut(&theirs) else { return };
@@ -242,7 +242,7 @@ impl Net {
         self.take(index, effects);
     }
 
-    /// How many peers a shard can send to.
+    /// Returns how many peers the shard at `port` can send to.
     fn reached(&self, port: u16) -> usize {
         self.places[self.at(port)].links.status().map(|status| usize::from(status.connected)).sum()
     }
@@ -261,7 +261,7 @@ impl Net {
     }
 }
 
-/// Three nodes with three, one and two shards that know each other.
+/// Creates three connected nodes with three, one and two shards.
 fn three() -> Net {
     let mut net = Net::default();
     net.start(1, 5, &[10, 11, 12]);
@@ -345,7 +345,7 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     assert_eq!(told(&net).len(), 2, "each is told once");
     assert!(net.problem(10, 2).is_some_and(|problem| problem.contains("connection refused")));
 
-    // It comes back with two shards, one of them where it was not before.
+    // The node comes back with two shards, one of them at a new port.
     net.events.clear();
     net.start(2, 8, &[20, 25]);
     assert_eq!(
@@ -355,7 +355,7 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
     );
     assert_eq!(net.problem(10, 2), None);
 
-    // And again with one: the other is no peer any more.
+    // The node restarts with one shard, so the other one is no longer a peer.
     net.kill(20);
     net.kill(25);
     net.start(2, 9, &[20]);
@@ -375,7 +375,7 @@ fn close_is_distinguished_from_silence_and_reconnect_is_noticed_immediately() {
 #[test]
 fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     let mut net = three();
-    // Another cluster's node 2 takes the port of this one's.
+    // Node 2 of another cluster takes over the port of this cluster's node 2.
     net.kill(20);
     let stranger = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
     net.place(stranger, 20);
@@ -388,7 +388,7 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     let stranger = net.places[net.at(10)].links.stranger(net.now).unwrap_or_default();
     assert!(stranger.contains("node 2 belongs to cluster"), "{stranger}");
 
-    // A second node 3, while the first lives.
+    // A second node 3 starts while the first is still running.
     net.send(30, peer(1, 0), b"alive").unwrap();
     let twin = Introduction { disk: [99; 16], ..introduction(3, 0, 1, &[40]) };
     net.place(twin, 40);
@@ -401,7 +401,7 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     assert_eq!(net.reached(10), 2, "the first goes on");
 }
 
-/// Three nodes with one shard each, in generation 5.
+/// Creates three nodes with one shard each, in generation 5.
 fn three_instances() -> Net {
     let mut net = Net::default();
     (1..=3).for_each(|node| net.start_instance(node, 5, 10 * node as u16));
@@ -422,7 +422,7 @@ fn clone_of_a_running_node_is_never_accepted_whatever_its_generation() {
         assert!(net.events.iter().all(|(index, _)| *index == net.at(40)), "{:?}", net.events);
         assert_eq!(net.places[net.at(10)].links.stranger(net.now), None, "the cluster is healthy");
 
-        // Node 1 forgets the copy, and there is no original to find.
+        // Node 1 forgets the clone, and the original is not there to be found.
         for port in [30, 10] {
             net.kill(port);
             net.run();

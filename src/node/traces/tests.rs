@@ -1,4 +1,4 @@
-//! A shard's spans, as a collector reads them.
+//! Tests of a shard's spans, as a collector reads them.
 
 use std::sync::mpsc::{Receiver, sync_channel};
 
@@ -24,7 +24,7 @@ struct Shard {
     queue: Receiver<Span>,
 }
 
-/// Records with these flags; each is of the trace that has its place and 1 for a number.
+/// Builds a batch of records with the given trace flags. Each record's trace id is its index plus 1.
 fn batch(base_offset: i64, epoch: LeaderEpoch, flags: &[u8]) -> Bytes {
     let mut builder = BatchBuilder::new(Codec::Lz4);
     for (trace, &flags) in (1..).zip(flags) {

@@ -545,7 +545,7 @@ mod tests {
         let new = parent.join("a/b/data");
         drop(DataDirectory::lock(&new).unwrap());
         assert!(new.join(LOCK).exists());
-        // It can be entered and not opened, as the home of another user.
+        // The parent can be traversed but not opened, like another user's home directory.
         fs::set_permissions(&parent, fs::Permissions::from_mode(0o311)).unwrap();
         let locked = DataDirectory::lock(&new).map(drop);
         let below = DataDirectory::lock(&parent.join("c/data")).map(drop);

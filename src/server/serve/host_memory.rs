@@ -119,7 +119,7 @@ mod tests {
 
     const GIB: usize = 1 << 30;
 
-    /// Control groups by their files.
+    /// Creates a cgroup hierarchy from these files.
     fn groups(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {

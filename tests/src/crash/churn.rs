@@ -1,9 +1,8 @@
-//! What goes on beside the orders, so that kills land in it as well: a topic whose oldest records go all the time, and
-//! topics that come, are filled and are deleted.
+//! Background activity beside the orders, so that kills also hit it: a topic whose oldest records are continually deleted, and topics that
+//! are created, filled and deleted.
 //!
-//! Both are written by a thread of the run through every loss of the broker. What it was promised stands in a
-//! [`Promised`], against which [`Churn::check`] holds what a start serves; [`check_files`] looks at what is left on the
-//! disk.
+//! One thread of the run writes both, across every broker crash. The broker's acknowledgements are recorded in a [`Promised`], which
+//! [`Churn::check`] compares with what a restarted broker serves. [`check_files`] checks what is left on the disk.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -30,24 +29,24 @@ use super::read_back::read_partitions;
 use super::session::{Session, SessionError};
 use super::workload::batch;
 
-/// The topic whose oldest records go.
+/// The topic whose oldest records are continually deleted.
 const HISTORY: &str = "history";
 const PARTITION: PartitionIndex = PartitionIndex(0);
-/// Records of a batch of it: enough for some segments in each life of the broker.
+/// Records per batch of the history topic: enough for a few segments in each run of the broker.
 const BATCH_RECORDS: u64 = 200;
-/// Batches of it between two topics that come and go.
+/// Number of history batches between two short-lived topics.
 const BATCHES_BETWEEN: u32 = 8;
-/// How much of it is kept, and how long its segments get: the least that there can be.
+/// The retention size and segment size of the history topic: the minimum allowed.
 const KEPT_BYTES: &str = "1048576";
-/// Partitions of a topic that comes and goes.
+/// Number of partitions of a short-lived topic.
 const PASSING_PARTITIONS: u32 = 3;
-/// Between two attempts to reach the broker.
+/// The pause between two attempts to reach the broker.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
-/// When every in-sync replica has it.
+/// Acknowledge once every in-sync replica has the batch.
 const ACKS_ALL: i8 = -1;
 const TIMEOUT_MS: u32 = 30_000;
 
-/// The run's end of it. The thread goes on until this is told to [`finish`](Self::finish), or dropped.
+/// The run's handle to the churn thread, which continues until [`finish`](Self::finish) is called or the handle is dropped.
 #[derive(Debug)]
 pub(super) struct Churn {
     stop: Sender<()>,
@@ -55,12 +54,12 @@ pub(super) struct Churn {
     promised: Arc<Mutex<Promised>>,
 }
 
-/// What came of it, in numbers.
+/// Statistics of the churn.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ChurnCounts {
     /// Records of the history that were acknowledged.
     pub(super) records: u64,
-    /// Records of the history that went.
+    /// Records of the history that were deleted.
     pub(super) records_gone: u64,
     /// Topics whose deletion was acknowledged.
     pub(super) topics_deleted: u64,
@@ -70,16 +69,16 @@ pub(super) struct ChurnCounts {
 #[derive(Clone, Debug, Default)]
 struct Promised {
     producer: Option<ProducerId>,
-    /// Records of the history; they are the first ones.
+    /// Number of acknowledged history records, counted from the first.
     records: u64,
-    /// Where the history was seen to begin.
+    /// The last observed log start of the history.
     start: u64,
     /// Topics that were deleted.
     deleted: BTreeSet<TopicId>,
 }
 
 impl Churn {
-    /// Begins, at a broker that is up.
+    /// Starts the churn against a running broker.
     pub(super) fn start(broker: SocketAddr) -> Self {
         let (stop, stopped) = mpsc::channel();
         let promised = Arc::<Mutex<Promised>>::default();
@@ -88,7 +87,7 @@ impl Churn {
         Self { stop, thread: thread::spawn(|| worker.run()), promised }
     }
 
-    /// Reads the history back, and looks for topics that should be gone. Traffic may go on meanwhile.
+    /// Reads the history back, and checks that deleted topics are gone. Traffic may continue meanwhile.
     pub(super) fn check(&self, broker: SocketAddr) -> Result<(), CrashError> {
         let Promised { producer, records: due, start: start_before, deleted } = lock(&self.promised).clone();
         let (mut session, _) = Session::connect(broker)?;
@@ -112,9 +111,9 @@ impl Churn {
         })
     }
 
-    /// Ends when what is under way is acknowledged.
+    /// Stops once the requests in flight are acknowledged.
     pub(super) fn finish(self, broker: SocketAddr) -> Result<ChurnCounts, CrashError> {
-        // A thread that has ended by itself says why below.
+        // If the thread has already exited, its error is returned below.
         let _ = self.stop.send(());
         self.check(broker)?;
         let Self { thread, promised, .. } = self;
@@ -124,14 +123,14 @@ impl Churn {
     }
 }
 
-/// The topics that a broker serves.
+/// Returns the topics that a broker serves.
 pub(super) fn living(broker: SocketAddr) -> Result<BTreeSet<TopicId>, CrashError> {
     let (mut session, _) = Session::connect(broker)?;
     let topics = list(&mut session)?.into_iter().map(|topic| topic.id);
     Ok(topics.chain([PartitionId::METADATA.topic]).collect())
 }
 
-/// Nothing lies in the directory of a broker that was stopped but what belongs to the `living` topics.
+/// Checks that the directory of a stopped broker contains only files of the `living` topics.
 pub(super) fn check_files(data_dir: &Path, living: &BTreeSet<TopicId>) -> Result<(), CrashError> {
     let entries = fs::read_dir(data_dir.join("partitions"));
     for entry in entries.map_err(CrashError::io("listing partitions"))? {
@@ -144,14 +143,14 @@ pub(super) fn check_files(data_dir: &Path, living: &BTreeSet<TopicId>) -> Result
     Ok(())
 }
 
-/// The thread.
+/// The state of the churn thread.
 struct Worker {
     broker: SocketAddr,
     stopped: Receiver<()>,
     promised: Arc<Mutex<Promised>>,
-    /// A batch of the history: its first record and its bytes, the same in every attempt.
+    /// The unacknowledged history batch: its first record and its bytes, identical in every attempt.
     unacknowledged: Option<(u64, Bytes)>,
-    /// Topics that came so far.
+    /// Number of short-lived topics so far.
     topics: u64,
 }
 
@@ -170,11 +169,11 @@ impl Worker {
         }
     }
 
-    /// From connecting to the loss of the connection, or to the end.
+    /// Connects and works until the connection is lost or the churn is stopped.
     fn serve(&mut self) -> Result<(), SessionError> {
         let (mut session, _) = Session::connect(self.broker)?;
         let producer = self.producer(&mut session)?;
-        // Its records say that they are of 1970: only its size lets them go.
+        // The records have timestamps from 1970, so only size-based retention may delete them.
         let settings =
             [("retention.bytes", KEPT_BYTES), ("retention.ms", "-1"), ("segment.bytes", KEPT_BYTES)];
         let history = create(&mut session, HISTORY, 1, &settings)?;
@@ -212,7 +211,7 @@ impl Worker {
         Ok(())
     }
 
-    /// A topic comes, is filled and goes. Where an answer was lost, its deletion is asked for again.
+    /// Creates, fills and deletes a topic. If a response was lost, the deletion is requested again.
     fn pass(&mut self, session: &mut Session, producer: ProducerId) -> Result<(), SessionError> {
         let name = format!("passing-{}", self.topics);
         let id = create(session, &name, PASSING_PARTITIONS, &[("segment.bytes", KEPT_BYTES)])?;

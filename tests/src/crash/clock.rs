@@ -1,8 +1,8 @@
-//! The only place that reads a clock: these tests run in real time.
+//! Real-time measurement. This is the only module of these tests that reads a clock.
 
 use std::time::{Duration, Instant, SystemTime};
 
-/// Milliseconds since 1970.
+/// Returns the milliseconds since 1970.
 #[expect(
     clippy::disallowed_methods,
     reason = "records have the time at which they are sent, or retention takes them"
@@ -11,12 +11,12 @@ pub(crate) fn now_ms() -> i64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as i64
 }
 
-/// Time since it was started.
+/// Measures the time since it was started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stopwatch(Instant);
 
 impl Stopwatch {
-    /// Starts now.
+    /// Starts a stopwatch.
     #[expect(
         clippy::disallowed_methods,
         reason = "kills land in real time, and every wait for a process is bounded"
@@ -25,12 +25,12 @@ impl Stopwatch {
         Self(Instant::now())
     }
 
-    /// How long ago that was.
+    /// Returns the time since the start.
     pub(crate) fn elapsed(self) -> Duration {
         self.0.elapsed()
     }
 
-    /// What is left of `limit`; none once it is over.
+    /// Returns the remainder of `limit`, or `None` once it has passed.
     pub(crate) fn left_of(self, limit: Duration) -> Option<Duration> {
         limit.checked_sub(self.elapsed()).filter(|left| !left.is_zero())
     }

@@ -1,4 +1,4 @@
-//! Why a run did not end well: the broker broke a promise, proved too little, or the run itself could not go on.
+//! Errors of a run: the broker violated a guarantee, the run exercised too little, or the run itself could not continue.
 
 use core::fmt;
 use std::io;
@@ -10,16 +10,16 @@ use ringmain_wire::ids::PartitionIndex;
 use super::session::SessionError;
 use crate::broker::BrokerError;
 
-/// A promise that was broken. Numbers count the records of one partition from 0, in the order produced.
+/// A violated guarantee. Record numbers count the records of one partition from 0, in the order produced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Violation {
-    /// A record was acknowledged at an offset that leaves room for another before it, or none.
+    /// A record was acknowledged at the wrong offset, which implies an extra or a missing record before it.
     AcknowledgedElsewhere {
         /// The partition.
         partition: PartitionIndex,
-        /// The record; from the partition's beginning each lands once, so this is the offset it must have.
+        /// The record's number. Each record is stored once, from the start of the partition, so this is its required offset.
         number: u64,
-        /// The offset it was acknowledged at.
+        /// The offset at which it was acknowledged.
         offset: i64,
     },
     /// A record that was acknowledged, or had been read before, is gone.
@@ -31,96 +31,96 @@ pub enum Violation {
         /// The end that was acknowledged or had been read.
         expected_end: u64,
     },
-    /// Another record stands where one should.
+    /// An offset holds a different record than expected.
     WrongRecord {
         /// The partition.
         partition: PartitionIndex,
-        /// Where.
+        /// The record's offset.
         offset: u64,
-        /// The beginning of what stands there.
+        /// The first bytes of the record found.
         found: String,
     },
-    /// The offsets of what was read have a hole or repeat.
+    /// The offsets that were read have a gap or a duplicate.
     WrongOffset {
         /// The partition.
         partition: PartitionIndex,
-        /// The offset that was due.
+        /// The expected offset.
         expected: u64,
-        /// The offset that came.
+        /// The offset found.
         found: i64,
     },
-    /// A batch of another producer than the one that there is.
+    /// A batch is from a producer other than the run's only one.
     ForeignBatch {
         /// The partition.
         partition: PartitionIndex,
-        /// Its base offset.
+        /// The batch's base offset.
         offset: i64,
     },
     /// A batch that is damaged or cannot be read.
     UnreadableBatch {
         /// The partition.
         partition: PartitionIndex,
-        /// What is wrong.
+        /// The decoding error.
         problem: ringmain_wire::batch::BatchError,
     },
-    /// A fetch below the high watermark gave nothing.
+    /// A fetch below the high watermark returned nothing.
     NothingToRead {
         /// The partition.
         partition: PartitionIndex,
-        /// From where.
+        /// The fetch offset.
         offset: u64,
     },
-    /// A record was looked for by its time, and another was found.
+    /// A lookup by timestamp returned the wrong record.
     NotFoundByTime {
         /// The partition.
         partition: PartitionIndex,
-        /// The record's offset, which is its time.
+        /// The record's offset, which equals its timestamp.
         wanted: u64,
-        /// The offset that was told.
+        /// The offset returned.
         found: u64,
     },
-    /// Records that had gone are there again.
+    /// Deleted records have reappeared.
     CameBack {
         /// The partition.
         partition: PartitionIndex,
-        /// Its first offset.
+        /// The partition's first offset.
         start: u64,
-        /// Its first offset when it was read before.
+        /// The partition's first offset in the previous read.
         start_before: u64,
     },
-    /// Records went of which no setting says that they may.
+    /// Records were deleted although no setting allows it.
     StartsTooLate {
         /// The partition.
         partition: PartitionIndex,
-        /// Its first offset.
+        /// The partition's first offset.
         start: u64,
-        /// The first offset that it may have.
+        /// The highest first offset allowed.
         start_max: u64,
     },
-    /// A topic is there whose deletion was acknowledged.
+    /// A topic still exists although its deletion was acknowledged.
     NotDeleted {
         /// The topic.
         topic: String,
     },
-    /// Something lies in the data directory that belongs to no topic.
+    /// The data directory contains an entry that belongs to no topic.
     LeftBehind {
-        /// What.
+        /// The entry's path.
         path: PathBuf,
     },
-    /// The broker tells of damage where there is none.
+    /// The broker reports damage although there is none.
     FalseAlarm {
         /// The counter that should be zero.
         counter: &'static str,
-        /// What it says.
+        /// The counter's value.
         value: u64,
     },
     /// More is stored than was ever acknowledged although nothing is in flight.
     TooMuchStored {
         /// The partition.
         partition: PartitionIndex,
-        /// Where it ends.
+        /// The partition's end offset.
         end: u64,
-        /// What was produced.
+        /// Number of records produced.
         produced: u64,
     },
 }
@@ -128,27 +128,27 @@ pub enum Violation {
 /// Why a run failed.
 #[derive(Debug)]
 pub enum CrashError {
-    /// The broker broke a promise.
+    /// The broker violated a guarantee.
     Violation(Violation),
-    /// A proof that is too weak to count.
+    /// The run exercised too little to be meaningful.
     InsufficientCoverage {
-        /// What there was too little of.
+        /// The event that was too rare.
         what: &'static str,
-        /// How much there was.
+        /// How often it occurred.
         found: u64,
-        /// How much there must be.
+        /// How often it must occur.
         needed: u64,
     },
-    /// The broker did not come up, ended by itself, or did not stop.
+    /// The broker did not start, exited on its own, or did not stop.
     Broker(BrokerError),
-    /// The producer met an answer that it must never get.
+    /// The producer received a response that it must never get.
     Producer {
-        /// What it said.
+        /// The producer's error message.
         said: String,
     },
-    /// The producer did not answer in time.
+    /// The producer did not respond in time.
     ProducerSilent,
-    /// A request of the run's own failed.
+    /// One of the run's own requests failed.
     Session(SessionError),
     /// The data directory has no superblock that can be read.
     Superblock(SuperblockError),
@@ -157,32 +157,32 @@ pub enum CrashError {
         /// The directory.
         path: PathBuf,
     },
-    /// The run's directory cannot be made or looked into.
+    /// The run's directory cannot be created or listed.
     Directory {
         /// The directory.
         path: PathBuf,
-        /// What the operating system said.
+        /// The operating system's error.
         error: io::Error,
     },
-    /// Files, processes or sockets cannot be had.
+    /// An operation on files, processes or sockets failed.
     Io {
-        /// While doing what.
+        /// The operation that failed.
         during: &'static str,
-        /// What the operating system said.
+        /// The operating system's error.
         error: io::Error,
     },
-    /// What was acknowledged was not synced.
+    /// Acknowledged records were not synced.
     NotSynced {
-        /// What the disk's counters are of.
+        /// What the disk's counter counts.
         what: &'static str,
-        /// How far they rose.
+        /// The counter's increase.
         found: u64,
-        /// How far they must.
+        /// The required increase.
         needed: u64,
     },
     /// A log file is open for writing without `O_DIRECT`, or none is open.
     NotDirect {
-        /// Which, and how.
+        /// The file and its flags.
         problem: String,
     },
 }

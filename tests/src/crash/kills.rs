@@ -1,4 +1,4 @@
-//! The run: traffic, kill, tear, start with another number of shards, read everything back; again and again.
+//! The kill test. It repeatedly produces, kills the broker, tears writes, restarts with another shard count, and reads everything back.
 
 use core::fmt;
 use std::fs;
@@ -26,49 +26,50 @@ use super::upkeep::Upkeep;
 use super::workload::{CONNECTIONS, PARTITIONS, TOPIC, partitions_of};
 use crate::broker::{Broker, BrokerOptions};
 
-/// Of so many kills, one at least must land with a write in flight.
+/// At least one in this many kills must happen with a write in flight.
 const KILLS_PER_WRITE_IN_FLIGHT: u64 = 2;
-/// Of so many kills, one at least must lead to a retry that is answered as a duplicate.
+/// At least one in this many kills must lead to a retry that is acknowledged as a duplicate.
 const KILLS_PER_DUPLICATE: u64 = 10;
-/// Of so many read-backs, one goes beside full traffic.
+/// One in this many read-backs runs under full traffic.
 const READ_BACKS_PER_BUSY_ONE: u64 = 4;
-/// Shards that the broker is started with.
+/// The maximum number of shards that the broker is started with.
 const SHARDS_MAX: u64 = 3;
 
-/// As many times more kills than asked for there are at most.
+/// A run performs at most this many times the requested number of kills.
 const KILLS_TIMES_MAX: u64 = 4;
 
 /// Where a broker runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Surroundings {
-    /// On this host, with its io_uring.
+    /// On this host, with io_uring.
     Host,
-    /// As in a container, where io_uring is refused: on epoll.
+    /// As in a container that denies io_uring: on epoll.
     Container,
-    /// One start here, the next there: each goes on with what the other has left.
+    /// Alternates between the two, so that each start continues with the data that the other left.
     Turns,
 }
 
-/// What a run does.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct KillOptions {
-    /// Times that the broker is killed under traffic.
+    /// How often the broker is killed under traffic.
     pub kills: u64,
-    /// Decides when, what is torn, and how many shards there are next.
+    /// Determines the kill times, what is torn, and the next shard count.
     pub seed: u64,
-    /// The producer goes through a proxy that cuts its connections.
+    /// Whether the producer goes through a proxy that breaks its connections.
     pub proxy: bool,
     /// Where the broker runs.
     pub host: Surroundings,
-    /// Groups in flight are torn after the kill.
+    /// Whether commit groups in flight are torn after the kill.
     pub torn: bool,
-    /// Beside the orders, old records go, topics come and are deleted, and index files are damaged.
+    /// Whether, beside the orders, old records are deleted, topics are created and deleted, and index files are damaged.
     pub churn: bool,
-    /// Where the run keeps its data; it stays there then. Otherwise in `target/`, and it is removed if all was well.
+    /// Where the run keeps its data, which is then left in place. By default the data is in `target/` and is removed after a successful
+    /// run.
     pub directory: Option<PathBuf>,
 }
 
-/// What a run found.
+/// The results of a run.
 #[derive(Debug)]
 pub struct KillReport {
     options: KillOptions,
@@ -76,7 +77,7 @@ pub struct KillReport {
     tearing: Tearing,
     kills_with_write_in_flight: u64,
     kills_while_starting: u64,
-    /// Starts by number of shards, from 1.
+    /// Number of starts by shard count, from 1.
     starts: [u64; SHARDS_MAX as usize],
     starts_in_container: u64,
     read_backs: u64,
@@ -87,10 +88,11 @@ pub struct KillReport {
     elapsed: Duration,
 }
 
-/// Does a run.
+/// Runs the kill test.
 ///
 /// # Errors
-/// When the broker broke a promise, when the run proved too little, or when it could not go on. The data stays then.
+/// Returns an error if the broker violated a guarantee, the run exercised too little, or it could not continue. The data is then left in
+/// place.
 pub fn run(options: &KillOptions) -> Result<KillReport, CrashError> {
     let name = format!("kill-9-{}-{}", options.seed, std::process::id());
     let directory = place::make_directory(options.directory.as_deref(), &name)?;
@@ -184,15 +186,15 @@ impl Run {
         Ok(report)
     }
 
-    /// Whether there have to be more kills than were asked for: on a machine that does much else the segments wait for idle
-    /// time before they are inspected, and kills are to land in that too.
+    /// Returns whether more kills than requested are needed. On a busy machine, segment inspections wait for idle time, and kills must hit
+    /// those too.
     fn goes_on(&self, kills: u64) -> bool {
         let Upkeep { inspected, indexes_removed, indexes_damaged, .. } = self.report.upkeep;
         let lacks = self.report.options.churn && inspected.min(indexes_removed).min(indexes_damaged) == 0;
         lacks && kills < self.report.options.kills * KILLS_TIMES_MAX
     }
 
-    /// Ends what goes on beside the orders, and the broker; what a stop had no time to remove, the next start removes.
+    /// Stops the churn and the broker. The next start removes whatever the shutdown had no time to remove.
     fn finish_churn(&mut self, broker: Broker) -> Result<(), CrashError> {
         if let Some(churn) = self.churn.take() {
             self.report.churn = churn.finish(self.broker_options.native)?;
@@ -203,7 +205,7 @@ impl Run {
         churn::check_files(&self.broker_options.data_dir, &living)
     }
 
-    /// Starts the broker with any number of shards.
+    /// Starts the broker with a random number of shards.
     fn start(&mut self) -> Result<Broker, CrashError> {
         self.draw_shards();
         self.broker_options.in_container = match self.report.options.host {
@@ -218,7 +220,7 @@ impl Run {
 
     fn create_topic(&mut self) -> Result<(), CrashError> {
         let (mut session, _) = Session::connect(self.broker_options.native)?;
-        // Records say that they are of 1970, and stay all the same.
+        // The records have timestamps from 1970, and must be retained anyway.
         let settings = [("retention.ms", "-1".to_owned()), ("segment.bytes", (1 << 20).to_string())];
         let request = CreateTopicRequest {
             name: TOPIC.to_owned(),
@@ -232,7 +234,7 @@ impl Run {
         Ok(())
     }
 
-    /// Kills the broker under traffic, looks at what it left, and tears what may be torn.
+    /// Kills the broker under traffic, scans the logs it left, and tears the commit groups that may be torn.
     fn kill(&mut self, broker: Broker, producer: &mut Producer) -> Result<(), CrashError> {
         broker.kill()?;
         producer.settle(&mut self.ledger)?;
@@ -250,7 +252,7 @@ impl Run {
         Ok(())
     }
 
-    /// A start that is killed as well, as a rule before it is ready: recovery must bear it.
+    /// Starts the broker and kills it again, usually before it is ready. Recovery must survive that.
     fn kill_while_starting(&mut self, producer: &mut Producer) -> Result<(), CrashError> {
         self.draw_shards();
         let after = self.dice.milliseconds(1, 60);
@@ -260,7 +262,7 @@ impl Run {
         Ok(())
     }
 
-    /// Reads everything back, as a rule with the producer held: what it adds meanwhile would have to be read ever after.
+    /// Reads everything back, usually with the producer paused, because anything it adds would have to be read in every later read-back.
     fn read_back_beside(&mut self, producer: &mut Producer) -> Result<(), CrashError> {
         let is_quiet = !self.dice.once_in(READ_BACKS_PER_BUSY_ONE);
         if is_quiet {
@@ -280,7 +282,7 @@ impl Run {
         Ok(())
     }
 
-    /// Nothing is in flight and all was acknowledged: what is stored is that and no more.
+    /// Checks that exactly the acknowledged records are stored. Nothing may be in flight.
     fn check_nothing_else_is_stored(&self) -> Result<(), Violation> {
         for partition in (0..CONNECTIONS).flat_map(partitions_of) {
             let (end, produced) = (self.ledger.end(partition), self.ledger.acknowledged(partition));
@@ -297,7 +299,7 @@ impl Run {
 }
 
 impl KillReport {
-    /// The report as one document.
+    /// Returns the report as one JSON document.
     pub fn to_json(&self) -> serde_json::Value {
         let Self { options, counts, tearing, .. } = self;
         serde_json::json!({
@@ -331,7 +333,7 @@ impl KillReport {
         })
     }
 
-    /// Whether what happened by chance happened often enough for the run to mean something.
+    /// Checks that the random events occurred often enough for the run to be meaningful.
     fn check_proof(&self) -> Result<(), CrashError> {
         let (kills, options) = (self.options.kills, &self.options);
         let both = |asked: bool| u64::from(asked && kills > 0);

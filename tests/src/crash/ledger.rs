@@ -1,8 +1,7 @@
-//! What the producer was promised, and what was read so far: the memory that the broker is held against.
+//! Records what was acknowledged to the producer and what has been read so far. The broker is checked against this ledger.
 //!
-//! Each partition has one producer from its birth, and each record lands once and in order; so record `number` must lie
-//! at offset `number`, and one count says all that was acknowledged. A record that is lost, stored twice or swapped
-//! moves everything behind it.
+//! Each partition has a single producer from its creation, and each record is stored once and in order. Record `number` must therefore be
+//! at offset `number`, and one count describes everything acknowledged. A lost, duplicated or swapped record shifts all later ones.
 
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
@@ -10,27 +9,26 @@ use super::error::Violation;
 use super::report::{Acknowledged, Event};
 use super::workload::{CONNECTIONS, PARTITIONS};
 
-/// What is known of all partitions and connections.
+/// The known state of all partitions and connections.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     partitions: [Expected; PARTITIONS as usize],
     connected: [bool; CONNECTIONS as usize],
     producer: Option<ProducerId>,
-    /// The last mark that came back.
+    /// The last mark that the producer echoed.
     pub(super) marked: u64,
-    /// What was counted on the way.
+    /// Statistics collected during the run.
     pub(super) counts: Counts,
 }
 
-/// What the producer saw.
+/// Statistics of the producer.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     /// Records acknowledged.
     pub(super) records: u64,
-    /// Batches first sent to an earlier start of the broker and answered as duplicates: from recovered state.
+    /// Batches first sent to an earlier run of the broker and acknowledged as duplicates, based on recovered state.
     pub(super) duplicates_after_restart: u64,
-    /// Batches answered as duplicates by the start they were first sent to: the connection was cut between write and
-    /// acknowledgement.
+    /// Batches acknowledged as duplicates by the run they were first sent to: the connection broke between write and acknowledgement.
     pub(super) duplicates_after_cut: u64,
     /// Connections lost.
     pub(super) disconnects: u64,
@@ -38,14 +36,14 @@ pub(super) struct Counts {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Expected {
-    /// Records acknowledged; they are the first ones.
+    /// Number of acknowledged records, counted from the first.
     acknowledged: u64,
-    /// Records that were read: a consumer saw them, so they stay.
+    /// Number of records read. A consumer has seen them, so they must not be lost.
     read: u64,
 }
 
 impl Ledger {
-    /// Takes note of what the producer said.
+    /// Records an event reported by the producer.
     pub(super) fn handle(&mut self, event: Event) -> Result<(), Violation> {
         match event {
             Event::Named(producer) => self.producer = Some(producer),
@@ -56,13 +54,13 @@ impl Ledger {
             }
             Event::Acknowledged(batch) => self.handle_acknowledged(batch)?,
             Event::Marked(mark) => self.marked = mark,
-            // The owner of the process has to hear of it, not this memory.
+            // The owner of the producer process handles failures, not the ledger.
             Event::Failed(_) => {}
         }
         Ok(())
     }
 
-    /// The reader has come to `end` of `partition`.
+    /// Records that the reader has reached `end` of `partition`.
     pub(super) fn handle_read(&mut self, partition: PartitionIndex, end: u64) -> Result<(), Violation> {
         let expected_end = self.end(partition);
         if end < expected_end {
@@ -72,28 +70,28 @@ impl Ledger {
         Ok(())
     }
 
-    /// The offset behind all of `partition` that may never go again.
+    /// Returns the offset below which no record of `partition` may ever be lost.
     pub(super) fn end(&self, partition: PartitionIndex) -> u64 {
         let expected = &self.partitions[partition.get() as usize];
         expected.acknowledged.max(expected.read)
     }
 
-    /// Records of `partition` that were acknowledged.
+    /// Returns the number of acknowledged records of `partition`.
     pub(super) fn acknowledged(&self, partition: PartitionIndex) -> u64 {
         self.partitions[partition.get() as usize].acknowledged
     }
 
-    /// The one producer.
+    /// Returns the id of the run's only producer.
     pub(super) fn producer(&self) -> Option<ProducerId> {
         self.producer
     }
 
-    /// Whether no connection is up: nothing that was sent before can still be acknowledged.
+    /// Returns whether all connections are down, so that nothing sent earlier can still be acknowledged.
     pub(super) fn is_disconnected(&self) -> bool {
         !self.connected.iter().any(|&connected| connected)
     }
 
-    /// As if the first `records` records of `partition` had been acknowledged.
+    /// Marks the first `records` records of `partition` as acknowledged.
     #[cfg(test)]
     pub(super) fn acknowledge(&mut self, partition: PartitionIndex, records: u64) {
         self.partitions[partition.get() as usize].acknowledged = records;

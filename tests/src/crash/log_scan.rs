@@ -1,4 +1,4 @@
-//! The log as a kill left it: every group that can be recognised in the files of the newest generation.
+//! Scans the log after a kill for every recognisable commit group in the files of the newest generation.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,7 +15,7 @@ use ringmain_wire::ids::{PartitionIndex, TopicId};
 use super::error::CrashError;
 use super::ledger::Ledger;
 
-/// Groups lie back to back and a few are in flight at a time: behind this much of nothing there is nothing.
+/// Commit groups are contiguous and only a few are in flight at a time, so none can follow a gap of this size.
 const NOTHING_BYTES_MAX: u64 = 8 << 20;
 
 /// The logs of the generation that was killed, by shard.
@@ -24,13 +24,13 @@ pub(super) struct KilledLogs {
     pub(super) logs: Vec<Vec<GroupOnDisk>>,
 }
 
-/// A group whose header is intact.
+/// A commit group whose header is intact.
 pub(super) struct GroupOnDisk {
     pub(super) file: PathBuf,
-    /// Where it starts in the file, in bytes.
+    /// The group's byte position in the file.
     pub(super) position: u64,
     pub(super) header: GroupHeader,
-    /// Its entries; none if the rest of it is not as it was meant to be.
+    /// The group's entries; `None` if the rest of the group is damaged.
     entries: Option<Vec<EntryHead>>,
 }
 
@@ -43,15 +43,15 @@ impl KilledLogs {
         Ok(Self { generation: superblock.generation, logs })
     }
 
-    /// Whether the kill landed while a batch was on its way to the disk or from there to the producer: it stands in
-    /// the log, whole or in part, and the producer, who has heard all that it will ever hear of this start, was not told.
+    /// Returns whether the kill hit a batch in flight to the disk or awaiting its acknowledgement: the batch is in the log, whole or in
+    /// part, but the producer got no acknowledgement before all its connections closed.
     pub(super) fn has_unacknowledged(&self, topic: TopicId, ledger: &Ledger) -> bool {
         self.logs.iter().flatten().any(|group| group.has_unacknowledged(topic, ledger))
     }
 }
 
 impl GroupOnDisk {
-    /// Whether nothing in it was acknowledged or read, so that nobody may miss it.
+    /// Returns whether nothing in the group was acknowledged or read, so that losing it is allowed.
     pub(super) fn is_unknown_to_all(&self, topic: TopicId, ledger: &Ledger) -> bool {
         let is_unknown = |entry: &EntryHead| {
             entry.kind == EntryKind::Append
@@ -70,7 +70,7 @@ impl GroupOnDisk {
     }
 }
 
-/// The salt and the generation of the data directory.
+/// Reads the superblock, which holds the salt and the generation of the data directory.
 fn read_superblock(data_dir: &Path) -> Result<Superblock, CrashError> {
     let bytes = fs::read(data_dir.join("superblock"))
         .map_err(CrashError::io("reading the superblock after a kill"))?;
@@ -129,19 +129,19 @@ fn scan_file(
         let entries = group::parse(&bytes, salt).ok().map(|view| view.heads);
         let is_intact = entries.is_some();
         groups.push(GroupOnDisk { file: path.to_owned(), position, header, entries });
-        // What a damaged group says of its length may still be so, but what lies within it must not be missed.
+        // A damaged group's length may be correct, but any groups within that range must not be skipped.
         position += if is_intact { length } else { BLOCK_BYTES as u64 };
         nothing_bytes = 0;
     }
     Ok(())
 }
 
-/// The number of an entry's first record.
+/// Returns the number of an entry's first record.
 fn number(entry: &EntryHead) -> u64 {
     u64::try_from(entry.offset.get()).unwrap_or(0)
 }
 
-/// Everything up to here was durable, as the groups on disk say themselves.
+/// Returns the highest durable LSN recorded in the commit groups on disk.
 pub(super) fn durable_upto(groups: &[GroupOnDisk]) -> Sequence {
     groups.iter().map(|group| group.header.durable_upto).max().unwrap_or(Sequence::ZERO)
 }
@@ -153,8 +153,8 @@ pub(super) mod testing {
 
     use super::*;
 
-    /// A group of one block that stands where its sequence says, with an append of one record to partition 0 of `topic`
-    /// at each of `offsets`.
+    /// Builds a one-block commit group at the position given by its sequence, with a single-record append to partition 0 of `topic` at each
+    /// of `offsets`.
     pub(in crate::crash) fn group(
         sequence: u64,
         durable_upto: u64,
@@ -233,7 +233,7 @@ mod tests {
         let salt = LogSalt(5);
         let mut block = vec![0; BLOCK_BYTES];
         for place in [0, 1, 3] {
-            // No entries: what a mark looks like, whose directory has the CRC of nothing.
+            // A group without entries only carries the durable LSN; its directory has the CRC of empty input.
             group(place + 1, place, TOPIC, &[]).header.encode(salt, &mut block);
             file.as_file().write_all_at(&block, place * BLOCK_BYTES as u64).unwrap();
         }

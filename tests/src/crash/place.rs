@@ -1,4 +1,4 @@
-//! Where runs keep their data: beside the build, on a real disk, and never in memory.
+//! Chooses where runs keep their data: next to the build, on a real disk, never in memory.
 
 use std::fs;
 use std::io;
@@ -9,7 +9,7 @@ use ringmain::serve::LoopbackPorts;
 
 use super::error::CrashError;
 
-/// A new directory `name` in `target/`, or `chosen`, which must not exist or be empty.
+/// Creates the directory `name` in `target/`, or uses `chosen`, which must be absent or empty.
 pub(crate) fn make_directory(chosen: Option<&Path>, name: &str) -> Result<PathBuf, CrashError> {
     let path = match chosen {
         Some(path) => path.to_owned(),
@@ -25,17 +25,17 @@ pub(crate) fn make_directory(chosen: Option<&Path>, name: &str) -> Result<PathBu
     }
 }
 
-/// The `target/` that this program was built into.
+/// Returns the `target/` directory that this program was built into.
 fn beside_the_build() -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let target = program.parent().and_then(Path::parent);
     Ok(target.ok_or(io::ErrorKind::NotFound)?.join("crash-data"))
 }
 
-/// A free port of the loopback for a broker that will be down again and again.
+/// Returns a free loopback address for a broker that will be down repeatedly.
 ///
-/// It lies below those that the kernel gives to outgoing connections: a client that keeps dialling a port where nobody
-/// listens could otherwise be given that very port and reach itself.
+/// The port is below the kernel's ephemeral range. Otherwise a client that keeps dialling the port while nothing listens could be assigned
+/// that same port and connect to itself.
 pub(crate) fn free_address() -> Result<SocketAddr, CrashError> {
     let looking = CrashError::io("looking for a free port");
     let ports = LoopbackPorts::reserve(1).map_err(looking)?;

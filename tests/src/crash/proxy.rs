@@ -1,5 +1,5 @@
-//! A proxy before the broker that cuts connections after random numbers of bytes, in either direction: within a request,
-//! within an answer, and between a write and its acknowledgement.
+//! A proxy in front of the broker that breaks connections after a random number of bytes, in either direction: within a request, within a
+//! response, and between a write and its acknowledgement.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -13,12 +13,12 @@ use super::error::CrashError;
 /// A running proxy; it lives as long as the process.
 #[derive(Debug)]
 pub(super) struct Proxy {
-    /// Where it listens.
+    /// The proxy's listening address.
     pub(super) address: SocketAddr,
     cuts: Arc<Cuts>,
 }
 
-/// Connections cut, by what was on its way.
+/// Counts of broken connections, by direction.
 #[derive(Debug, Default)]
 struct Cuts {
     requests: AtomicU64,
@@ -26,7 +26,7 @@ struct Cuts {
 }
 
 impl Proxy {
-    /// Starts a proxy before `broker`, which need not be up.
+    /// Starts a proxy in front of `broker`, which need not be up.
     pub(super) fn start(broker: SocketAddr, mut dice: Dice) -> Result<Self, CrashError> {
         let failed = "starting the proxy";
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(CrashError::io(failed))?;
@@ -35,10 +35,10 @@ impl Proxy {
         let counting = cuts.clone();
         thread::spawn(move || {
             for client in listener.incoming().map_while(Result::ok) {
-                // A broker that is down: the client is hung up on, as it would be without the proxy.
+                // If the broker is down, the client is disconnected, as it would be without the proxy.
                 if let Ok(broker) = TcpStream::connect(broker) {
                     let limits = Limits::draw(&mut dice);
-                    // As above, when there are no more descriptors.
+                    // The client is also disconnected if descriptors run out.
                     let _ = relay(client, broker, limits, &counting);
                 }
             }
@@ -46,13 +46,13 @@ impl Proxy {
         Ok(Self { address, cuts })
     }
 
-    /// Connections cut within requests, and within or before answers.
+    /// Returns the numbers of connections broken within requests, and within or before responses.
     pub(super) fn cuts(&self) -> (u64, u64) {
         (self.cuts.requests.load(Ordering::Relaxed), self.cuts.answers.load(Ordering::Relaxed))
     }
 }
 
-/// After how many bytes a connection is cut.
+/// The number of bytes after which a connection is broken.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     requests: u64,
@@ -62,20 +62,20 @@ struct Limits {
 impl Limits {
     const NEVER: u64 = u64::MAX;
 
-    /// One direction has a limit: from within the greeting to a long life, every order of magnitude alike.
+    /// Draws a limit for one direction, from within the hello to a long-lived connection, with every order of magnitude equally likely.
     fn draw(dice: &mut Dice) -> Self {
         let magnitude = dice.between(5, 17);
         let limit = dice.between(1 << (magnitude - 1), 1 << magnitude);
         if dice.once_in(2) {
             Self { requests: limit, answers: Self::NEVER }
         } else {
-            // An answer is a fraction of its request.
+            // A response is a fraction of the size of its request.
             Self { requests: Self::NEVER, answers: limit / 4 }
         }
     }
 }
 
-/// Relays both ways until a limit is reached or either side hangs up.
+/// Relays in both directions until a limit is reached or either side disconnects.
 fn relay(client: TcpStream, broker: TcpStream, limits: Limits, cuts: &Arc<Cuts>) -> io::Result<()> {
     client.set_nodelay(true)?;
     broker.set_nodelay(true)?;
@@ -99,11 +99,11 @@ fn relay(client: TcpStream, broker: TcpStream, limits: Limits, cuts: &Arc<Cuts>)
 enum Ended {
     /// The limit was reached.
     Cut,
-    /// A side hung up.
+    /// One side disconnected.
     HungUp,
 }
 
-/// Copies up to `limit` bytes, then hangs up on both.
+/// Copies up to `limit` bytes, then closes both connections.
 fn copy(mut from: &TcpStream, mut to: &TcpStream, limit: u64) -> Ended {
     let mut left = limit;
     let mut buffer = [0; 16 * 1024];
@@ -118,7 +118,7 @@ fn copy(mut from: &TcpStream, mut to: &TcpStream, limit: u64) -> Ended {
             break Ended::Cut;
         }
     };
-    // Either may be down already.
+    // Either connection may already be closed.
     let _ = from.shutdown(Shutdown::Both);
     let _ = to.shutdown(Shutdown::Both);
     ended
@@ -145,7 +145,7 @@ mod tests {
         let mut requests = Vec::new();
         broker.read_to_end(&mut requests).unwrap();
         assert_eq!(requests, b"reque");
-        // Reset, as bytes were lost, or closed.
+        // The connection is either reset, because bytes were lost, or closed.
         let answers = client.read(&mut [0; 8]);
         assert!(answers.is_err() || answers.is_ok_and(|read| read == 0));
     }

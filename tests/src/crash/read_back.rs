@@ -1,4 +1,4 @@
-//! Reads everything back, from the shards that own it, and holds it against what was promised.
+//! Reads everything back from the owning shards, and compares it with the ledger.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,10 +19,10 @@ use super::workload::{TOPIC, value};
 
 const FETCH_BYTES: u32 = 4 << 20;
 
-/// Reads every partition from its start to its high watermark and checks that every record is there once, in the order
-/// produced, and that nothing is gone that was acknowledged or read before. Gives how many records that were.
+/// Reads every partition from its start to its high watermark. Checks that every record is present once, in the order produced, and that no
+/// acknowledged or previously read record is missing. Returns the number of records.
 ///
-/// Traffic may go on meanwhile: what is due is what was acknowledged before.
+/// Traffic may continue meanwhile: only records acknowledged earlier are required.
 pub(super) fn read_back(broker: SocketAddr, ledger: &mut Ledger) -> Result<u64, CrashError> {
     let producer = ledger.producer();
     let mut records = 0;
@@ -36,8 +36,8 @@ pub(super) fn read_back(broker: SocketAddr, ledger: &mut Ledger) -> Result<u64, 
     Ok(records)
 }
 
-/// Reads every partition of a topic from where it starts to its high watermark, checks each record, and tells the
-/// partition's first offset and its end. Then looks for one of its records by its time.
+/// Reads every partition of a topic from its start to its high watermark, checks each record, and reports the partition's first and end
+/// offsets. Then looks up one of its records by timestamp.
 pub(super) fn read_partitions(
     broker: SocketAddr,
     topic: &str,
@@ -96,15 +96,15 @@ struct PartitionReader<'a> {
     topic: TopicId,
     partition: PartitionIndex,
     session: &'a mut Session,
-    /// Who wrote all of it.
+    /// The producer that wrote all records.
     producer: Option<ProducerId>,
-    /// The offset that comes next, which also is the number of its record.
+    /// The next offset, which is also the number of its record.
     next: u64,
 }
 
 impl PartitionReader<'_> {
-    /// Reads from the first record that is stored to the high watermark: both offsets. Where retention takes records
-    /// while they are read, it begins again.
+    /// Reads from the first stored record to the high watermark, and returns both offsets. Starts over if retention deletes records during
+    /// the read.
     fn read_all(&mut self) -> Result<(u64, u64), CrashError> {
         let end = self.offset_at(TIMESTAMP_END)?;
         loop {
@@ -124,7 +124,7 @@ impl PartitionReader<'_> {
         }
     }
 
-    /// A record's timestamp is its number: it is found where it lies, also in the middle of a segment.
+    /// Checks a lookup by timestamp, which must also work in the middle of a segment. A record's timestamp is its number.
     fn find_by_time(&mut self, start: u64, end: u64) -> Result<(), CrashError> {
         let Some(wanted) = start.checked_add(end.saturating_sub(start) / 2).filter(|&wanted| wanted < end)
         else {
@@ -150,7 +150,7 @@ impl PartitionReader<'_> {
         }
     }
 
-    /// Reads on, by as much as one answer holds.
+    /// Reads the next response's worth of records.
     fn read(&mut self) -> Result<(), CrashError> {
         let offset = Offset(i64::try_from(self.next).expect("offsets are below 2^63"));
         let Self { topic, partition, .. } = *self;

@@ -1,5 +1,5 @@
-//! What the producer process says, one line an event, each written at once and before it sends anything more in that
-//! place.
+//! The events that the producer process reports, one per line. Each is written immediately, before the producer sends anything in place of
+//! the reported batch.
 
 use core::fmt;
 
@@ -8,17 +8,17 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, ProducerId};
 /// An event in the producer's life.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Event {
-    /// It has its producer id, for good.
+    /// The producer has obtained its permanent producer id.
     Named(ProducerId),
-    /// A connection is up, to the broker's start of that leader epoch; what it sends comes after this.
+    /// A connection is up, to the broker run with leader epoch `start`. Everything it sends comes after this event.
     Connected { connection: u32, start: LeaderEpoch },
-    /// A connection is gone; what it received came before this.
+    /// A connection is lost. Everything it received came before this event.
     Disconnected { connection: u32 },
-    /// A batch was acknowledged: records `first` and following, with the values that follow from their numbers.
+    /// A batch was acknowledged: records `first` and following, whose values are derived from their numbers.
     Acknowledged(Acknowledged),
-    /// The answer to a mark: everything before it was said before it.
+    /// The response to a mark. All earlier events were reported before it.
     Marked(u64),
-    /// It cannot go on: it was told what it must never be told.
+    /// The producer cannot continue, because it received a response that it must never get.
     Failed(String),
 }
 
@@ -27,22 +27,22 @@ pub(super) enum Event {
 pub(super) struct Acknowledged {
     /// The partition.
     pub(super) partition: PartitionIndex,
-    /// The offset of its first record.
+    /// The offset of the batch's first record.
     pub(super) offset: i64,
-    /// Number of its first record, which also is its sequence.
+    /// The number of the batch's first record, which is also its sequence.
     pub(super) first: u64,
-    /// Records.
+    /// Number of records.
     pub(super) records: u64,
-    /// The broker says that an earlier attempt had stored it.
+    /// Whether the broker reported that an earlier attempt had stored the batch.
     pub(super) duplicate: bool,
-    /// The broker's start that it was first sent to.
+    /// The broker run that the batch was first sent to.
     pub(super) sent_to: LeaderEpoch,
-    /// The broker's start that answered.
+    /// The broker run that responded.
     pub(super) answered_by: LeaderEpoch,
 }
 
 impl Event {
-    /// The inverse of `Display`; `None` for anything that it would not have written.
+    /// Parses the output of `Display`. Returns `None` for any other text.
     pub(super) fn parse(line: &str) -> Option<Self> {
         let (word, rest) = line.split_once(' ')?;
         let mut fields = rest.split(' ');

@@ -1,4 +1,4 @@
-//! One native connection, spoken by hand: frames out, answers in, every wait bounded.
+//! A minimal native protocol connection that sends frames and receives responses, with a timeout on every wait.
 
 use core::fmt;
 use std::io::{self, Read, Write};
@@ -9,11 +9,11 @@ use ringmain_wire::native::errors::{Blame, ErrorCode};
 use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, FrameError, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{ErrorBody, HelloRequest, HelloResponse};
 
-/// A broker that is up answers within this time, or is taken for hung.
+/// A running broker that does not respond within this time is considered hung.
 const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const READ_BYTES: usize = 64 * 1024;
 
-/// A greeted connection.
+/// A connection that has completed the hello.
 #[derive(Debug)]
 pub(crate) struct Session {
     socket: TcpStream,
@@ -21,28 +21,28 @@ pub(crate) struct Session {
     correlation: u32,
 }
 
-/// Why a connection is of no more use.
+/// Why a connection is no longer usable.
 #[derive(Debug)]
 pub enum SessionError {
-    /// It is gone, or could not be had.
+    /// The connection was lost or could not be established.
     Lost(io::Error),
-    /// Nothing came in time.
+    /// No response arrived in time.
     Silent,
-    /// What came is no answer of this protocol.
+    /// The received bytes are not a response of this protocol.
     Frame(FrameError),
-    /// What came answers something else.
+    /// The response belongs to a different request.
     WrongAnswer,
     /// The broker rejected a request.
     Refused {
-        /// The error's number.
+        /// The error code.
         error: u16,
-        /// What it said.
+        /// The error message.
         message: String,
     },
 }
 
 impl Session {
-    /// Connects and greets; gives the shard map too.
+    /// Connects and sends the hello. Also returns the shard map.
     pub(crate) fn connect(address: SocketAddr) -> Result<(Self, HelloResponse), SessionError> {
         let connect = || -> io::Result<_> {
             let socket = TcpStream::connect_timeout(&address, COMMAND_RESPONSE_TIMEOUT)?;
@@ -62,12 +62,12 @@ impl Session {
         Ok((session, greeting))
     }
 
-    /// Its socket, with nothing under way.
+    /// Returns the socket, with no request in flight.
     pub(crate) fn into_socket(self) -> TcpStream {
         self.socket
     }
 
-    /// Sends a request without batches and waits for its answer.
+    /// Sends a request without batches and waits for its response.
     pub(crate) fn request<Q: Body, A: Body>(
         &mut self,
         api: Api,
@@ -77,7 +77,7 @@ impl Session {
         self.receive(api, correlation)
     }
 
-    /// Sends a request and gives the number that its answer will carry.
+    /// Sends a request and returns its correlation id.
     pub(crate) fn send<Q: Body>(&mut self, api: Api, body: &Q, payload: &[u8]) -> Result<u32, SessionError> {
         self.correlation += 1;
         let length = u32::try_from(payload.len()).expect("batches are small");
@@ -86,7 +86,7 @@ impl Session {
         Ok(self.correlation)
     }
 
-    /// Waits for the next answer, which must be that to `correlation`; gives its payload too.
+    /// Waits for the next response, which must match `correlation`. Also returns its payload.
     pub(crate) fn receive<A: Body>(
         &mut self,
         api: Api,
@@ -120,7 +120,7 @@ impl Session {
         match read {
             Ok(0) => Err(SessionError::Lost(io::ErrorKind::UnexpectedEof.into())),
             Ok(_) => Ok(()),
-            // With a time-out set, any signal ends the call (signal(7)). Who waits calls again.
+            // With a timeout set, any signal interrupts the call (signal(7)). The caller retries.
             Err(error) if error.kind() == io::ErrorKind::Interrupted => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -128,12 +128,12 @@ impl Session {
 }
 
 impl SessionError {
-    /// The error behind a part's number in an answer.
+    /// Builds the error for the error code of a response part.
     pub(crate) fn refused(error: u16, message: Option<String>) -> Self {
         Self::Refused { error, message: message.unwrap_or_default() }
     }
 
-    /// Whether a client that means well tries again: the connection is gone, or the broker says so.
+    /// Returns whether a well-behaved client would retry: the connection was lost, or the broker's error is retriable.
     pub(crate) fn is_passing(&self) -> bool {
         match self {
             Self::Lost(_) => true,

@@ -1,8 +1,8 @@
-//! Tears groups that were in flight when the broker was killed, as a power failure would: a write is done in part, up
-//! to a boundary of 512 bytes, and what stood there before shows behind it.
+//! Tears the commit groups that were in flight when the broker was killed, as a power failure would: a write completes only up to a
+//! 512-byte boundary, and the previous contents remain after it.
 //!
-//! Only what nobody was told of may be torn: groups above the highest `durable_upto` on the disk of which no record was
-//! acknowledged or read.
+//! Only groups that no client knows about may be torn: those above the highest `durable_upto` on the disk, with no acknowledged or read
+//! record.
 
 use std::fs::{self, OpenOptions};
 use std::io;
@@ -17,22 +17,22 @@ use super::error::CrashError;
 use super::ledger::Ledger;
 use super::log_scan::{GroupOnDisk, KilledLogs, durable_upto};
 
-/// The smallest piece that a disk writes whole.
+/// The smallest unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: u64 = 512;
 
-/// Tears groups, and counts it.
+/// Tears commit groups and keeps statistics.
 #[derive(Debug, Default)]
 pub(super) struct Tearing {
     /// Kills after which something was torn.
     pub(super) kills: u64,
     /// Groups torn.
     pub(super) groups: u64,
-    /// How many groups were torn behind as many whole sectors; the longer ones count together at the end.
+    /// Number of groups torn after each count of whole sectors. The last element counts all longer ones.
     pub(super) boundaries: [u64; 9],
 }
 
 impl Tearing {
-    /// Tears one group of each log that has one to be torn, and some of those behind it.
+    /// Tears one commit group in each log that has a candidate, and some of the groups after it.
     pub(super) fn tear(
         &mut self,
         data_dir: &Path,
@@ -49,7 +49,7 @@ impl Tearing {
             }
             let first = dice.between(0, in_flight.len() as u64 - 1) as usize;
             for (place, group) in in_flight[first..].iter().enumerate() {
-                // Writes in flight end in any order: those behind may be whole.
+                // Writes in flight complete in any order, so later groups may be intact.
                 if place == 0 || dice.once_in(2) {
                     self.tear_group(data_dir, killed, group, dice)
                         .map_err(CrashError::io("tearing a group"))?;
@@ -68,7 +68,7 @@ impl Tearing {
         dice: &mut Dice,
     ) -> io::Result<()> {
         let length = u64::from(group.header.length);
-        // In turn, so that every boundary comes up.
+        // Cycle through the boundaries, so that each is covered.
         let sectors = self.groups % (length / SECTOR_BYTES);
         let torn_bytes = usize::try_from(length - sectors * SECTOR_BYTES).expect("groups fit memory");
         let before = match dice.between(0, 3) {
@@ -86,7 +86,7 @@ impl Tearing {
     }
 }
 
-/// The groups at the end of a log that nobody may miss.
+/// Returns the commit groups at the end of a log that may be lost.
 fn tearable<'a>(groups: &'a [GroupOnDisk], topic: TopicId, ledger: &Ledger) -> &'a [GroupOnDisk] {
     let durable_upto = durable_upto(groups);
     let is_tearable =
@@ -95,7 +95,7 @@ fn tearable<'a>(groups: &'a [GroupOnDisk], topic: TopicId, ledger: &Ledger) -> &
     &groups[kept..]
 }
 
-/// What a recycled file would show: groups of an older generation.
+/// Returns bytes that a recycled file would contain: commit groups of an older generation.
 fn older_bytes(data_dir: &Path, killed: &KilledLogs, bytes: usize) -> io::Result<Option<Vec<u8>>> {
     let mut older: Vec<PathBuf> = Vec::new();
     for entry in fs::read_dir(data_dir.join("logs"))? {

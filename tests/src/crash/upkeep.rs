@@ -1,4 +1,4 @@
-//! What a broker did with its segments before it was killed, and index files that are damaged while it is down.
+//! Counts a broker's segment maintenance before it is killed, and damages index files while it is down.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,14 +12,14 @@ use super::dice::Dice;
 use super::error::{CrashError, Violation};
 use super::session::Session;
 
-/// Counts of all starts together.
+/// Totals over all runs of the broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Upkeep {
-    /// Bytes put into segments.
+    /// Bytes flushed to segments.
     pub(super) flushed_bytes: u64,
-    /// Log files given back.
+    /// Log files released.
     pub(super) log_files: u64,
-    /// Segments read whole and found sound.
+    /// Segments read completely and found intact.
     pub(super) inspected: u64,
     /// Index files written.
     pub(super) indexes_written: u64,
@@ -30,7 +30,7 @@ pub(super) struct Upkeep {
 }
 
 impl Upkeep {
-    /// Takes note of what a broker has done that will be killed now. No segment is damaged, so that none may be told of.
+    /// Adds the counters of a broker that is about to be killed. No segment is damaged, so the broker must not report any.
     pub(super) fn note(&mut self, broker: SocketAddr) -> Result<(), CrashError> {
         let (mut session, _) = Session::connect(broker)?;
         let (stats, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
@@ -79,7 +79,7 @@ fn flip(path: &Path, dice: &mut Dice) -> std::io::Result<()> {
     fs::write(path, bytes)
 }
 
-/// What lies in a directory, by name so that one seed chooses alike.
+/// Returns the entries of a directory, sorted by name so that a seed always makes the same choices.
 fn entries(directory: &Path) -> Result<Vec<std::path::PathBuf>, CrashError> {
     let listed = fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut paths: Vec<_> = listed.map_err(CrashError::io("listing partitions"))?;

@@ -1,4 +1,4 @@
-//! What is written: one topic, one producer, and records that follow from their place alone.
+//! The workload: one topic, one producer, and records whose contents are derived from their position.
 
 use bytes::Bytes;
 use ringmain_wire::batch::{BatchBuilder, Codec};
@@ -6,21 +6,21 @@ use ringmain_wire::ids::{PartitionIndex, ProducerEpoch, ProducerId, ProducerSequ
 
 /// The topic.
 pub(super) const TOPIC: &str = "orders";
-/// Its partitions.
+/// The topic's partition count.
 pub(super) const PARTITIONS: u32 = 10;
-/// Connections that the partitions are dealt out to.
+/// Number of connections over which the partitions are distributed.
 pub(super) const CONNECTIONS: u32 = 4;
-/// Batches sent and not yet acknowledged, a connection.
+/// Unacknowledged batches per connection.
 pub(super) const BATCHES_IN_FLIGHT: usize = 5;
-/// Most records of a batch.
+/// Maximum number of records per batch.
 pub(super) const BATCH_RECORDS_MAX: u64 = 4;
 
-/// The partitions that `connection` writes to.
+/// Returns the partitions that `connection` writes to.
 pub(super) fn partitions_of(connection: u32) -> impl Iterator<Item = PartitionIndex> {
     (0..PARTITIONS).filter(move |partition| partition % CONNECTIONS == connection).map(PartitionIndex)
 }
 
-/// The value of record `number` of a partition: its place in words, and a filler that makes groups of all lengths.
+/// Returns the value of record `number` of a partition: its position as text, and filler that produces commit groups of all lengths.
 pub(super) fn value(partition: PartitionIndex, number: u64) -> Vec<u8> {
     let mixed = (number ^ u64::from(partition.get()) << 48).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
     let filler_bytes = if mixed.is_multiple_of(32) { mixed % 6_000 } else { mixed % 200 };

@@ -1,4 +1,4 @@
-//! Processes, network and disks go wrong in the order that a seed has, one or two things at a time, and are put right again.
+//! Injects process, network and disk faults in a seeded order, one or two at a time, and repairs them again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,32 +15,32 @@ use crate::fulldisk::image::{Filesystem, Mounted, make_ext4, obstacle};
 use crate::siege::error::SiegeError;
 use crate::skip::skip;
 
-/// Room for the logs of all shards, and for what they settle.
+/// Disk space for the logs of all shards and for the segments they flush.
 const DISK_BYTES: u64 = 1 << 30;
-/// And for each record that a run may write: what it takes at most, with its share of a batch.
+/// Additional disk space for each record that a run may write: its maximum size, including its part of the batch overhead.
 const RECORD_BYTES: u64 = 100;
-/// What is left on a full disk: less than a file of the log.
+/// The space left on a full disk: less than one log file.
 const ROOM_BYTES: u64 = 1 << 20;
 const PARTITIONS: u32 = 4;
-/// A node that was asked to stop is killed after that.
+/// A node that was asked to stop is killed after this time.
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
-/// Partitions that were given an acknowledgement so shortly before take records. Nothing goes wrong for less time.
+/// A partition with an acknowledgement this recent counts as available. No fault lasts less than this.
 const SERVED: Duration = Duration::from_millis(200);
-/// Below what the time without an acknowledgement is to be when one node is lost.
+/// The upper bound for the time without an acknowledgement when one node is lost.
 const GOAL: Duration = Duration::from_secs(2);
 
-/// What to do.
+/// The options of a chaos run.
 #[derive(Clone, Copy, Debug)]
 pub struct ChaosOptions {
-    /// How long things go wrong.
+    /// How long faults are injected.
     pub lasts: Duration,
-    /// Decides which things, and when.
+    /// Determines the faults and their timing.
     pub seed: u64,
-    /// Records a second.
+    /// Records per second.
     pub rate: u32,
 }
 
-/// Something that goes wrong, with a node.
+/// A fault that affects one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     Killed,
@@ -54,7 +54,7 @@ enum Fault {
 }
 
 impl Fault {
-    /// What every machine can do; then what needs a network of its own; then what needs filesystems.
+    /// All faults: first those that work on every machine, then those that need a private network, then those that need filesystems.
     const ALL: [Self; 8] = [
         Self::Killed,
         Self::AllKilled,
@@ -80,7 +80,8 @@ impl Fault {
     }
 }
 
-/// What goes wrong second, where it makes a difference: it leaves alone who is dead by then, and nothing befalls a node twice.
+/// Returns the second fault, adjusted so that it has an effect: it spares a node that is already dead, and no node gets the same fault
+/// twice.
 fn beside((first, hit): (Fault, usize), (second, node): (Fault, usize)) -> Option<(Fault, usize)> {
     let is_cut = first == Fault::CutOff && matches!(second, Fault::CutOneWay | Fault::CutFromClients);
     match first {
@@ -97,14 +98,14 @@ struct Chaos {
     network: Option<Network>,
     dice: Dice,
     done: BTreeMap<&'static str, u32>,
-    /// The longest time without an acknowledgement, for each thing that went wrong alone.
+    /// The longest time without an acknowledgement, for each fault that occurred on its own.
     gaps: BTreeMap<&'static str, Vec<Duration>>,
 }
 
-/// Lets things go wrong for as long as asked for, and looks at what clients saw.
+/// Injects faults for the requested time, and checks what clients saw.
 ///
 /// # Errors
-/// When the cluster does not come up, or not again.
+/// Returns an error if the cluster does not start or does not recover.
 pub fn run(options: ChaosOptions, network: Option<Network>) -> Result<FailoverReport, FailoverError> {
     let nodes = Nodes::new(network.clone())?;
     let dice = Dice::new(options.seed, 0);
@@ -113,7 +114,7 @@ pub fn run(options: ChaosOptions, network: Option<Network>) -> Result<FailoverRe
     chaos.nodes.explain(ended, FailoverReport::is_sound)
 }
 
-/// Gives each node a disk of its own, of as many bytes.
+/// Gives each node its own disk of `bytes` bytes.
 fn mount_disks(nodes: &mut Nodes, bytes: u64) -> Result<(), FailoverError> {
     if let Some(why) = obstacle() {
         skip("failover, full disks", &why);
@@ -136,7 +137,7 @@ fn told(error: SiegeError) -> FailoverError {
 
 impl Chaos {
     fn run(&mut self, options: ChaosOptions) -> Result<FailoverReport, FailoverError> {
-        // Elsewhere they would stay mounted when this process is killed.
+        // Outside the private network's namespaces, the disks would stay mounted if this process were killed.
         if self.network.is_some() {
             let records = u64::from(options.rate) * options.lasts.as_secs();
             mount_disks(&mut self.nodes, DISK_BYTES + records * RECORD_BYTES)?;
@@ -159,14 +160,14 @@ impl Chaos {
     }
 
     fn go_on(&mut self, options: ChaosOptions, load: &Load) -> Result<(), FailoverError> {
-        // With few records a second, partitions have their turn more seldom than that.
+        // At low rates, each partition gets a record less often than that.
         let served = SERVED + 2 * Duration::from_secs(PARTITIONS.into()) / options.rate;
         let watch = Stopwatch::start();
         while watch.left_of(options.lasts).is_some() {
             let client = self.nodes.wait_until_healthy(WHOLE_WITHIN)?;
             load.wait(self.dice.milliseconds(200, 3_000));
             load.look_at_ends(&client);
-            // Both before anything goes wrong: then it takes long to learn who leads.
+            // Choose both faults before injecting either, because finding the leader takes long afterwards.
             let (fault, node) = self.choose();
             let second = self.dice.once_in(3).then(|| self.choose());
             let second = second.and_then(|second| beside((fault, node), second));
@@ -198,13 +199,13 @@ impl Chaos {
         let fault = Fault::ALL[self.dice.between(0, kinds - 1) as usize];
         let partition = self.dice.between(0, u64::from(PARTITIONS) - 1) as usize;
         let any = self.dice.between(0, NODES as u64 - 1) as usize;
-        // Whoever leads is worth more, where that can be told.
+        // Prefer the leader as the target, if it can be determined.
         let leader = self.dice.once_in(2).then(|| self.nodes.leader(TOPIC, partition, Duration::ZERO));
         (fault, leader.and_then(Result::ok).unwrap_or(any))
     }
 
     fn begin(&mut self, fault: Fault, node: usize) -> Result<(), FailoverError> {
-        // One that has fallen is not to pass for one that was killed.
+        // A node that has crashed must not be mistaken for one that was killed.
         self.look_for_fallen()?;
         *self.done.entry(fault.name()).or_default() += 1;
         println!("{} ({})", fault.name(), node + 1);
@@ -214,7 +215,7 @@ impl Chaos {
             (Fault::AllKilled, _) => (0..NODES).try_for_each(|node| self.nodes.kill(node))?,
             (Fault::Stopped, _) => self.nodes.stop(node)?,
             (Fault::OtherShards, _) => {
-                // A node that stands still hears of it when it goes on.
+                // A paused node handles the stop request only once it is resumed.
                 self.nodes.go_on(node)?;
                 if !self.nodes.end(node, STOPPED_WITHIN)? {
                     *self.done.entry("nodes that did not stop when asked to").or_default() += 1;
@@ -260,7 +261,7 @@ mod tests {
     fn what_goes_wrong_second_makes_a_difference() {
         assert_eq!(beside((Fault::Killed, 2), (Fault::Stopped, 2)), Some((Fault::Stopped, 0)));
         assert_eq!(beside((Fault::Killed, 2), (Fault::Stopped, 1)), Some((Fault::Stopped, 1)));
-        // Its ballast made anew would give back the room for a moment, or for good.
+        // Recreating the node's ballast file would free the space briefly, or permanently.
         assert_eq!(beside((Fault::DiskFull, 0), (Fault::DiskFull, 0)), Some((Fault::DiskFull, 1)));
         assert_eq!(beside((Fault::Stopped, 1), (Fault::Killed, 1)), Some((Fault::Killed, 1)));
         assert_eq!(beside((Fault::CutOff, 1), (Fault::CutFromClients, 1)), Some((Fault::CutFromClients, 2)));

@@ -1,7 +1,7 @@
-//! Groups that commit while things go wrong: what they were told to be committed is found in the end.
+//! Groups that commit offsets during faults. Every acknowledged commit must be found at the end.
 //!
-//! Each group commits once. A request that a node had got before it stood still may be carried out much later, and would take a newer
-//! commit of the same group back, as with Kafka.
+//! Each group commits only once. A request that a node received before it was paused may be executed much later, and would revert a newer
+//! commit of the same group, as with Kafka.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,18 +14,18 @@ use tokio::runtime::{Builder, Runtime};
 use super::{FailoverError, TOPIC};
 use crate::history::History;
 
-/// Between two commits.
+/// The interval between two commits.
 const COMMITTED_EVERY: Duration = Duration::from_millis(200);
 
-/// Groups at work.
+/// The running commit workload.
 pub(super) struct Commits {
     is_over: Arc<AtomicBool>,
-    /// Gives the groups whose commits were acknowledged.
+    /// Returns the groups whose commits were acknowledged.
     thread: JoinHandle<Result<Vec<u32>, ClientError>>,
 }
 
 impl Commits {
-    /// One group after the other commits, through whichever of these brokers answers.
+    /// Starts committing for one group after another, through whichever of these brokers responds.
     pub(super) fn start(brokers: String) -> std::io::Result<Self> {
         let runtime = runtime()?;
         let is_over = Arc::new(AtomicBool::new(false));
@@ -34,7 +34,7 @@ impl Commits {
         Ok(Self { is_over, thread })
     }
 
-    /// No more of them; each is asked what it has committed.
+    /// Stops committing, and fetches each group's committed offset.
     pub(super) fn finish(self, brokers: &str, history: &mut History) -> Result<(), FailoverError> {
         self.is_over.store(true, Ordering::Relaxed);
         let committed = self.thread.join().expect("clients do not panic")?;
@@ -60,7 +60,7 @@ async fn commit(brokers: &str, is_over: &AtomicBool) -> Result<Vec<u32>, ClientE
             offset: Offset(offset_of(group)),
             ..GroupOffset::default()
         };
-        // What has no answer, or a bad one, may be committed or not.
+        // A commit without a response, or with an error, may or may not have taken effect.
         if client.commit_offsets(&name(group), vec![offset]).await.is_ok() {
             committed.push(group);
         }
@@ -84,7 +84,7 @@ fn name(group: u32) -> String {
     format!("group-{group}")
 }
 
-/// Another one for each.
+/// Returns a distinct offset for each group.
 fn offset_of(group: u32) -> i64 {
     i64::from(group) + 1
 }

@@ -1,4 +1,4 @@
-//! One follower stands still for a while and catches up, then comes back with an empty disk: what producers notice of that.
+//! Measures the effect on producers when one follower is paused and catches up, and then returns with an empty disk.
 
 use std::time::Duration;
 
@@ -13,26 +13,27 @@ use crate::crash::clock::Stopwatch;
 use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::{Latencies, milliseconds, ratio};
 
-/// Records that the empty disk has to be filled with, besides those that come meanwhile.
+/// The topic with which the empty disk has to be refilled, besides the records that arrive meanwhile.
 const ARCHIVE: &str = "archive";
 const ARCHIVE_BYTES: usize = 256 << 20;
 const VALUE_BYTES: usize = 64 << 10;
-/// Before anything is measured: what was written first goes into segments meanwhile, and leaders to where they belong.
+/// The wait before any measurement, in which the initial data is flushed to segments and leadership moves to the preferred replicas.
 const CALM_FIRST: Duration = Duration::from_secs(15);
-/// Between two parts.
+/// The wait between two phases.
 const CALM: Duration = Duration::from_secs(5);
-/// How long latencies are measured before anything happens, and how long the follower stands still.
+/// How long baseline latencies are measured, and how long the follower is paused.
 const MEASURED: Duration = Duration::from_secs(10);
-/// How long a copy may take to have everything.
+/// How long a replica may take to catch up.
 const EVEN_WITHIN: Duration = Duration::from_secs(120);
 const POLLED_EVERY: Duration = Duration::from_millis(250);
-/// All copies are equal when nobody has said otherwise for so long: a node that has just begun does not know what it lacks.
+/// The replicas count as equal once no node has reported otherwise for this long, because a node that has just started does not know what
+/// it lacks.
 const EVEN_FOR: Duration = Duration::from_secs(2);
 
-/// Stops a follower under so many records a second, lets it go on, and then gives it an empty disk.
+/// Pauses and resumes a follower under a load of `rate` records per second, and then gives it an empty disk.
 ///
 /// # Errors
-/// When a record is lost, a goal is missed that counts, or the cluster does not come up, or not again.
+/// Returns an error if a record is lost, an enforced goal is missed, or the cluster does not start or does not recover.
 pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.have_usual_logs = true;
@@ -54,7 +55,8 @@ pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     judged
 }
 
-/// A node that neither leads by now nor is `asked` by clients: these would go to another one first, which is not what is measured.
+/// Returns a node that is neither the current leader nor the one `asked` by clients. Clients would first have to switch nodes, which is not
+/// what is measured.
 fn follower(nodes: &Nodes, asked: usize) -> Result<usize, FailoverError> {
     let leader = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
     Ok((0..NODES).find(|node| ![leader, asked].contains(node)).expect("there are three"))
@@ -91,12 +93,12 @@ fn lose(nodes: &mut Nodes, follower: usize, load: &Load, figures: &mut Figures) 
     Ok(())
 }
 
-/// How many times the 99th percentile of `before` that of `during` is: no number, which meets no goal, where nothing was acknowledged.
+/// Returns the ratio of the 99th percentile of `during` to that of `before`. If nothing was acknowledged, returns NaN, which meets no goal.
 pub(super) fn times(before: &Latencies, during: &Latencies) -> f64 {
     if during.percentile(99).is_zero() { f64::NAN } else { ratio(before, during) }
 }
 
-/// Waits until no copy lacks anything; gives how long that took.
+/// Waits until all replicas have caught up, and returns how long that took.
 pub(super) fn wait_until_replicas_in_sync(nodes: &Nodes, load: &Load) -> Result<Duration, FailoverError> {
     let began = Stopwatch::start();
     let mut even_since = None;
@@ -116,7 +118,7 @@ pub(super) fn wait_until_replicas_in_sync(nodes: &Nodes, load: &Load) -> Result<
     }
 }
 
-/// Writes records that each node has a copy of, and leads some of.
+/// Writes records that are replicated to every node, with each node leading some of them.
 fn write_archive(client: &Client) -> Result<(), FailoverError> {
     let partitions = NODES as u32;
     let request = CreateTopicRequest::new(ARCHIVE, partitions);

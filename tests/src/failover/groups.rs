@@ -1,4 +1,4 @@
-//! Consumer groups through nodes that do not coordinate them: every node works for every group, also when a coordinator is killed.
+//! Tests consumer groups through nodes that do not coordinate them: every node serves every group, even when a coordinator is killed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,26 +15,26 @@ use super::nodes::Nodes;
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic};
 use crate::crash::clock::Stopwatch;
 
-/// Enough for each node to coordinate some.
+/// Enough groups for each node to coordinate some.
 const GROUPS: usize = 12;
 const PARTITIONS: u32 = 4;
 const MEMBERS: &str = "members";
-/// How long members may take to share partitions out, and to hand records over.
+/// How long members may take to assign partitions and deliver records.
 const READ_WITHIN: Duration = Duration::from_secs(30);
 
-/// What came of it.
+/// The results of the test.
 #[derive(Debug)]
 pub struct GroupsReport {
-    /// From the death of the coordinator to the next commit through another node.
+    /// The time from the coordinator's death to the next commit through another node.
     pub until_commit: Duration,
-    /// From its death until members had read what was written then.
+    /// The time from the coordinator's death until members had read the records written afterwards.
     pub until_read: Duration,
 }
 
-/// Asks every node about every group, then kills a coordinator whose group has members.
+/// Queries every node about every group, then kills a coordinator whose group has members.
 ///
 /// # Errors
-/// When a node does not answer for a group, or its answer is not that of the others.
+/// Returns an error if a node does not respond for a group, or its response differs from those of the others.
 pub fn run() -> Result<GroupsReport, FailoverError> {
     let mut nodes = Nodes::new(None)?;
     let ended = lose_coordinator(&mut nodes);
@@ -73,7 +73,7 @@ fn lose_coordinator(nodes: &mut Nodes) -> Result<GroupsReport, FailoverError> {
 
     nodes.kill(coordinator)?;
     let killed = Stopwatch::start();
-    // Of a group that had the same coordinator, and has no members.
+    // Use a group without members that had the same coordinator.
     let same = (0..).map(|number| format!("tool-{number}"));
     let mut same = same.filter(|name| partition_of(name, PARTITIONS_OF_GROUPS) as usize == partition);
     let group = same.next().expect("there are enough numbers");
@@ -87,10 +87,10 @@ fn lose_coordinator(nodes: &mut Nodes) -> Result<GroupsReport, FailoverError> {
     Ok(GroupsReport { until_commit, until_read })
 }
 
-/// As many as Kafka has.
+/// The partition count of the offsets topic, as in Kafka.
 const PARTITIONS_OF_GROUPS: u32 = 50;
 
-/// Commits through one node each, and finds all of it through each.
+/// Commits for each group through one node, and checks that every node returns all commits.
 async fn look_from_everywhere(clients: &[Client]) -> Result<(), FailoverError> {
     for number in 0..GROUPS {
         clients[number % NODES].commit_offsets(&name(number), vec![offset(number as i64)]).await?;
@@ -114,7 +114,7 @@ async fn look_from_everywhere(clients: &[Client]) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// Writes one record to each partition, which members read once each.
+/// Writes one record to each partition, and checks that the members read each once.
 async fn write_and_read(
     client: &Client,
     records: &mut mpsc::UnboundedReceiver<String>,

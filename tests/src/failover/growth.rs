@@ -1,5 +1,5 @@
-//! A cluster changes under load, by the commands that people use: one node becomes three, further ones join, the first one leaves, a disk
-//! is wiped, a partition has five copies for a while, and moves lose their target and their controller.
+//! Changes a cluster under load with the operators' commands: one node becomes three, more join, the first one leaves, a disk is wiped, a
+//! partition has five replicas for a while, and moves lose their target and their controller.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -20,25 +20,25 @@ use crate::siege::latencies::{Latencies, milliseconds};
 const PARTITIONS: u32 = 6;
 const PRODUCERS: u16 = 3;
 const MEMBERS: usize = 2;
-/// Records that have to be moved besides those that come meanwhile.
+/// The topic that has to be moved, besides the records that arrive meanwhile.
 const ARCHIVE: &str = "archive";
 const ARCHIVE_BYTES: usize = 48 << 20;
 const VALUE_BYTES: usize = 16 << 10;
-/// Of moves whose rate is measured, in bytes a second.
+/// The throttle of the moves whose rate is measured, in bytes per second.
 const THROTTLE: u64 = 4 << 20;
-/// How long latencies are measured of a cluster at rest, and each change at least.
+/// How long latencies are measured on a cluster at rest, and the minimum for each change.
 const MEASURED: Duration = Duration::from_secs(5);
 /// How long one change may take, in seconds.
 const DONE_WITHIN: &str = "120";
 
 type Done = Result<(), FailoverError>;
-/// The numbers of the nodes that have each partition, by topic.
+/// The ids of the nodes that hold each partition, by topic.
 type Places = Vec<(String, Vec<Vec<u32>>)>;
 
-/// Changes the cluster under so many records a second.
+/// Changes the cluster under a load of `rate` records per second.
 ///
 /// # Errors
-/// When a record is lost, a change does not end or ends otherwise than asked for, or a goal is missed that counts.
+/// Returns an error if a record is lost, a change does not finish or has the wrong result, or an enforced goal is missed.
 pub fn run(rate: u32, judgement: Judgement) -> Done {
     let mut nodes = Nodes::new(None)?;
     (nodes.members, nodes.are_joining, nodes.are_mixed, nodes.have_usual_logs) = (vec![0], true, false, true);
@@ -47,7 +47,7 @@ pub fn run(rate: u32, judgement: Judgement) -> Done {
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     client.create_topic(CreateTopicRequest::new(TOPIC, PARTITIONS))?;
     write_archive(&client)?;
-    // They know the first node alone, which is going to leave.
+    // The clients know only the first node, which is going to leave.
     let mut load =
         Load::of_several(&nodes, &nodes.broker(0), PRODUCERS, rate / u32::from(PRODUCERS), PARTITIONS)?;
     load.add_group(&nodes.broker(0), MEMBERS)?;
@@ -113,7 +113,7 @@ impl Run<'_> {
         self.lose_for_good()
     }
 
-    /// Latencies during a change, and the longest time in which a partition acknowledged nothing.
+    /// Returns the latencies during a change, and the longest time in which a partition acknowledged nothing.
     fn measure(&mut self, change: fn(&mut Self) -> Done) -> Result<(Latencies, Duration), FailoverError> {
         self.load.begin_latencies();
         self.load.begin_gap();
@@ -123,7 +123,7 @@ impl Run<'_> {
         Ok((self.load.take_latencies(), self.load.longest_gap()))
     }
 
-    /// What `ringmain cluster …` prints, which has to end well.
+    /// Runs `ringmain cluster …`, which must succeed, and returns its output.
     fn command(&self, words: &[&str]) -> Result<String, FailoverError> {
         let (ended_well, said) = self.try_command(words)?;
         expect(ended_well, || format!("cluster {}: {said}", words.join(" "))).map(|()| said)
@@ -153,7 +153,7 @@ impl Run<'_> {
             .collect())
     }
 
-    /// Every partition of every topic is as it should be.
+    /// Checks that the placement of every partition of every topic satisfies `is_so`.
     fn expect_places(&self, should: &str, is_so: impl Fn(&[u32]) -> bool) -> Done {
         let places = self.places()?;
         let is_right = places.iter().all(|(_, partitions)| partitions.iter().all(|nodes| is_so(nodes)));
@@ -165,7 +165,7 @@ impl Run<'_> {
         Ok(found.map(|(_, mut partitions)| partitions.swap_remove(0)).unwrap_or_default())
     }
 
-    /// Asks for a move of the first partition of a topic.
+    /// Requests a move of the first partition of a topic.
     fn reassign(&self, topic: &str, nodes: &[u32], further: &[&str]) -> Done {
         let plan = self.nodes.place().join("plan.json");
         let partitions = [serde_json::json!({ "topic": topic, "partition": 0, "replicas": nodes })];
@@ -212,7 +212,7 @@ impl Run<'_> {
         Ok(bytes)
     }
 
-    /// All that it has goes to the fourth node, so all that is moved is received by one.
+    /// Decommissions the first node. All its replicas go to the fourth node, so a single node receives all moved data.
     fn decommission_first(&mut self) -> Done {
         let (before, began) = (self.moved_bytes()?, Stopwatch::start());
         self.command(&["decommission", "1", "--throttle", &THROTTLE.to_string(), "--wait", DONE_WITHIN])?;
@@ -244,7 +244,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// A move whose target is killed says what it waits for and can be taken back; one whose controller is killed goes on.
+    /// Checks that a move whose target is killed reports what it waits for and can be cancelled, and that one whose controller is killed
+    /// continues.
     fn lose_target_and_controller(&mut self) -> Done {
         let before = self.place_of(ARCHIVE)?;
         self.reassign(ARCHIVE, &[5, 6, 2], &["--throttle", "1MiB"])?;
@@ -278,7 +279,7 @@ impl Run<'_> {
         self.expect_place(ARCHIVE, &[5, 6, 2])
     }
 
-    /// A dead node goes without its help, and what it had is spread again.
+    /// Removes a dead node without its cooperation, and redistributes its replicas.
     fn lose_for_good(&mut self) -> Done {
         self.nodes.kill(1)?;
         self.nodes.members.retain(|&node| node != 1);

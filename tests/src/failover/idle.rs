@@ -1,4 +1,4 @@
-//! What three nodes cost that nobody asks for anything.
+//! Measures the resource usage of three idle nodes.
 
 use std::time::Duration;
 
@@ -8,24 +8,24 @@ use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::process::Process;
 use crate::siege::run::pause;
 
-/// What has been said at the start is forgotten by then.
+/// The wait for startup activity to die down.
 const CALM: Duration = Duration::from_secs(5);
-/// How long they are watched.
+/// How long the idle nodes are measured.
 const IDLE: Duration = Duration::from_secs(10);
-/// What each may take of one core, in percent, and of memory, in MiB.
+/// The goals per node: CPU in percent of one core, and memory in MiB.
 const CORE_GOAL: Goal = Goal::Below(1.0);
 const MEMORY_GOAL: Goal = Goal::Below(64.0);
-/// What the figures of each node are called.
+/// The names of each node's figures.
 const NAMES: [[&str; 2]; NODES] = [
     ["CPU of node 1 when idle, of one core", "memory of node 1"],
     ["CPU of node 2 when idle, of one core", "memory of node 2"],
     ["CPU of node 3 when idle, of one core", "memory of node 3"],
 ];
 
-/// Starts three nodes and leaves them alone.
+/// Starts three nodes and measures them while they are idle.
 ///
 /// # Errors
-/// When a goal is missed that counts, or they do not become a cluster.
+/// Returns an error if an enforced goal is missed, or the nodes do not form a cluster.
 pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.are_mixed = false;
@@ -36,7 +36,7 @@ pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
     Ok(figures.finish(judgement)?)
 }
 
-/// What the nodes take while nobody asks them for anything.
+/// Measures the resource usage of the nodes while they get no requests.
 pub(super) fn measure(nodes: &Nodes, figures: &mut Figures) -> Result<(), FailoverError> {
     pause(CALM);
     let processes = nodes.processes();

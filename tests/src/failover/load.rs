@@ -1,4 +1,4 @@
-//! Clients at work: one that writes at a steady rate, one that reads all there is as it comes, and the history of both.
+//! The client workload: a producer at a steady rate, a consumer that reads all records as they arrive, and the history of both.
 
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
@@ -19,34 +19,34 @@ use crate::crash::clock::Stopwatch;
 use crate::history::{History, Partition, Value};
 use crate::siege::latencies::Latencies;
 
-/// Who reads all the time, and who reads everything in the end: the first of those who do, one for each copy.
+/// Reader ids: the continuous reader, and the first of the final readers, of which there is one per replica.
 const FOLLOWING: u32 = 0;
 pub(super) const WHOLE: u32 = 1;
-/// The members of a group, all together.
+/// The reader id shared by all members of the consumer group.
 const GROUP: u32 = 100;
-/// How long reading everything may take, a partition, and whoever lacks something may need for it.
+/// How long a full read of one partition may take, and how long a reader may take to catch up.
 const READ_WITHIN: Duration = Duration::from_secs(120);
 
-/// What is shared with the threads that write, wait and read.
+/// The state shared by the threads that write, await outcomes and read.
 #[derive(Debug)]
 struct Shared {
     began: Stopwatch,
-    /// Nothing more is to be written.
+    /// Whether writing should stop.
     is_over: AtomicBool,
-    /// Producers that have records without an outcome, or may write more.
+    /// Number of producers that have records without an outcome, or may write more.
     unsettled: AtomicU16,
-    /// By partition, in microseconds since it began.
+    /// The time of each partition's last acknowledgement, in microseconds since the load started.
     acknowledged: Vec<AtomicU64>,
     longest_gap: AtomicU64,
-    /// From sending to acknowledgement, while somebody wants to know.
+    /// Latencies from send to acknowledgement, while a measurement is active.
     latencies: Mutex<Option<Latencies>>,
     history: Mutex<History>,
 }
 
-/// A record under way, and when it was sent, in microseconds since it began.
+/// A record in flight, and when it was sent, in microseconds since the load started.
 type Outstanding = (Value, u64, PendingDelivery);
 
-/// Clients at work.
+/// The running client workload.
 pub(super) struct Load {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Result<(), ClientError>>>,
@@ -54,7 +54,7 @@ pub(super) struct Load {
 }
 
 impl Load {
-    /// Writes so many records a second to as many partitions through these nodes, one after the other, and reads them.
+    /// Starts writing records at the given rate to the partitions in turn, through these nodes, and reading them.
     pub(super) fn start(
         nodes: &Nodes,
         brokers: &str,
@@ -64,7 +64,7 @@ impl Load {
         Self::of_several(nodes, brokers, 1, rate, partitions)
     }
 
-    /// The same of several producers, each at that rate.
+    /// Starts a load with several producers, each at the given rate.
     pub(super) fn of_several(
         nodes: &Nodes,
         brokers: &str,
@@ -99,7 +99,7 @@ impl Load {
         Ok(Self { shared, threads, has_group: false })
     }
 
-    /// A group of so many members reads everything, too.
+    /// Adds a group of `members` members that also reads everything.
     pub(super) fn add_group(&mut self, brokers: &str, members: usize) -> std::io::Result<()> {
         let partitions = self.shared.acknowledged.len() as u32;
         (0..partitions).for_each(|partition| self.shared.history().handle_assigned(GROUP, partition, 0));
@@ -112,7 +112,7 @@ impl Load {
         Ok(())
     }
 
-    /// Lets it go on for a while.
+    /// Lets the load run for `span`.
     pub(super) fn wait(&self, span: Duration) {
         let watch = Stopwatch::start();
         while let Some(left) = watch.left_of(span) {
@@ -120,19 +120,19 @@ impl Load {
         }
     }
 
-    /// Gaps count from now on.
+    /// Resets the gap measurement.
     pub(super) fn begin_gap(&self) {
         self.shared.longest_gap.store(0, Ordering::Relaxed);
     }
 
-    /// The longest time without an acknowledgement of any one partition since then, the one that goes on now included.
+    /// Returns the longest time that any partition went without an acknowledgement since the reset, including the current gap.
     pub(super) fn longest_gap(&self) -> Duration {
-        // What ends meanwhile is among the former gaps by then.
+        // Read the open gap first: if it ends in between, it is already counted among the completed gaps.
         let open = self.open_gap();
         open.max(Duration::from_micros(self.shared.longest_gap.load(Ordering::Relaxed)))
     }
 
-    /// How long the partition has waited for an acknowledgement by now that has waited longest.
+    /// Returns the longest time that any partition has currently been waiting for an acknowledgement.
     pub(super) fn open_gap(&self) -> Duration {
         let now = self.shared.now();
         let open =
@@ -140,35 +140,35 @@ impl Load {
         Duration::from_micros(open.max().unwrap_or_default())
     }
 
-    /// Asks where partitions end, while all is well: whoever answers knows of what was acknowledged before.
+    /// Queries the partitions' end offsets while the cluster is healthy. The responding node must know everything acknowledged earlier.
     pub(super) fn look_at_ends(&self, client: &Client) {
         for partition in 0..self.shared.acknowledged.len() as u32 {
             let least = self.shared.history().acknowledged_end(partition);
-            // No answer says nothing.
+            // A missing response proves nothing.
             if let Ok(end) = client.list_offset(TOPIC, PartitionIndex(partition), TIMESTAMP_END) {
                 self.shared.history().handle_end(partition, least, end.offset.get());
             }
         }
     }
 
-    /// Latencies are taken down from now on.
+    /// Starts recording latencies.
     pub(super) fn begin_latencies(&self) {
         *self.shared.latencies() = Some(Latencies::default());
     }
 
-    /// Those since then.
+    /// Stops recording and returns the latencies.
     pub(super) fn take_latencies(&self) -> Latencies {
         self.shared.latencies().take().unwrap_or_default()
     }
 
-    /// Lets it go on for a while, and gives its latencies.
+    /// Lets the load run for `span`, and returns its latencies.
     pub(super) fn measure(&self, span: Duration) -> Latencies {
         self.begin_latencies();
         self.wait(span);
         self.take_latencies()
     }
 
-    /// Writes nothing more, reads every copy of everything from its beginning, and gives the history, judged.
+    /// Stops writing, reads every replica of every partition from the start, and returns the checked history.
     pub(super) fn finish(mut self, nodes: &Nodes) -> Result<History, FailoverError> {
         drop(nodes.wait_until_healthy(WHOLE_WITHIN)?);
         self.shared.is_over.store(true, Ordering::Relaxed);
@@ -185,7 +185,7 @@ impl Load {
         let places = nodes.connect(&nodes.brokers())?.describe_replicas(TOPIC)?;
         let mut readers = vec![WHOLE; partitions as usize];
         for &node in &nodes.members {
-            // A node gives its own copy to whoever asks it.
+            // A node serves reads from its own replica.
             let client = nodes.connect(&nodes.broker(node))?.through_one_node();
             let consumer = client.consumer(ConsumerConfig::default());
             for (partition, reader) in (0..).zip(&mut readers) {
@@ -211,7 +211,7 @@ impl Load {
 }
 
 impl Drop for Load {
-    /// Where the run cannot be finished, what was seen until then is told: it may say why.
+    /// If the run cannot be finished, prints the observations so far, which may explain why.
     fn drop(&mut self) {
         self.shared.is_over.store(true, Ordering::Relaxed);
         if let Ok(history) = self.shared.history.lock()
@@ -257,7 +257,7 @@ impl Shared {
                 ProduceRecord { partition: Some(PartitionIndex(partition)), ..ProduceRecord::new(&payload) };
             let sent = self.now();
             let Ok(delivery) = producer.send(TOPIC, &record) else {
-                // It was never taken: nobody will see it.
+                // The record was never accepted, so no reader may see it.
                 self.history().handle_refused(value);
                 continue;
             };
@@ -265,7 +265,7 @@ impl Shared {
                 break;
             }
         }
-        // What failed was told with the record that it was about.
+        // Any failure was already reported with its record.
         let _ = producer.close();
         Ok(())
     }
@@ -276,7 +276,7 @@ impl Shared {
             let delivered = match delivery.wait() {
                 Ok(delivered) => delivered,
                 Err(error) => {
-                    // How many they are is seen in the end.
+                    // Print only the first failure; the total is shown at the end.
                     if !is_reported {
                         eprintln!("a record was given up: {error}");
                     }
@@ -296,7 +296,7 @@ impl Shared {
         }
     }
 
-    /// Whether a reader has all there will ever be, or has had time enough since that was `settled`.
+    /// Returns whether a reader has read everything there will be, or has had enough time since the producers finished (`settled`).
     fn is_read(&self, reader: u32, settled: &mut Option<Stopwatch>) -> bool {
         if self.unsettled.load(Ordering::Acquire) > 0 {
             return false;
@@ -306,7 +306,7 @@ impl Shared {
         has_all || since.left_of(READ_WITHIN).is_none()
     }
 
-    /// Reads its part of what comes, until its group has all.
+    /// Reads as a group member until the group has read everything.
     async fn be_member(&self, brokers: &str) -> Result<(), ClientError> {
         let client = ringmain_client::Client::connect(brokers, ClientConfig::default()).await?;
         let config = GroupConfig::default().start(Start::Beginning);
@@ -322,7 +322,7 @@ impl Shared {
         member.leave().await
     }
 
-    /// Reads what comes, to the end. Where a partition cannot be read for a while, it is tried again from where it was.
+    /// Reads records as they arrive, to the end. A temporarily unreadable partition is retried from the same position.
     fn follow(&self, consumer: &Consumer) -> Result<(), ClientError> {
         let partitions = self.acknowledged.len() as u32;
         let mut missing: Vec<Partition> = (0..partitions).collect();
@@ -347,7 +347,7 @@ impl Shared {
     }
 }
 
-/// A reader was given records.
+/// Adds the records that a reader received to the history.
 pub(super) fn note_read(reader: u32, fetched: &Fetched, history: &mut History) {
     let Fetched::Records { records, .. } = fetched else { return };
     for record in records {
@@ -357,7 +357,7 @@ pub(super) fn note_read(reader: u32, fetched: &Fetched, history: &mut History) {
     }
 }
 
-/// Reads a partition from its beginning to its end, as the node has it that `client` asks.
+/// Reads a partition from start to end, from the replica on the node that `client` is connected to.
 fn read_whole(
     client: &Client,
     consumer: &Consumer,

@@ -1,4 +1,5 @@
-//! What only people can put right: nodes say it in their logs and in `cluster health`, a sentence each, and lose nothing by it.
+//! Tests problems that only an operator can fix. Nodes must report each in one sentence, in their logs and in `cluster health`, and lose no
+//! data.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -18,26 +19,26 @@ use super::report::{is_sound, judge};
 use super::{FailoverError, NODES, PROGRAM, WHOLE_WITHIN, create_topic};
 use crate::crash::clock::{Stopwatch, now_ms};
 
-/// The node that is asked, and whose log is read.
+/// The node that is queried, and whose log is read.
 const WITNESS: usize = 0;
-/// The node that something is wrong with.
+/// The node that has the problem.
 const OTHER: usize = 2;
 const PARTITIONS: u32 = NODES as u32;
-/// What `cluster health` ends with where something is wrong.
+/// The exit code of `cluster health` when there is a problem.
 const UNHEALTHY: i32 = 10;
-/// How long a node may take to say what is wrong: what may pass by itself it keeps to itself for some seconds.
+/// How long a node may take to report a problem. It waits a few seconds before reporting one that may be transient.
 const SAID_WITHIN: Duration = Duration::from_secs(30);
 const POLLED_EVERY: Duration = Duration::from_millis(200);
-/// A node that was asked to stop is killed after that.
+/// A node that was asked to stop is killed after this time.
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
-/// How long the node goes on, so that others hear of changes behind the copy.
+/// How long the node keeps running, so that the others learn of changes made after the directory was copied.
 const CHANGED_FOR: Duration = Duration::from_secs(1);
-/// Somewhat more, so that it is that much in whole minutes.
+/// Slightly more than an hour, so that it is still an hour in whole minutes.
 const HOUR_MS: i64 = 3_630_000;
-/// The longest part of a name that there can be: a longer one is refused on this host, without asking any other.
+/// The maximum length of a DNS label. A longer one is rejected locally, without querying another host.
 const LABEL_BYTES_MAX: usize = 63;
 
-/// Makes something wrong, waits until the witness says it, and puts it right.
+/// A scenario that causes a problem, waits until the witness reports it, and fixes it.
 type Mishap = fn(&mut Nodes) -> Result<(), FailoverError>;
 
 const MISHAPS: [(&str, Mishap); 7] = [
@@ -50,10 +51,10 @@ const MISHAPS: [(&str, Mishap); 7] = [
     ("an older copy of a data directory", start_on_older_copy),
 ];
 
-/// Lets all of them happen, one after the other, under so many records a second.
+/// Runs all scenarios in sequence, under a load of `rate` records per second.
 ///
 /// # Errors
-/// When one of them is not told, a record is lost, or the cluster does not come up, or not again.
+/// Returns an error if a problem is not reported, a record is lost, or the cluster does not start or does not recover.
 pub fn run(rate: u32) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
@@ -77,7 +78,7 @@ fn lose_majority(nodes: &mut Nodes) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// Somebody starts a further node with an id that is taken.
+/// Starts another node with an id that is already in use.
 fn start_twin(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     let ports = LoopbackPorts::reserve(2)?;
@@ -94,7 +95,7 @@ fn start_twin(nodes: &mut Nodes) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// A node starts on the data directory that its namesake in another cluster has left.
+/// Starts a node on the data directory of the node with the same id in another cluster.
 fn start_with_foreign_data(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let mut others = Nodes::new(None)?;
     others.start_all()?;
@@ -112,7 +113,7 @@ fn start_with_foreign_data(nodes: &mut Nodes) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// This process stands in for a node, and says what time it is there.
+/// Impersonates a node and reports a wrong time.
 fn tell_wrong_time(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     nodes.kill(OTHER)?;
@@ -123,7 +124,7 @@ fn tell_wrong_time(nodes: &mut Nodes) -> Result<(), FailoverError> {
             None => greet(nodes, VERSION_MIN..=VERSION)?,
         };
         let clock = Clock { wall: TimestampMs(now_ms() + HOUR_MS) };
-        // Refused as long as the witness has not noticed that the node is gone: it is tried anew.
+        // The witness refuses the connection until it notices that the node is gone, so this is retried.
         let is_sent = stream.write_all(&encode(Kind::Clock, &clock, []).concat()).is_ok();
         connection = is_sent.then_some(stream);
         Ok(())
@@ -133,19 +134,19 @@ fn tell_wrong_time(nodes: &mut Nodes) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// This process says that it is a node of a release that is far ahead.
+/// Impersonates a node of a far newer release.
 fn speak_another_version(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     witness.wait_for(nodes, &format!("node {} speaks versions", OTHER + 1), || {
         let mut stream = greet(nodes, VERSION + 1..=VERSION + 2)?;
-        // The witness refuses, and hangs up, however that shows here.
+        // The witness refuses and disconnects; any resulting error is ignored.
         let _ = stream.read_to_end(&mut Vec::new());
         Ok(())
     })?;
     Ok(())
 }
 
-/// The witness is told a name for another node that does not exist.
+/// Configures the witness with a nonexistent host name for another node.
 fn misname(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let witness = Witness::of(nodes)?;
     let nowhere = format!("{}:33092", "n".repeat(LABEL_BYTES_MAX + 1));
@@ -158,13 +159,13 @@ fn misname(nodes: &mut Nodes) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// A node is started on its data directory of some time ago. It says how it is filled again, and that works.
+/// Starts a node on an older copy of its data directory. The node must explain how to rebuild it, and that must work.
 fn start_on_older_copy(nodes: &mut Nodes) -> Result<(), FailoverError> {
     let older = nodes.place().join("older");
     nodes.kill(OTHER)?;
     execute(Command::new("cp").arg("--archive").args([nodes.data(OTHER), older.as_path()]))?;
     nodes.start(OTHER)?;
-    // All copies have what was written meanwhile.
+    // Wait until all replicas have the records written in the meantime.
     nodes.wait_until_replicas_in_sync(WHOLE_WITHIN)?;
     park_timeout(CHANGED_FOR);
     nodes.kill(OTHER)?;
@@ -187,19 +188,19 @@ fn execute(command: &mut Command) -> io::Result<()> {
     Err(io::Error::other(format!("{command:?} has failed")))
 }
 
-/// A process that ends with the mishap.
+/// A process that is killed when the scenario ends.
 struct Guest(Child);
 
 impl Drop for Guest {
     fn drop(&mut self) {
         let Self(process) = self;
-        // Whatever became of it, it is not needed any more.
+        // The process is no longer needed, so errors are ignored.
         let _ = process.kill();
         let _ = process.wait();
     }
 }
 
-/// Connects to the witness as the node that something is wrong with, and says that it speaks these versions.
+/// Connects to the witness as the node that has the problem, announcing these protocol versions.
 fn greet(nodes: &Nodes, versions: RangeInclusive<u16>) -> io::Result<TcpStream> {
     let [witness, other] = [WITNESS, OTHER].map(|node| NodeId(node as u32 + 1));
     let from =
@@ -212,10 +213,10 @@ fn greet(nodes: &Nodes, versions: RangeInclusive<u16>) -> io::Result<TcpStream> 
     Ok(stream)
 }
 
-/// What the witness says from some moment on.
+/// Observes what the witness reports from a given moment on.
 struct Witness {
     node: usize,
-    /// Bytes that its log had then.
+    /// The size of the witness's log at that moment.
     heard_bytes: usize,
 }
 
@@ -228,8 +229,8 @@ impl Witness {
         Ok(Self { node, heard_bytes: fs::read(nodes.log(node))?.len() })
     }
 
-    /// Waits until it says something with these words, in its log and to whoever asks for its health; `repeat` is done before
-    /// each look. Gives what its log has.
+    /// Waits until the witness reports these words, both in its log and in its health response. `repeat` is called before each check.
+    /// Returns the text from the log.
     fn wait_for(
         &self,
         nodes: &Nodes,
@@ -262,7 +263,7 @@ fn line_with(words: &str, text: &[u8]) -> Option<String> {
     text.lines().find(|line| line.contains(words)).map(str::to_owned)
 }
 
-/// What `cluster health` says to be wrong, if a node answers and something is.
+/// Returns the problems that `cluster health` reports, if the node responds and there are any.
 fn health(nodes: &Nodes, node: usize) -> io::Result<Option<Vec<u8>>> {
     let mut command = Command::new(nodes.place().join(PROGRAM));
     command.args(["cluster", "health", "--broker", &nodes.broker(node)]).stdin(Stdio::null());

@@ -1,7 +1,7 @@
-//! Three nodes as processes, mostly under load. The leader is lost again and again: how long nobody gets an answer. Or processes,
-//! network and disks go wrong as a seed has it. Or one of them stands still, is empty, is told nonsense, or has nothing to do. Or
-//! all are upgraded, one after the other. Or nothing goes wrong, and no leader may change. Wherever records are written, the
-//! [history](crate::history) of all that clients saw is judged.
+//! Failover tests on three node processes, mostly under load. The scenarios are: repeated loss of the leader, measuring the time without
+//! responses; seeded process, network and disk faults; one node that is paused, empty, misconfigured or idle; a rolling upgrade; and a
+//! fault-free run in which no leader may change. Whenever records are written, the [history](crate::history) of everything that clients saw
+//! is checked.
 
 mod chaos;
 mod commits;
@@ -48,25 +48,25 @@ pub use steady::run as run_steady;
 pub use upgrade::run as run_upgrade;
 pub use workers::{run as run_workers, run_if_worker};
 
-/// The name under which a proof's own binary is the command line.
+/// The program name under which a test's own binary acts as the command line.
 const PROGRAM: &str = "ringmain";
-/// In the environment of a process that is called so: the path of another build, which takes its place.
+/// The environment variable with the path of another build, which a process with that name executes instead.
 const OTHER_BUILD: &str = "FAILOVER_OTHER_BUILD";
 const NODES: usize = 3;
 const TOPIC: &str = "orders";
-/// How long a cluster may take to be whole again.
+/// How long a cluster may take to become healthy again.
 pub(crate) const WHOLE_WITHIN: Duration = Duration::from_secs(30);
-/// How long records are sent before a node is lost, and behind it.
+/// How long records are sent before and after a node is lost.
 const AROUND: Duration = Duration::from_millis(1_500);
 
 /// How a node is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Loss {
-    /// Its process ends (SIGKILL) and is started again.
+    /// The process is killed (SIGKILL) and restarted.
     Killed,
-    /// It stands still (SIGSTOP) and goes on later.
+    /// The process is paused (SIGSTOP) and resumed later.
     Stopped,
-    /// Nothing reaches it or comes from it; needs root.
+    /// The node is isolated from the network; needs root.
     Cut,
 }
 
@@ -79,10 +79,10 @@ impl Loss {
         }
     }
 
-    /// Below what the time without an acknowledgement is to be, at the median and at most.
+    /// Returns the upper bounds for the median and the maximum time without an acknowledgement.
     const fn goals(self) -> [Duration; 2] {
         let median = match self {
-            // Its host tells the others at once.
+            // The node's host notifies the other nodes immediately.
             Self::Killed => Duration::from_millis(500),
             Self::Stopped | Self::Cut => Duration::from_secs(1),
         };
@@ -90,21 +90,21 @@ impl Loss {
     }
 }
 
-/// What to do.
+/// The options of a failover run.
 #[derive(Clone, Copy, Debug)]
 pub struct FailoverOptions {
     /// How often the leader is lost.
     pub times: usize,
-    /// How.
+    /// How the leader is lost.
     pub loss: Loss,
-    /// Records a second.
+    /// Records per second.
     pub rate: u32,
 }
 
-/// Loses the leader as often as asked for, and looks at what clients saw.
+/// Loses the leader the requested number of times, and checks what clients saw.
 ///
 /// # Errors
-/// When the cluster does not come up, or not again.
+/// Returns an error if the cluster does not start or does not recover.
 pub fn run(options: FailoverOptions, network: Option<Network>) -> Result<FailoverReport, FailoverError> {
     let mut nodes = Nodes::new(network.clone())?;
     let lost = lose(&mut nodes, options, network.as_ref());
@@ -117,7 +117,7 @@ fn lose(
     network: Option<&Network>,
 ) -> Result<FailoverReport, FailoverError> {
     nodes.start_all()?;
-    // One partition: the nodes that are not hit must not answer for the one that is.
+    // Use one partition, so that acknowledgements from unaffected nodes cannot mask the outage.
     create_topic(&nodes.wait_until_healthy(WHOLE_WITHIN)?, 1)?;
     let load = Load::start(nodes, &nodes.brokers(), options.rate, 1)?;
     let mut gaps = Vec::new();
@@ -135,7 +135,7 @@ fn lose(
             }
         }
         load.wait(2 * AROUND);
-        // Before the lost one is back, which could go on itself.
+        // Wait before the lost node is back, because it could otherwise resume as leader itself.
         if !wait_for(WHOLE_WITHIN, || load.open_gap() < AROUND) {
             return Err(FailoverError::NotHealthy(
                 "nobody takes the place of the leader that is lost".to_owned(),
@@ -164,7 +164,7 @@ fn create_topic(client: &Client, partitions: u32) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// Waits for something that comes true by itself.
+/// Polls `is_true` until it holds or `limit` has passed.
 pub(crate) fn wait_for(limit: Duration, mut is_true: impl FnMut() -> bool) -> bool {
     let watch = Stopwatch::start();
     while !is_true() {

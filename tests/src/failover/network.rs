@@ -1,5 +1,5 @@
-//! A network of the run's own: a namespace for each node and one for clients, joined by a bridge, and rules that drop what is to be
-//! cut. Nothing in it reaches any other network.
+//! A private network for a run: one namespace per node and one for clients, joined by a bridge, with rules that drop traffic to simulate
+//! partitions. It is isolated from all other networks.
 
 use std::ffi::OsStr;
 use std::io;
@@ -9,12 +9,12 @@ use super::NODES;
 use super::nodes::places;
 use super::sweeper::Sweeper;
 
-/// Where everybody is; clients have the last address.
+/// The subnet. Clients have the last address.
 const NET: &str = "10.123.0";
 const CLIENTS: usize = 100;
 
-/// Ends all that runs in the namespaces that it is given, and removes them; then the run's directories, whose paths begin with `$0`.
-/// What the run has mounted is gone with its last process: `ip netns exec` gives each filesystems of its own.
+/// A script that kills all processes in the given namespaces and removes them, then removes the run's directories, whose paths begin with
+/// `$0`. The run's mounts disappear with its last process, because `ip netns exec` gives each process its own mount namespace.
 const SWEEP: &str = r#"
 failed=0
 for name; do
@@ -30,7 +30,7 @@ rm -rf -- "${0:?}"* || failed=1
 exit "$failed"
 "#;
 
-/// Somebody in this network.
+/// A participant in this network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Node(usize),
@@ -50,20 +50,20 @@ impl Place {
     }
 }
 
-/// Names of the namespaces, which all begin alike.
+/// A network, identified by the common prefix of its namespace names.
 #[derive(Clone, Debug)]
 pub struct Network {
     prefix: String,
 }
 
-/// The same, gone when dropped, or when the process ends that has it.
+/// An owned network, removed when it is dropped or its owning process exits.
 #[derive(Debug)]
 pub struct OwnNetwork {
     network: Network,
     _sweeper: Sweeper,
 }
 
-/// Why there can be no such network here, if so.
+/// Returns the reason why no such network can be created here, if any.
 pub fn obstacle() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("network namespaces need root".to_owned());
@@ -75,24 +75,24 @@ pub fn obstacle() -> Option<String> {
     if let Some(program) = missing {
         return Some(format!("there is no {program}; it comes with iproute2 or nftables"));
     }
-    // Root of a container may be refused it, and a kernel may know no rules. What this makes ends with it.
+    // Root in a container may lack the permission, and a kernel may lack rule support. This probe leaves nothing behind.
     refusal(&["unshare", "--net", "--mount", "nft", "add", "table", "inet", "cut"])
 }
 
-/// Why the kernel makes no network, if it refuses this command.
+/// Runs a command, and returns the reason why no network can be created if it fails.
 fn refusal(words: &[&str]) -> Option<String> {
     run(words).err().map(|error| format!("no network can be made here: {error}"))
 }
 
 impl OwnNetwork {
-    /// Makes the namespaces and what joins them.
+    /// Creates the namespaces and the bridge that joins them.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// Returns an error if the kernel refuses.
     pub fn make() -> io::Result<Self> {
         let network = Network { prefix: format!("ringmain-{}", std::process::id()) };
         let directories = places()?.join(network.place_prefix());
-        // Clients first: they start nodes.
+        // The clients come first, because they start nodes.
         let everybody = [Place::Clients].into_iter().chain((0..NODES).map(Place::Node));
         let names: Vec<String> = everybody.map(|place| network.name(place)).collect();
         let mut arguments = vec![directories.as_os_str()];
@@ -126,10 +126,10 @@ impl OwnNetwork {
         Ok(made)
     }
 
-    /// Runs this program once more, among the clients of this network, with these arguments and the network's name behind them.
+    /// Runs this program again in the clients' namespace, with these arguments followed by the network's name.
     ///
     /// # Errors
-    /// When it cannot be started.
+    /// Returns an error if the program cannot be started.
     pub fn run_within(&self, arguments: impl Iterator<Item = impl AsRef<OsStr>>) -> io::Result<ExitStatus> {
         let Self { network, .. } = self;
         let mut command = network.command(Place::Clients, std::env::current_exe()?);
@@ -138,12 +138,12 @@ impl OwnNetwork {
 }
 
 impl Network {
-    /// The network whose name was given to this process.
+    /// Returns the network whose name was passed to this process.
     pub fn named(prefix: String) -> Self {
         Self { prefix }
     }
 
-    /// How the names of directories begin that runs in this network make.
+    /// Returns the name prefix of the directories that runs in this network create.
     pub(super) fn place_prefix(&self) -> String {
         format!("failover-{}-", self.prefix)
     }
@@ -152,7 +152,7 @@ impl Network {
         format!("{}-{}", self.prefix, place.number())
     }
 
-    /// A command that runs a program at a place.
+    /// Returns a command that runs `program` in the namespace of `place`.
     pub(super) fn command(&self, place: Place, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.name(place)]).arg(program);
@@ -165,13 +165,13 @@ impl Network {
         run(&nft.into_iter().chain(words.iter().copied()).collect::<Vec<_>>())
     }
 
-    /// Nothing that `from` sends reaches a node any more.
+    /// Drops all traffic from `from` to `node`.
     pub(super) fn cut(&self, from: Place, node: usize) -> io::Result<()> {
         let from = from.address();
         self.rule(Place::Node(node), &["add", "rule", "inet", "cut", "heard", "ip", "saddr", &from, "drop"])
     }
 
-    /// The node hears nobody, and nobody hears it.
+    /// Isolates `node` in both directions.
     pub(crate) fn isolate(&self, node: usize) -> io::Result<()> {
         self.cut(Place::Clients, node)?;
         for other in (0..NODES).filter(|other| *other != node) {
@@ -181,7 +181,7 @@ impl Network {
         Ok(())
     }
 
-    /// All are heard again.
+    /// Restores all connectivity.
     pub(crate) fn heal(&self) -> io::Result<()> {
         (0..NODES)
             .map(Place::Node)
@@ -224,7 +224,7 @@ mod tests {
         let mut shell = network.command(Place::Node(0), "sh");
         shell.args(["-c", "echo; exec sleep 600"]).stdout(Stdio::piped());
         let mut process = shell.spawn().unwrap();
-        // It is in there once it has said something.
+        // The process is inside the namespace once it has written something.
         process.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
         drop(made);
         assert!(!process.wait().unwrap().success());

@@ -1,4 +1,4 @@
-//! A node: the command line, in a process of a proof's own binary, or another build in its place.
+//! Runs a node: the command line inside a test's own binary, or another build in its place.
 
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -9,7 +9,7 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 use super::{OTHER_BUILD, PROGRAM};
 use crate::container;
 
-/// Is what the nodes of a run are started as, to the end, if this process is called so.
+/// Runs this process as a node until it exits, if it was invoked under the node program's name.
 pub fn be_node() -> Option<ExitCode> {
     let called = std::env::args_os().next().unwrap_or_default();
     if Path::new(&called).file_name().is_none_or(|name| name != PROGRAM) {
@@ -24,7 +24,7 @@ pub fn be_node() -> Option<ExitCode> {
         return Some(ExitCode::FAILURE);
     }
     if let Some(other) = std::env::var_os(OTHER_BUILD) {
-        // It gives nothing back unless it fails.
+        // `exec` returns only if it fails.
         let error = Command::new(&other).args(std::env::args_os().skip(1)).exec();
         eprintln!("{} cannot be run: {error}", Path::new(&other).display());
         return Some(ExitCode::FAILURE);

@@ -1,4 +1,4 @@
-//! The nodes: processes of this very binary, which end with it.
+//! Runs the cluster's nodes as child processes of this binary. They exit when it does.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -17,17 +17,17 @@ use crate::container;
 use crate::fulldisk::image::Mounted;
 use crate::siege::process::Process;
 
-/// Removes a directory whose nodes may still be about to end.
+/// Shell script that removes a directory. It retries, because the nodes may still be exiting.
 const SWEEP: &str = r#"for _ in 1 2 3 4 5; do rm -rf -- "$0" && exit; sleep 1; done; exit 1"#;
-/// The environment variable that names a place for the data of runs that fail: it is too much to be kept unasked.
+/// Environment variable that names a directory for the data of failed runs. The data is too large to keep by default.
 const KEPT_IN: &str = "FAILOVER_KEEP";
-/// Nodes that a cluster may have had in the end, if it grows.
+/// Maximum number of nodes over the lifetime of a cluster that grows.
 const ROOM: usize = 6;
-/// Ports of nodes that have an address of their own.
+/// Ports used when each node has its own address.
 const PORTS: [u16; 3] = [7092, 33092, 9092];
-/// Counters of a node that serves with all others: these are 0.
+/// Counters that are 0 on a node that is serving together with all other nodes.
 const HEALTH_COUNTERS: &[&str] = &["partitions_without_leader", "outside_cluster", "nodes_unreachable"];
-/// The same, of one that besides lacks nothing, and leads nothing that others lack.
+/// Counters that are 0 on a healthy node that is also caught up and has no lagging followers.
 const IN_SYNC_COUNTERS: &[&str] = &[
     "partitions_without_leader",
     "outside_cluster",
@@ -36,39 +36,39 @@ const IN_SYNC_COUNTERS: &[&str] = &[
     "partitions_catching_up",
 ];
 
-/// Three nodes with a directory each.
+/// A three-node cluster with one data directory per node.
 pub(crate) struct Nodes {
-    /// Filesystems that they have for themselves. No longer mounted when the directory around them goes.
+    /// Dedicated filesystems of the nodes. They are unmounted before the enclosing directory is removed.
     pub(super) disks: Vec<Mounted>,
     place: TempDir,
-    /// Removes it where this process cannot. In a network of its own the run has somebody for all of that.
+    /// Removes the directory if this process cannot. A run in its own network already has a sweeper for all cleanup.
     _sweeper: Option<Sweeper>,
     network: Option<Network>,
-    /// For clients, for other nodes, and for Kafka's clients.
+    /// Each node's ports for native clients, peers and Kafka clients.
     ports: [[u16; 3]; ROOM],
-    /// For as long as they may be started on them.
+    /// Keeps the ports reserved for as long as nodes may be started on them.
     _reserved: Option<LoopbackPorts>,
     pub(super) shards: [u16; NODES],
-    /// Their logs are as long as they would be for users. Otherwise short, so that a run sees them filled often.
+    /// Whether the logs have their default size. Otherwise they are small, so that they fill up often during a run.
     pub(super) have_usual_logs: bool,
-    /// One of them runs as in a container, on epoll. Otherwise all are alike, for runs that measure.
+    /// Whether one node runs on epoll, as in a container. Runs that take measurements use identical nodes.
     pub(super) are_mixed: bool,
     data: [PathBuf; ROOM],
-    /// Other builds that they run instead of this one.
+    /// For each node, another build to run instead of this one.
     programs: [Option<PathBuf>; ROOM],
     processes: [Option<Child>; ROOM],
-    /// What each is told besides.
+    /// Extra arguments for each node.
     further: [Vec<String>; ROOM],
-    /// How clients reach them.
+    /// Security settings for client connections.
     security: Security,
-    /// Those that are in the cluster now.
+    /// The nodes that are currently cluster members.
     pub(super) members: Vec<usize>,
-    /// They are told no peers: the first one begins alone, and the others join.
+    /// Whether nodes start without a peer list: the first one starts alone, and the others join it.
     pub(super) are_joining: bool,
 }
 
 impl Nodes {
-    /// Nodes on the loopback, or with an address each in this network.
+    /// Creates nodes on the loopback interface, or with one address each in `network`.
     pub(crate) fn new(network: Option<Network>) -> std::io::Result<Self> {
         let reserved = if network.is_some() { None } else { Some(LoopbackPorts::reserve(3 * ROOM as u16)?) };
         let ports = reserved.as_ref().map_or([PORTS; ROOM], |reserved| {
@@ -81,7 +81,7 @@ impl Nodes {
             Some(_) => None,
             None => Some(Sweeper::start(SWEEP, &[place.path().as_os_str()])?),
         };
-        // Whoever is called so is the command line.
+        // Invoked under this name, the binary acts as the CLI.
         std::os::unix::fs::symlink(std::env::current_exe()?, place.path().join(PROGRAM))?;
         let data = core::array::from_fn(|node| place.path().join(format!("node-{}", node + 1)));
         Ok(Self {
@@ -104,37 +104,37 @@ impl Nodes {
         })
     }
 
-    /// Where the run keeps what is its own.
+    /// Returns the working directory of the run.
     pub(super) fn place(&self) -> &Path {
         self.place.path()
     }
 
-    /// Where a node keeps its data.
+    /// Returns a node's data directory.
     pub(crate) fn data(&self, node: usize) -> &Path {
         &self.data[node]
     }
 
-    /// Where it does from its next start on.
+    /// Sets the data directory that a node uses from its next start.
     pub(crate) fn set_data(&mut self, node: usize, path: PathBuf) {
         self.data[node] = path;
     }
 
-    /// Which other build it runs from its next start on; none for this one.
+    /// Sets the build that a node runs from its next start. `None` means this build.
     pub(crate) fn set_program(&mut self, node: usize, program: Option<PathBuf>) {
         self.programs[node] = program;
     }
 
-    /// What else it is told from its next start on.
+    /// Sets the extra arguments that a node gets from its next start.
     pub(super) fn set_extra_args(&mut self, node: usize, further: Vec<String>) {
         self.further[node] = further;
     }
 
-    /// How clients reach them from now on.
+    /// Sets the security settings for later client connections.
     pub(super) fn set_security(&mut self, security: Security) {
         self.security = security;
     }
 
-    /// Connects a client to one of them, or to any of several.
+    /// Connects a client to one node, or to any of several.
     pub(super) fn connect(&self, addresses: &str) -> Result<Client, ClientError> {
         Client::connect_with(addresses, ClientConfig::default(), self.security.clone())
     }
@@ -148,12 +148,12 @@ impl Nodes {
         format!("{}:{}", host.as_deref().unwrap_or("127.0.0.1"), self.ports[node][port])
     }
 
-    /// Where clients connect, for all nodes.
+    /// Returns the native client addresses of all nodes.
     pub(crate) fn brokers(&self) -> String {
         self.addresses(0)
     }
 
-    /// Where Kafka's clients connect, for all nodes.
+    /// Returns the Kafka client addresses of all nodes.
     pub(crate) fn kafka_brokers(&self) -> String {
         self.addresses(2)
     }
@@ -162,24 +162,24 @@ impl Nodes {
         self.members.iter().map(|&node| self.address(node, port)).collect::<Vec<_>>().join(",")
     }
 
-    /// Where clients connect, for one node.
+    /// Returns the native client address of one node.
     pub(crate) fn broker(&self, node: usize) -> String {
         self.address(node, 0)
     }
 
-    /// Where other nodes connect.
+    /// Returns the address at which a node accepts peers.
     pub(super) fn peer_address(&self, node: usize) -> String {
         self.address(node, 1)
     }
 
-    /// All nodes, as each is told of them.
+    /// Returns the peer list that each node is started with.
     pub(super) fn peers(&self) -> String {
         let peers: [String; NODES] =
             core::array::from_fn(|node| format!("{}@{}", node + 1, self.peer_address(node)));
         peers.join(",")
     }
 
-    /// What a node has said since its first start.
+    /// Returns the path of the file with a node's output since its first start.
     pub(super) fn log(&self, node: usize) -> PathBuf {
         self.place.path().join(format!("node-{}.log", node + 1))
     }
@@ -188,7 +188,7 @@ impl Nodes {
         self.start_with_peers(node, &self.peers())
     }
 
-    /// Starts a node that is told something else of the others.
+    /// Starts a node with a custom peer list.
     pub(super) fn start_with_peers(&mut self, node: usize, peers: &str) -> std::io::Result<()> {
         let log = std::fs::OpenOptions::new().create(true).append(true).open(self.log(node))?;
         let mut command = self.command(node, peers);
@@ -197,7 +197,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// What starts a node. It ends with this process, also if that has ended before the node looks.
+    /// Builds the command that starts a node. The node exits with this process, even if this process exits before the node first checks.
     fn command(&self, node: usize, peers: &str) -> Command {
         let program = self.place.path().join(PROGRAM);
         let mut command = match &self.network {
@@ -239,7 +239,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// Asks a node to stop, and kills it if it has not after `limit`. Says whether it stopped by itself.
+    /// Asks a node to stop, and kills it if it is still running after `limit`. Returns whether it stopped without being killed.
     pub(crate) fn end(&mut self, node: usize, limit: Duration) -> std::io::Result<bool> {
         self.signal(node, Signal::TERM)?;
         let has_ended = wait_for(limit, || {
@@ -249,12 +249,12 @@ impl Nodes {
         Ok(has_ended)
     }
 
-    /// Whether it was started and not ended since.
+    /// Returns whether the node was started and has not been stopped since.
     pub(super) const fn is_running(&self, node: usize) -> bool {
         self.processes[node].is_some()
     }
 
-    /// Whether its process has ended by itself.
+    /// Returns whether the node's process has exited on its own.
     pub(super) fn has_ended(&mut self, node: usize) -> bool {
         self.processes[node].as_mut().is_some_and(|process| !matches!(process.try_wait(), Ok(None)))
     }
@@ -275,18 +275,18 @@ impl Nodes {
         self.processes[node].as_ref().and_then(|process| Pid::from_raw(process.id().cast_signed()))
     }
 
-    /// What the kernel knows of the nodes that run.
+    /// Returns handles to the kernel's process information for the running nodes.
     pub(super) fn processes(&self) -> Vec<Process> {
         (0..ROOM).filter_map(|node| self.process_id(node)).map(Process::of).collect()
     }
 
-    /// Waits until every node says that nothing is wrong; gives a client of the cluster.
+    /// Waits until every node reports that it is healthy, and returns a client of the cluster.
     pub(crate) fn wait_until_healthy(&self, limit: Duration) -> Result<Client, FailoverError> {
         self.wait_until_counters_zero(HEALTH_COUNTERS, limit)?;
         Ok(self.connect(&self.brokers())?)
     }
 
-    /// Waits until no node knows of a copy that lacks anything.
+    /// Waits until no node reports a lagging replica.
     pub(crate) fn wait_until_replicas_in_sync(&self, limit: Duration) -> Result<(), FailoverError> {
         self.wait_until_counters_zero(IN_SYNC_COUNTERS, limit)
     }
@@ -300,12 +300,12 @@ impl Nodes {
         if is_right { Ok(()) } else { Err(FailoverError::NotHealthy(wrong)) }
     }
 
-    /// Those that have ever run.
+    /// Returns the nodes that have been started at least once.
     fn started(&self) -> Vec<usize> {
         (0..ROOM).filter(|&node| self.log(node).exists()).collect()
     }
 
-    /// Nothing in a node may panic, also where the node goes on, or was about to stop.
+    /// Fails if any node has logged a panic, even if the node kept running or was shutting down.
     pub(crate) fn check_for_panics(&self) -> Result<(), FailoverError> {
         for node in self.started() {
             let log = std::fs::read(self.log(node))?;
@@ -317,7 +317,7 @@ impl Nodes {
         Ok(())
     }
 
-    /// What keeps all copies from being equal, if anything.
+    /// Returns the reason why the replicas are not all in sync, if there is one.
     pub(super) fn out_of_sync_reason(&self) -> Option<String> {
         self.what_is_wrong(IN_SYNC_COUNTERS)
     }
@@ -326,7 +326,7 @@ impl Nodes {
         self.members.iter().find_map(|&node| what_is_wrong(self.connect(&self.broker(node)), counters))
     }
 
-    /// The node that leads a partition.
+    /// Returns the leader of a partition.
     pub(crate) fn leader(
         &self,
         topic: &str,
@@ -344,8 +344,7 @@ impl Nodes {
         leader.ok_or_else(|| FailoverError::NotHealthy(format!("nobody leads {topic}")))
     }
 
-    /// Hands on what came of a run. Unless that is as it should be, it is told where to read what the nodes have said, and where
-    /// their data is.
+    /// Returns the result of a run unchanged. If the run failed, prints where to find the nodes' logs and data.
     pub(super) fn explain<T>(
         &mut self,
         ended: Result<T, FailoverError>,
@@ -365,7 +364,7 @@ impl Nodes {
         ended
     }
 
-    /// Ends the nodes, and copies what they had stored into a folder of this run's own in `place`.
+    /// Stops the nodes and copies their data to a subdirectory of `place` that is specific to this run.
     fn keep_data(&mut self, place: &Path) -> std::io::Result<PathBuf> {
         let kept = place.join(format!("failover-{}", std::process::id()));
         std::fs::create_dir_all(&kept)?;
@@ -384,7 +383,7 @@ impl Nodes {
         Ok(kept)
     }
 
-    /// What the nodes have said, for whoever looks into a run that failed.
+    /// Saves the nodes' logs for debugging a failed run.
     pub(crate) fn keep_logs(&self) -> std::io::Result<PathBuf> {
         let kept = std::env::temp_dir().join(format!("failover-{}", std::process::id()));
         std::fs::create_dir_all(&kept)?;
@@ -399,19 +398,19 @@ impl Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         for node in 0..ROOM {
-            // Whatever became of it, it is not needed any more.
+            // The node is no longer needed, so errors are ignored.
             let _ = self.kill(node);
         }
     }
 }
 
-/// Where runs make their directories: on a disk, which the system's place for temporary files need not be.
+/// Returns the parent directory for runs. It has to be on a disk, which the system's temporary directory may not be.
 pub(super) fn places() -> std::io::Result<PathBuf> {
     let build = std::env::current_exe()?;
     Ok(build.parent().unwrap_or(&build).to_owned())
 }
 
-/// The first of these counters of a node that is not 0, or why it does not tell them.
+/// Returns the first of a node's `wanted` counters that is not 0, or the reason why they could not be read.
 fn what_is_wrong(connected: Result<Client, ClientError>, wanted: &[&str]) -> Option<String> {
     let client = match connected {
         Ok(client) => client,
@@ -468,7 +467,7 @@ mod tests {
         let mut nodes = Nodes::new(None).unwrap();
         (0..NODES).for_each(|node| std::fs::write(nodes.log(node), "something").unwrap());
         let kept = std::env::temp_dir().join(format!("failover-{}", std::process::id()));
-        // Of another process that had this one's number.
+        // May be left over from an earlier process with the same PID.
         let _ = std::fs::remove_dir_all(&kept);
         assert!(nodes.explain(Ok(7), |_| true).is_ok());
         assert!(!kept.exists());

@@ -1,4 +1,5 @@
-//! Many partitions with three copies each: how soon all that a killed node has led are led by others and take records.
+//! Kills a node in a cluster with many partitions of three replicas each, and measures how soon its partitions have new leaders and accept
+//! records.
 
 use std::time::Duration;
 
@@ -18,19 +19,19 @@ use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::Latencies;
 use crate::siege::run::pause;
 
-/// So many are created with one request.
+/// Number of partitions created per request.
 const CREATED_AT_ONCE: u32 = 1_000;
-/// How long all of them may take to have leaders, and to take or give a record each.
+/// Time limit for all partitions to have leaders, and to accept or deliver one record each.
 const SETTLED_WITHIN: Duration = Duration::from_secs(120);
-/// Whoever is asked for all leaders has that to do besides.
+/// Polling interval for the leaders. Each poll is extra load on the queried node.
 const POLLED_EVERY: Duration = Duration::from_millis(20);
-/// By then all have new leaders, and take records, in seconds.
+/// Goal, in seconds, for all partitions to have new leaders and accept records.
 const GOAL: Goal = Goal::Below(2.0);
 
-/// Kills a node that leads its part of so many partitions.
+/// Kills a node that leads its portion of `partitions` partitions.
 ///
 /// # Errors
-/// When a record is lost, a goal is missed that counts, or partitions stay without a leader.
+/// Returns an error if a record is lost, an enforced goal is missed, or partitions remain without a leader.
 pub fn run(partitions: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
@@ -52,7 +53,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     idle::measure(nodes, figures)?;
 
     let lost = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
-    // It asks a node that stays: how soon a client leaves one that is gone is not what is measured here.
+    // Connect to a surviving node: this test does not measure how soon a client abandons a dead one.
     let client = Client::connect(&nodes.broker((lost + 1) % NODES), ClientConfig::default())?;
     let mut writer = Writer::new(&client);
     (0..partitions).try_for_each(|partition| writer.send(partition))?;
@@ -101,7 +102,7 @@ fn lose(nodes: &mut Nodes, partitions: u32, figures: &mut Figures) -> Result<His
     Ok(history)
 }
 
-/// Creates the topic with as many partitions, some at a time.
+/// Creates the topic with `partitions` partitions, in several steps.
 fn create(client: &Client, partitions: u32) -> Result<(), FailoverError> {
     create_topic(client, partitions.min(CREATED_AT_ONCE))?;
     for step in 2..=partitions.div_ceil(CREATED_AT_ONCE) {
@@ -110,7 +111,7 @@ fn create(client: &Client, partitions: u32) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// Every partition, in order, with the node that leads it, as far as the node knows that is asked.
+/// Returns every partition, in order, with its leader as known to the queried node.
 fn leaders(client: &Client) -> Result<impl Iterator<Item = (Partition, Option<usize>)>, ClientError> {
     let partitions = client.describe_topic(TOPIC)?.partitions;
     Ok(partitions.into_iter().map(|partition| {
@@ -119,7 +120,7 @@ fn leaders(client: &Client) -> Result<impl Iterator<Item = (Partition, Option<us
     }))
 }
 
-/// Writes single records, and takes down what becomes of them.
+/// Writes single records and tracks their outcomes.
 struct Writer {
     producer: Producer,
     history: History,
@@ -145,7 +146,7 @@ impl Writer {
         Ok(())
     }
 
-    /// How many were acknowledged since the last look.
+    /// Returns the number of records acknowledged since the previous call.
     fn look(&mut self) -> Result<usize, ClientError> {
         let (mut acknowledged, mut failed) = (0, None);
         let history = &mut self.history;
@@ -164,7 +165,7 @@ impl Writer {
         failed.map_or(Ok(acknowledged), Err)
     }
 
-    /// Until all are.
+    /// Waits until all records are acknowledged.
     fn wait(&mut self) -> Result<(), ClientError> {
         while self.has_outstanding() {
             self.look()?;
@@ -174,7 +175,7 @@ impl Writer {
     }
 }
 
-/// Reads all partitions from their beginning, and judges what is there.
+/// Reads all partitions from the beginning and checks their contents.
 fn read_all(client: &Client, partitions: u32, history: &mut History) -> Result<(), FailoverError> {
     let consumer = client.consumer(ConsumerConfig::default());
     let from_the_first = |partition| (PartitionIndex(partition), Start::Offset(Offset::ZERO));

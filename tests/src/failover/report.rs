@@ -1,4 +1,4 @@
-//! What came of a run: how long nobody got an answer, and what cannot be in a log that keeps its promises.
+//! Reports the result of a run: periods of unavailability, and anomalies that violate the log's guarantees.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -9,30 +9,30 @@ use ringmain_client::ClientError;
 use crate::history::{Anomaly, History};
 use crate::siege::error::SiegeError;
 
-/// How many anomalies are told one by one.
+/// Number of anomalies that are listed individually.
 const FINDINGS_LISTED: usize = 5;
 
-/// What came of a run.
+/// The result of a run.
 #[derive(Debug)]
 pub struct FailoverReport {
-    /// What was done to the cluster, and how often.
+    /// The faults injected into the cluster, with their counts.
     pub(super) done: BTreeMap<&'static str, u32>,
     /// The longest time without an acknowledgement, for each loss of a node.
     pub(super) gaps: Vec<Duration>,
-    /// The longest of all, by what was done, where that is more than one thing.
+    /// The longest gap for each kind of fault, if there was more than one kind.
     pub(super) longest: BTreeMap<&'static str, Duration>,
-    /// Below what the median of them is to be, and all of them.
+    /// Upper bounds for the median gap and for the longest gap.
     pub(super) goals: Option<[Duration; 2]>,
     pub(super) history: History,
 }
 
 impl FailoverReport {
-    /// Whether every promise was kept. How long it took is no promise but a goal.
+    /// Returns whether all guarantees held. Failover time is a goal, not a guarantee.
     pub fn is_sound(&self) -> bool {
         is_sound(&self.history)
     }
 
-    /// Whether it took as little time as it should.
+    /// Returns whether the failover times met their goals.
     pub fn meets_goals(&self) -> bool {
         let gaps = self.median_and_longest();
         self.goals.is_none_or(|goals| gaps.into_iter().zip(goals).all(|(gap, goal)| gap < goal))
@@ -45,12 +45,12 @@ impl FailoverReport {
     }
 }
 
-/// Whether a log can have kept its promises, and has taken anything at all.
+/// Returns whether the history has no anomalies and at least one acknowledged record.
 pub(super) fn is_sound(history: &History) -> bool {
     history.findings().is_empty() && history.acknowledged() > 0
 }
 
-/// Prints what clients have seen, and fails where that cannot be of a log that keeps its promises.
+/// Prints what the clients observed, and fails if that violates the log's guarantees.
 pub(super) fn judge(history: &History) -> Result<(), FailoverError> {
     println!("{}", Seen(history));
     if is_sound(history) { Ok(()) } else { Err(FailoverError::Unsound) }
@@ -75,7 +75,7 @@ impl fmt::Display for FailoverReport {
     }
 }
 
-/// What clients have seen, and the first of what cannot be.
+/// Displays what the clients observed, and the first anomalies.
 pub(super) struct Seen<'a>(pub(super) &'a History);
 
 impl fmt::Display for Seen<'_> {
@@ -98,19 +98,19 @@ impl fmt::Display for Seen<'_> {
 pub enum FailoverError {
     /// A process, a file or a network failed.
     Io(std::io::Error),
-    /// The cluster refused something that it should not.
+    /// The cluster rejected a request that it should have accepted.
     Client(ClientError),
-    /// It was not whole in time.
+    /// The cluster did not become healthy in time.
     NotHealthy(String),
-    /// A node ended that nobody had ended.
+    /// A node exited unexpectedly.
     Ended(usize),
-    /// Something in a node has panicked; what it said of that.
+    /// A node panicked, with this message.
     Panicked(usize, String),
-    /// A node does not work for a group that another one coordinates.
+    /// A node does not serve a group that another node coordinates.
     Groups(String),
-    /// What clients have seen cannot be of a log that keeps its promises.
+    /// What the clients observed violates the log's guarantees.
     Unsound,
-    /// A node does not say what is wrong.
+    /// A node failed to report a problem.
     Unsaid(String),
     /// A goal is missed, or could not be measured.
     Measured(SiegeError),

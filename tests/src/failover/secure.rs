@@ -1,4 +1,5 @@
-//! Nodes without TLS turn to it one after the other, under load. Then the clients do, and after that the nodes refuse everything else.
+//! Tests a rolling migration to TLS under load: first the nodes switch one by one, then the clients, and finally the nodes reject
+//! plaintext.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,17 +15,17 @@ use crate::history::History;
 use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::milliseconds;
 
-/// Each node is to lead one.
+/// One partition for each node to lead.
 const PARTITIONS: u32 = NODES as u32;
-/// A node that is asked to stop lets others lead first.
+/// A node that is shutting down transfers its leaderships first.
 const GAP_GOAL: Goal = Goal::Below(1_000.0);
-/// Whoever sends a record hears that it is there.
+/// Every record that is sent must be acknowledged.
 const GIVEN_UP_GOAL: Goal = Goal::Below(1.0);
 
-/// Turns a cluster to TLS under so many records a second.
+/// Migrates a cluster to TLS under a load of `rate` records per second.
 ///
 /// # Errors
-/// When a record is lost, or a node does not come back.
+/// Returns an error if a record is lost or a node does not come back.
 pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let mut figures = Figures::of(format!("from plain to TLS under {rate} records/s"));
     let mut nodes = Nodes::new(None)?;
@@ -35,14 +36,14 @@ pub fn run(rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
         let turned = turn(&mut nodes, &certificates, is_required, rate, &mut figures);
         let history = nodes.explain(turned, is_sound)?;
         judge(&history)?;
-        // From now on they could do without plain connections.
+        // From here on, clients no longer need plaintext connections.
         nodes.set_security(Tls::trusting_file(certificates.join("ca.pem"))?.into());
     }
     figures.finish(judgement)?;
     Ok(())
 }
 
-/// Certificates of one authority for all nodes.
+/// Generates certificates for all nodes, signed by one CA.
 fn generate(program: &Path, directory: &Path) -> Result<(), FailoverError> {
     for node in 1..=NODES {
         let mut command = Command::new(program);
@@ -55,7 +56,7 @@ fn generate(program: &Path, directory: &Path) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// Starts one node after the other with a certificate, and in the end without anything else.
+/// Restarts the nodes one by one with a certificate. In the last round they require TLS.
 fn turn(
     nodes: &mut Nodes,
     certificates: &Path,
@@ -65,7 +66,7 @@ fn turn(
 ) -> Result<History, FailoverError> {
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     if is_required {
-        // What these clients read is judged from its first record on.
+        // These clients' reads are checked from the topic's first record.
         client.delete_topic(TOPIC)?;
     }
     create_topic(&client, PARTITIONS)?;

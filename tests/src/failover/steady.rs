@@ -1,4 +1,4 @@
-//! Nothing goes wrong, but all cores are busy: nobody may take a leader for lost that is only late.
+//! Checks that a leader that is only slow is not considered dead: no faults are injected, but all cores are busy.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,16 +14,16 @@ use crate::crash::clock::Stopwatch;
 use crate::siege::goals::{Figures, Goal, Judgement};
 
 const PARTITIONS: u32 = NODES as u32;
-/// By then each node leads what it is to lead, or has tried to once.
+/// By this time each node leads its preferred partition, or has tried to once.
 const SETTLED_AFTER: Duration = Duration::from_secs(20);
-/// A copy that could not take over then has had several more tries by now.
+/// By this time a replica that failed to take over has had several more attempts.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 const POLLED_EVERY: Duration = Duration::from_secs(1);
 
-/// Writes so many records a second for as long as asked for, beside threads that leave no core idle.
+/// Writes `rate` records per second for `lasts`, while other threads keep every core busy.
 ///
 /// # Errors
-/// When a partition has had an election, a record is lost, or the cluster does not come up.
+/// Returns an error if a partition has an election, a record is lost, or the cluster does not start.
 pub fn run(lasts: Duration, rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     nodes.start_all()?;
@@ -39,12 +39,12 @@ pub fn run(lasts: Duration, rate: u32, judgement: Judgement) -> Result<(), Failo
     let mut figures = Figures::of(format!("{} s with busy cores", lasts.as_secs()));
     figures.add("had an election that nothing called for", elections as f64, "partitions", Goal::Below(1.0));
     let judged = judge(&history);
-    // One is too many, whatever else the machine does.
+    // A single election is a failure, regardless of other load on the machine.
     figures.finish(Judgement { strict: true, ..judgement })?;
     judged
 }
 
-/// Gives how many partitions have had an election meanwhile.
+/// Returns the number of partitions that had an election during the run.
 fn watch(nodes: &Nodes, load: &Load, lasts: Duration) -> Result<usize, FailoverError> {
     load.wait(SETTLED_AFTER);
     let settling = Stopwatch::start();
@@ -58,18 +58,18 @@ fn watch(nodes: &Nodes, load: &Load, lasts: Duration) -> Result<usize, FailoverE
     Ok(before.iter().zip(&after).filter(|(before, after)| before != after).count())
 }
 
-/// Whether each node leads one partition: another copy may have been faster at first, and gives that back when it can.
+/// Returns whether each node leads one partition. Another replica may win the first election; it transfers leadership back when it can.
 fn is_settled(leaders: &[(NodeId, LeaderEpoch)]) -> bool {
     leaders.iter().map(|(node, _)| node).collect::<BTreeSet<_>>().len() == NODES
 }
 
-/// Who leads each partition, and in which epoch.
+/// Returns the leader and leader epoch of each partition.
 fn leaders(nodes: &Nodes) -> Result<Vec<(NodeId, LeaderEpoch)>, FailoverError> {
     let partitions = nodes.wait_until_healthy(WHOLE_WITHIN)?.describe_topic(TOPIC)?.partitions;
     Ok(partitions.into_iter().map(|partition| (partition.leader, partition.leader_epoch)).collect())
 }
 
-/// Does `work` while a thread for each core does nothing but take time.
+/// Runs `work` while one thread per core burns CPU time.
 fn with_busy_cores<T>(work: impl FnOnce() -> T) -> T {
     let is_over = AtomicBool::new(false);
     let cores = std::thread::available_parallelism().map_or(1, usize::from);

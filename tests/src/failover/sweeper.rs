@@ -1,19 +1,19 @@
-//! Whoever tidies up behind a run, however that ends: Ctrl-C and `kill -9` run no destructors.
+//! Cleans up after a run however it ends, since Ctrl-C and `kill -9` run no destructors.
 
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 
-/// A shell that waits until this process lets go of it, or ends, and runs its script then. A terminal's Ctrl-C does not reach it.
+/// A shell that runs its script when this value is dropped or this process exits. A terminal's Ctrl-C does not reach it.
 #[derive(Debug)]
 pub(super) struct Sweeper(Child);
 
 impl Sweeper {
-    /// The script is given these arguments, the first of them as `$0`.
+    /// Starts the shell. The script receives `arguments`, the first of them as `$0`.
     pub(super) fn start(script: &str, arguments: &[&OsStr]) -> io::Result<Self> {
         let mut shell = Command::new("sh");
-        // Its input ends with this process, the only one that has the other end.
+        // Only this process holds the write end of the pipe, so the shell's stdin closes when this process exits.
         shell.arg("-c").arg(format!("read -r _\n{script}")).args(arguments).process_group(0);
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().map(Self)
     }
@@ -22,7 +22,7 @@ impl Sweeper {
 impl Drop for Sweeper {
     fn drop(&mut self) {
         let Self(shell) = self;
-        // Waiting closes its input first.
+        // `wait` closes the shell's stdin first.
         if !shell.wait().is_ok_and(|status| status.success()) {
             eprintln!("something of this run could not be removed");
         }

@@ -1,5 +1,5 @@
-//! The nodes run another build, and are replaced by today's one after the other, under load. Then one of them goes back, because a bad
-//! upgrade has to be undone, and comes again. At last the metadata log gets a record of a kind that only today's build reads.
+//! Tests a rolling upgrade from another build to the current one, under load. One node is then rolled back, because a bad upgrade must be
+//! reversible, and upgraded again. Finally the metadata log gets a record of a kind that only the current build reads.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,25 +18,25 @@ use crate::history::History;
 use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::milliseconds;
 
-/// Each node is to lead one.
+/// One partition for each node to lead.
 const PARTITIONS: u32 = NODES as u32;
-/// The topic that has the settings of consumer groups.
+/// The topic that holds the settings of consumer groups.
 const GROUPS_TOPIC: &str = "__consumer_offsets";
-/// Longer than a node says that it needs.
+/// Longer than the shutdown time that a node states it needs.
 const STOPPED_WITHIN: Duration = Duration::from_secs(15);
-/// A node that is asked to stop lets others lead first.
+/// A node that is shutting down transfers its leaderships first.
 const GAP_GOAL: Goal = Goal::Below(1_000.0);
-/// What the longest time without an acknowledgement is called while each node is replaced.
+/// Report labels for the longest time without an acknowledgement while each node is replaced.
 const NAMES: [&str; NODES] = [
     "without an acknowledgement while node 1 is replaced",
     "without an acknowledgement while node 2 is replaced",
     "without an acknowledgement while node 3 is replaced",
 ];
 
-/// Upgrades nodes that run the program `old`, or else starts each of them anew, under so many records a second.
+/// Upgrades nodes that run the program `old`, or only restarts them if there is none, under a load of `rate` records per second.
 ///
 /// # Errors
-/// When a record is lost, a node does not stop, start or catch up, or the nodes end up with different topics.
+/// Returns an error if a record is lost, a node does not stop, start or catch up, or the nodes end up with different topics.
 pub fn run(old: Option<&Path>, rate: u32, judgement: Judgement) -> Result<(), FailoverError> {
     let old = old.map(find).transpose()?;
     let what = if old.is_some() { "an upgrade" } else { "a rolling restart" };
@@ -69,7 +69,7 @@ fn upgrade(
     for (node, name) in (0..NODES).zip(NAMES) {
         let gap = replace(nodes, node, None, &load, &format!("since-node-{}-is-back", node + 1))?;
         figures.add(name, milliseconds(gap), "ms", GAP_GOAL);
-        // Once the last is there no node that goes back may have to read what is set now.
+        // Skip this after the last upgrade: a node that is rolled back must not have to read what would be written then.
         if node + 1 < NODES {
             set_for_group(nodes, name)?;
         }
@@ -78,7 +78,7 @@ fn upgrade(
         let node = nodes.leader(TOPIC, 0, WHOLE_WITHIN)?;
         let gap = replace(nodes, node, Some(old), &load, "since-one-went-back")?;
         figures.add("and while one goes back", milliseconds(gap), "ms", GAP_GOAL);
-        // It leads its own partition again, which others follow that are newer.
+        // The old build leads its own partition again, with newer builds as followers.
         let leader = || nodes.leader(TOPIC, node, Duration::ZERO);
         if !wait_for(WHOLE_WITHIN, || leader().is_ok_and(|leader| leader == node)) {
             let words = format!("node {} leads nothing since it went back", node + 1);
@@ -96,8 +96,8 @@ fn upgrade(
     Ok(history)
 }
 
-/// Stops a node, starts `program` on what it has, or else today's, and waits until it has everything. Gives the longest time without an
-/// acknowledgement of any partition meanwhile. `topic` is created then.
+/// Stops a node, starts `program` (or the current build) on its data, and waits until it has caught up. Then creates `topic`. Returns the
+/// longest time that any partition went without an acknowledgement.
 fn replace(
     nodes: &mut Nodes,
     node: usize,
@@ -114,19 +114,19 @@ fn replace(
     }
     nodes.set_program(node, program.map(Path::to_owned));
     nodes.start(node)?;
-    // One that cannot read what it finds says so, and ends.
+    // A node that cannot read its data logs an error and exits.
     wait_for(WHOLE_WITHIN, || nodes.has_ended(node) || nodes.out_of_sync_reason().is_none());
     if nodes.has_ended(node) {
         return Err(FailoverError::Ended(node));
     }
     wait_until_replicas_in_sync(nodes, load)?;
-    // Nodes of both builds have to read what the controller writes, whichever that is.
+    // Both builds must be able to read what the controller writes, whichever build the controller runs.
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     client.create_topic(CreateTopicRequest::new(topic, 1))?;
     Ok(load.longest_gap())
 }
 
-/// Gives a consumer group a time of its own.
+/// Sets a group-specific session timeout.
 fn set_for_group(nodes: &Nodes, group: &str) -> Result<(), FailoverError> {
     let client = nodes.wait_until_healthy(WHOLE_WITHIN)?;
     let key = format!("consumer.session.timeout.ms:{group}");
@@ -135,7 +135,7 @@ fn set_for_group(nodes: &Nodes, group: &str) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// All nodes read the newest kinds of records in the metadata log: one of them is written, and read by a node that starts.
+/// Once all nodes support the newest kinds of metadata records, writes one and has a starting node read it.
 fn write_new_kind(nodes: &mut Nodes, load: &Load) -> Result<(), FailoverError> {
     for node in 0..NODES {
         let stats = Client::connect(&nodes.broker(node), ClientConfig::default())?.stats()?;
@@ -151,7 +151,7 @@ fn write_new_kind(nodes: &mut Nodes, load: &Load) -> Result<(), FailoverError> {
     Ok(())
 }
 
-/// All nodes have to know the same topics in the end, and the same settings of groups.
+/// Checks that all nodes end up with the same topics and group settings.
 fn compare_topics(nodes: &Nodes) -> Result<(), FailoverError> {
     let topics = |node| {
         let client = Client::connect(&nodes.broker(node), ClientConfig::default())?;

@@ -1,5 +1,5 @@
-//! The client's example of a worker, as processes beside three nodes: they come, go and crash, and a node is killed. Every order is
-//! billed once, but for those that a crash has left uncommitted.
+//! Runs the client's worker example as processes against three nodes. Workers join, leave and crash, and a node is killed. Every order is
+//! billed exactly once, except for those that a crash left uncommitted.
 
 #[path = "../../../client/examples/worker.rs"]
 mod example;
@@ -24,23 +24,23 @@ use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, wait_for};
 use crate::crash::clock::Stopwatch;
 use crate::siege::goals::{Figures, Goal, Judgement};
 
-/// The name under which a proof's own binary is the worker.
+/// Invoked under this name, the test binary acts as the worker.
 const WORKER: &str = "worker";
 const GROUP: &str = "billing";
 const DEAD_LETTERS: &str = "orders.dead";
 const PARTITIONS: u32 = 12;
 const PARTITIONS_OF_GROUPS: u32 = 50;
 const CUSTOMERS: usize = 1_000;
-/// So many orders wait while there is to be no end of them.
+/// Number of orders kept pending while the supply must not run out.
 const BACKLOG: usize = 3_000;
-/// So many are timed.
+/// Number of orders in the timed phase.
 const TIMED: usize = 2_000;
-/// How long anything is waited for.
+/// Timeout for every wait.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// From SIGTERM to the end of a worker, in seconds.
+/// Goal for the time from SIGTERM until a worker exits, in seconds.
 const STOP_GOAL: Goal = Goal::Below(5.0);
 
-/// Is the worker, to the end, if this process is called so.
+/// Runs the worker to completion if this process was invoked under the worker's name.
 pub fn run_if_worker() -> Option<ExitCode> {
     std::env::args_os().next().filter(|called| called == WORKER)?;
     if let Err(error) = set_parent_process_death_signal(Some(Signal::KILL)) {
@@ -50,10 +50,10 @@ pub fn run_if_worker() -> Option<ExitCode> {
     Some(example::main())
 }
 
-/// Lets workers bill orders while all that happens.
+/// Has workers bill orders while the faults are injected.
 ///
 /// # Errors
-/// When an order is skipped or billed twice, a worker ends as it should not, or a goal is missed that counts.
+/// Returns an error if an order is skipped or billed twice, a worker exits incorrectly, or an enforced goal is missed.
 pub fn run(judgement: Judgement) -> Result<(), FailoverError> {
     let mut nodes = Nodes::new(None)?;
     let ended = work(&mut nodes);
@@ -97,13 +97,13 @@ fn work(nodes: &mut Nodes) -> Result<Figures, FailoverError> {
             return Ok(false);
         }
         looked = Stopwatch::start();
-        // With the one that is no text.
+        // Includes the one order that is not valid text.
         Ok(shop.committed()?.values().sum::<i64>() == shop.ordered as i64 + 1)
     })?;
     let (status, ..) = shop.terminate(newcomer)?;
     check(status.success(), || format!("a worker that has nothing to do ends with {status}"))?;
     let letters = client.offset_of(DEAD_LETTERS, PartitionIndex(0), Start::End)?;
-    // The worker that crashed may have sent it, too.
+    // The worker that crashed may also have sent the dead letter.
     check((1..=2).contains(&letters.get()), || {
         format!("one order is no text, and there are {letters} dead letters")
     })?;
@@ -136,8 +136,8 @@ struct Bill {
     order: usize,
 }
 
-/// Whether the first so many orders are billed, all but once only where that `may_be_redundant`, and by each worker in the order of each
-/// customer. Returns how many bills were in vain.
+/// Checks that the first `ordered` orders are billed, that each has at most one bill not excused by `may_be_redundant`, and that each
+/// worker bills each customer's orders in sequence. Returns the number of duplicate bills.
 fn judge(
     bills: &[Bill],
     ordered: usize,
@@ -159,17 +159,17 @@ fn judge(
     Ok(bills.len() - by_order.len())
 }
 
-/// A line, and the worker that it is from.
+/// A worker's index and a line of its output.
 type Printed = (usize, String);
 
 struct Worker {
     process: Child,
-    /// Hands its bills on.
+    /// The thread that forwards the worker's bills.
     reader: Option<JoinHandle<()>>,
     billed: usize,
 }
 
-/// Orders, workers, and what these have said.
+/// The orders, the workers and the workers' output.
 struct Shop {
     brokers: String,
     client: Client,
@@ -212,14 +212,14 @@ impl Shop {
         let (worker, sender) = (self.workers.len(), self.lines.0.clone());
         let reader = process.stdout.take().map(|printed| {
             let lines = BufReader::new(printed).lines().map_while(Result::ok);
-            // When nobody listens any more, the run is over.
+            // If the receiver is gone, the run is over.
             std::thread::spawn(move || lines.for_each(|line| drop(sender.send((worker, line)))))
         });
         self.workers.push(Worker { process, reader, billed: 0 });
         Ok(worker)
     }
 
-    /// Sends SIGTERM. Returns how the worker has ended, what it said on stderr, and how long that took.
+    /// Sends SIGTERM. Returns the worker's exit status, its stderr output, and the time it took to exit.
     fn terminate(&mut self, worker: usize) -> Result<(ExitStatus, String, Duration), FailoverError> {
         let watch = Stopwatch::start();
         kill_process(Pid::from_child(&self.workers[worker].process), Signal::TERM)
@@ -250,7 +250,7 @@ impl Shop {
         self.listen().map(|()| status)
     }
 
-    /// Orders keep coming until each of these has billed so many more.
+    /// Keeps producing orders until each of `workers` has billed `orders` more.
     fn until_each_bills(&mut self, workers: &[usize], orders: usize) -> Result<(), FailoverError> {
         let goals: Vec<usize> = workers.iter().map(|&worker| self.workers[worker].billed + orders).collect();
         self.until(&format!("workers {workers:?} bill {orders} orders each"), |shop| {
@@ -314,7 +314,7 @@ impl Shop {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // Whatever became of it, it is not needed any more.
+        // The worker is no longer needed, so errors are ignored.
         drop(self.process.kill().and_then(|()| self.process.wait()));
     }
 }

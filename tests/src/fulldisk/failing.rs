@@ -1,8 +1,8 @@
-//! A device whose writes end with EIO, at a moment that dice choose: the node stops and says where, and a restart on a device
-//! that works again finds everything that was acknowledged.
+//! Tests a device whose writes start failing with EIO at a random point. The node must stop and report where the error occurred, and a
+//! restart on the repaired device must find everything that was acknowledged.
 //!
-//! The device is a file with holes on a filesystem in memory that has less room than the device claims: once that is used up,
-//! the loop device ends every write to a hole with EIO. More memory makes it sound again.
+//! The device is a sparse file on an in-memory filesystem that is smaller than the device's nominal size. Once that filesystem is full, the
+//! loop device fails every write to a hole with EIO. Adding memory repairs it.
 
 use std::fs;
 use std::path::Path;
@@ -19,18 +19,18 @@ use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
 use crate::siege::run::pause;
 
-/// What the device claims to hold.
+/// Nominal size of the device.
 const DEVICE_BYTES: u64 = 256 << 20;
-/// What it can take from the moment on at which the broker serves.
+/// Range for the number of bytes that the device accepts once the broker is serving.
 const SOUND_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A node that goes on for longer does not meet its device.
+/// A node that runs for longer than this has not hit the device failure.
 const STOPS_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// Lets a device fail so many times.
+/// Makes a device fail `rounds` times.
 ///
 /// # Errors
-/// When a promise was broken, or the run could not go on.
+/// Returns an error if a guarantee was violated or the run could not continue.
 pub fn run(directory: &Path, seed: u64, rounds: u64) -> Result<(), SiegeError> {
     for round in 0..rounds {
         let memory = Mounted::memory(DEVICE_BYTES, directory.join("memory"))?;
@@ -63,7 +63,7 @@ fn fail_once(
         match ledger.send(&mut session, topic) {
             Ok(Sent::Acknowledged) => {}
             Ok(Sent::Refused(_)) => pause(RETRY_PAUSE),
-            // It has stopped, or is about to.
+            // The broker has stopped, or is about to.
             Err(
                 SiegeError::Broken { .. } | SiegeError::Session(SessionError::Lost(_) | SessionError::Silent),
             ) => break,
@@ -94,10 +94,10 @@ fn fail_once(
     Ok(())
 }
 
-/// Whether a line says what failed on which file, and that it was the device.
+/// Returns whether a log line names the failed operation, the file and a device error.
 fn is_named(line: &str) -> bool {
     let names_file = line.contains("logs") || line.contains("partitions/") || line.contains("checkpoint");
-    // EIO, and EROFS: ext4 takes no more once its own journal could not be written.
+    // EIO or EROFS: ext4 becomes read-only once it fails to write its own journal.
     let names_error =
         ["operating system error 5", "operating system error 30"].iter().any(|error| line.ends_with(error));
     names_file && names_error && line.contains(" failed: ")

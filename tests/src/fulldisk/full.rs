@@ -1,8 +1,8 @@
-//! A disk that fills up, at a moment that dice choose, and has room again.
+//! Tests a disk that fills up at a random point and later has free space again.
 //!
-//! Every round: appends until they are refused for want of room, everything acknowledged read back, topics listed, created
-//! and deleted; a restart on the full disk; then room again, by a deletion or from outside, upon which appends go on without
-//! a restart.
+//! Each round appends until the broker rejects appends for lack of space, reads back everything acknowledged, and lists, creates and
+//! deletes topics. It then restarts the broker on the full disk. Finally space is freed, by a deletion or externally, and appends must
+//! resume without a restart.
 
 use std::fs;
 use std::path::Path;
@@ -28,23 +28,23 @@ use crate::siege::error::SiegeError;
 use crate::siege::run::pause;
 
 pub(super) const DISK_BYTES: u64 = 160 << 20;
-/// Room at the beginning of a round: less than a log file, and more than several.
+/// Range of free space at the start of a round: from less than one log file to more than several.
 const ROOM_BYTES: (u64, u64) = (1 << 20, 64 << 20);
-/// A disk is full when nothing was taken for so long: more than the broker waits before it asks for room again.
+/// The disk counts as full when nothing was accepted for this long. Longer than the broker waits before it retries an allocation.
 const FULL_AFTER: Duration = Duration::from_millis(2_500);
-/// A full disk is told as such so soon; before that the broker may hope to make room.
+/// Time limit for the broker to report a full disk. Until then it may still be trying to free space.
 const TOLD_WITHIN: Duration = Duration::from_secs(30);
-/// Appends go on so soon after there is room.
+/// Time limit for appends to resume after space is freed.
 const RESUMED_WITHIN: Duration = Duration::from_secs(20);
-/// Before a batch is sent again.
+/// Delay before a batch is resent.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
-/// A topic that holds as much gives back room enough for the log to go on.
+/// Deleting a topic of this size frees enough space for the log to continue.
 const DELETED_BYTES: u64 = 48 << 20;
 
-/// Fills the disk so many times.
+/// Fills the disk `rounds` times.
 ///
 /// # Errors
-/// When a promise was broken, or the run could not go on.
+/// Returns an error if a guarantee was violated or the run could not continue.
 pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> Result<(), SiegeError> {
     let image = directory.join("full.img");
     filesystem.make(&image, DISK_BYTES)?;
@@ -64,7 +64,7 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         ledger.read_back(&mut session)?;
         administer(&mut session, &name, "before", filesystem)?;
 
-        // A broker that is stopped says so if there is no room to write down what it has taken.
+        // On a graceful stop, the broker reports an error if it has no space to persist what it has accepted.
         let is_killed = dice.once_in(2) || filesystem == Filesystem::Btrfs;
         drop(session);
         if is_killed {
@@ -77,7 +77,7 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         broker = Broker::start(&options, &log)?;
         let mut session = Session::connect(options.native)?.0;
         ledger.read_back(&mut session)?;
-        // What the start found in log files beyond their end is room again.
+        // Space that recovery found past the end of the log files is usable again.
         fill(&mut session, &mut ledger, topic)?;
         administer(&mut session, &name, "after", filesystem)?;
         let left_bytes = disk.free_bytes()?;
@@ -134,8 +134,8 @@ struct Seen {
     deletions: u64,
 }
 
-/// Appends until the disk is full: nothing is taken for a while, and the broker says why. Until it has tried to settle what it
-/// has, it may say that it is busy instead.
+/// Appends until the disk is full: nothing is accepted for a while, and the broker reports why. Until it has tried to flush, the broker may
+/// report that it is busy instead.
 pub(super) fn fill(session: &mut Session, ledger: &mut Ledger, topic: TopicId) -> Result<(), SiegeError> {
     let mut refused_since = Stopwatch::start();
     let mut last = None;
@@ -152,7 +152,7 @@ pub(super) fn fill(session: &mut Session, ledger: &mut Ledger, topic: TopicId) -
     Err(SiegeError::broken(format!("a full disk is told as disk_full, not as {last:?}")))
 }
 
-/// Appends until one is taken; gives how long that took.
+/// Appends until a batch is accepted, and returns how long that took.
 pub(super) fn resume(
     session: &mut Session,
     ledger: &mut Ledger,
@@ -170,8 +170,8 @@ pub(super) fn resume(
     Err(SiegeError::broken(format!("there is room again, and appends are still refused, {last:?}")))
 }
 
-/// Topics are listed, described, created and deleted, and the node tells of itself. Of a btrfs that is full to the last it may tell
-/// that there is no room for changes.
+/// Lists, describes, creates and deletes topics, and queries the node's status. On a completely full btrfs, the node may report that there
+/// is no space for changes.
 fn administer(
     session: &mut Session,
     name: &str,
@@ -186,7 +186,7 @@ fn administer(
     }
     let describe = DescribeTopicRequest { name: name.to_owned() };
     let (_, _): (TopicDescription, _) = session.request(Api::DescribeTopic, &describe)?;
-    // Where it was refused once, it may be there later.
+    // A topic whose creation was rejected may still appear later.
     let made = format!("{name}-made-{when}-the-restart");
     let created = create_topic(session, &made, 1).map_err(SiegeError::from);
     match created.and_then(|_| delete(session, &made)) {
@@ -195,7 +195,7 @@ fn administer(
     }
 }
 
-/// Deletes a topic as soon as there is room to write that down.
+/// Deletes a topic as soon as there is space to record the deletion.
 pub(super) fn delete_soon(session: &mut Session, name: &str) -> Result<(), SiegeError> {
     let started = Stopwatch::start();
     loop {
@@ -206,7 +206,7 @@ pub(super) fn delete_soon(session: &mut Session, name: &str) -> Result<(), Siege
     }
 }
 
-/// Whether something was refused because the disk is full.
+/// Returns whether a request was rejected because the disk is full.
 fn is_out_of_space(error: &SiegeError) -> bool {
     let codes = [ErrorCode::DiskFull, ErrorCode::TimedOut].map(ErrorCode::number);
     matches!(error, SiegeError::Session(SessionError::Refused { error, .. }) if codes.contains(error))

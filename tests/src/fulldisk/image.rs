@@ -1,4 +1,4 @@
-//! Filesystems of the run's own: an ext4, an xfs or a btrfs in a file, mounted through a loop device.
+//! Dedicated filesystems for a run: ext4, xfs or btrfs in an image file, mounted through a loop device.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -13,33 +13,33 @@ use crate::crash::clock::Stopwatch;
 use crate::siege::error::SiegeError;
 use crate::siege::run::pause;
 
-/// A filesystem that is in use for longer, after the broker on it has ended, is used by somebody else.
+/// A filesystem that is still busy this long after its broker has exited is in use by another process.
 const RELEASED_WITHIN: Duration = Duration::from_secs(20);
 
-/// Where a filesystem has no room left for as much in one piece, it counts as filled.
+/// A filesystem counts as filled when it cannot allocate a chunk of this size.
 const PIECE_BYTES_MIN: u64 = 64 << 10;
 
-/// What is made in a file.
+/// The type of filesystem in an image file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filesystem {
-    /// As usual.
+    /// ext4 with its usual options.
     Ext4,
-    /// With data in its journal as well: then there is no direct IO, and writes take what fits where room ends.
+    /// ext4 with data journaling. It has no direct IO, and writes are short when space runs out.
     Ext4WithDataJournal,
-    /// Whose files can share blocks.
+    /// xfs, whose files can share blocks.
     Xfs,
-    /// Which copies on write, unless it is told not to.
+    /// btrfs, which is copy-on-write unless that is disabled.
     Btrfs,
 }
 
 impl Filesystem {
-    /// Whether there is the program that makes it.
+    /// Returns whether the program that creates this filesystem is installed.
     pub fn can_be_made(self) -> bool {
         let works = Command::new(self.maker()).arg("-V").stdout(Stdio::null()).stderr(Stdio::null()).status();
         works.is_ok_and(|status| status.success())
     }
 
-    /// The program that makes it.
+    /// Returns the name of the program that creates this filesystem.
     pub const fn maker(self) -> &'static str {
         match self {
             Self::Ext4 | Self::Ext4WithDataJournal => "mkfs.ext4",
@@ -48,7 +48,7 @@ impl Filesystem {
         }
     }
 
-    /// Makes it of as many bytes in the file `image`.
+    /// Creates a filesystem of `bytes` bytes in the file `image`.
     pub(super) fn make(self, image: &Path, bytes: u64) -> Result<(), SiegeError> {
         let options: &[&str] = match self {
             Self::Ext4 | Self::Ext4WithDataJournal => return make_ext4(image, bytes),
@@ -61,13 +61,13 @@ impl Filesystem {
     }
 }
 
-/// Mounted; no longer when dropped.
+/// A mounted filesystem. It is unmounted on drop.
 #[derive(Debug)]
 pub(crate) struct Mounted {
     point: PathBuf,
 }
 
-/// Why filesystems cannot be made and mounted here, if they cannot.
+/// Returns the reason why filesystems cannot be created and mounted on this machine, if there is one.
 pub fn obstacle() -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return Some("mounting a filesystem needs root".to_owned());
@@ -78,19 +78,18 @@ pub fn obstacle() -> Option<String> {
     (!Filesystem::Ext4.can_be_made()).then(|| "there is no mkfs.ext4".to_owned())
 }
 
-/// Makes an ext4 of as many bytes in the file `image`. What ext4 needs for itself is written now; all other blocks are taken
-/// only when they are written.
+/// Creates an ext4 of `bytes` bytes in the file `image`. Its metadata is written now; all other blocks are allocated when first written.
 pub(crate) fn make_ext4(image: &Path, bytes: u64) -> Result<(), SiegeError> {
     let made = File::create(image).and_then(|file| file.set_len(bytes));
     made.map_err(SiegeError::io("making an image"))?;
-    // Nothing is kept for root, who runs this.
+    // Reserve no blocks for root, since the test runs as root.
     run(Command::new("mkfs.ext4")
         .args(["-q", "-F", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
         .arg(image))
 }
 
 impl Mounted {
-    /// The filesystem in the file `image`.
+    /// Mounts the filesystem in the file `image`.
     pub(crate) fn image(image: &Path, point: PathBuf, filesystem: Filesystem) -> Result<Self, SiegeError> {
         fs::create_dir_all(&point).map_err(SiegeError::io("making a mount point"))?;
         let (kind, options) = match filesystem {
@@ -103,7 +102,7 @@ impl Mounted {
         Ok(Self { point })
     }
 
-    /// A filesystem in memory that holds as many bytes.
+    /// Mounts an in-memory filesystem of `bytes` bytes.
     pub(super) fn memory(bytes: u64, point: PathBuf) -> Result<Self, SiegeError> {
         fs::create_dir_all(&point).map_err(SiegeError::io("making a mount point"))?;
         run(Command::new("mount")
@@ -112,7 +111,7 @@ impl Mounted {
         Ok(Self { point })
     }
 
-    /// From now on a filesystem in memory holds as many bytes.
+    /// Resizes an in-memory filesystem to `bytes` bytes.
     pub(super) fn resize(&self, bytes: u64) -> Result<(), SiegeError> {
         run(Command::new("mount").args(["-o", &format!("remount,size={bytes}")]).arg(&self.point))
     }
@@ -121,23 +120,23 @@ impl Mounted {
         &self.point
     }
 
-    /// Bytes that files can still take.
+    /// Returns the number of bytes available to files.
     pub(super) fn free_bytes(&self) -> Result<u64, SiegeError> {
         let found = statvfs(&self.point).map_err(|error| SiegeError::io("looking for room")(error.into()))?;
         Ok(found.f_bavail * found.f_frsize)
     }
 
-    /// Bytes that are in use.
+    /// Returns the number of bytes in use.
     pub(super) fn used_bytes(&self) -> Result<u64, SiegeError> {
         let found = statvfs(&self.point).map_err(|error| SiegeError::io("looking for room")(error.into()))?;
         Ok((found.f_blocks - found.f_bfree) * found.f_frsize)
     }
 
-    /// From now on a filesystem in memory takes so many bytes more.
+    /// Resizes an in-memory filesystem so that `bytes` bytes are free.
     pub(super) fn leave_memory(&self, bytes: u64) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
-            // What is being written meanwhile may need more than that already.
+            // Concurrent writes may already have exceeded the new size.
             match self.resize(self.used_bytes()? + bytes) {
                 Err(_) if started.elapsed() < RELEASED_WITHIN => {}
                 resized => return resized,
@@ -145,14 +144,14 @@ impl Mounted {
         }
     }
 
-    /// Takes room away until so much is left, with a file that is none of the broker's.
+    /// Allocates a ballast file, unrelated to the broker, so that only `free_bytes` remain free.
     pub(crate) fn leave(&self, free_bytes: u64) -> Result<(), SiegeError> {
         let bytes = self.free_bytes()?.saturating_sub(free_bytes);
         if bytes == 0 {
             return Ok(());
         }
         let file = File::create(self.ballast()).map_err(SiegeError::io("making the ballast"))?;
-        // btrfs counts room as free that it has for files only in pieces, or not at all.
+        // btrfs reports space as free that files can use only in small chunks, or not at all.
         let (mut made, mut piece) = (0, bytes);
         while made < bytes {
             match fallocate(&file, FallocateFlags::empty(), made, piece.min(bytes - made)) {
@@ -165,7 +164,7 @@ impl Mounted {
         Ok(())
     }
 
-    /// Takes all room away, to the last block.
+    /// Uses up all free space, down to the last block.
     pub(super) fn leave_nothing(&self) -> Result<(), SiegeError> {
         let file = File::options().create(true).append(true).open(self.ballast());
         let mut file = file.map_err(SiegeError::io("making the ballast"))?;
@@ -176,7 +175,7 @@ impl Mounted {
         Ok(())
     }
 
-    /// Gives it back.
+    /// Removes the ballast file to free its space.
     pub(crate) fn clear(&self) -> Result<(), SiegeError> {
         match fs::remove_file(self.ballast()) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
@@ -191,7 +190,7 @@ impl Mounted {
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // The ring of a broker that has ended holds its files for a moment longer.
+        // The io_uring of an exited broker keeps its files open a little longer.
         let started = Stopwatch::start();
         while run(Command::new("umount").arg(&self.point)).is_err() {
             if started.elapsed() > RELEASED_WITHIN {

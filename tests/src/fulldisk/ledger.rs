@@ -1,4 +1,4 @@
-//! What was acknowledged, and whether all of it is still there, byte for byte, at its offset.
+//! Tracks acknowledged batches and checks that each is still stored at its offset, byte for byte.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +17,10 @@ const BATCH_RECORDS: i64 = 8;
 const RECORD_WORDS: usize = 512;
 const TIME: TimestampMs = TimestampMs(1_700_000_000_000);
 const FETCH_BYTES: u32 = 1 << 20;
-/// Bytes of a batch in front of those that are as they were produced: base offset, length and leader epoch.
+/// Length of the batch prefix that the broker may rewrite: base offset, length and leader epoch.
 const STAMPED_BYTES: usize = 16;
 
-/// What came of a batch.
+/// The outcome of sending a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sent {
     Acknowledged,
@@ -31,7 +31,8 @@ pub(super) enum Sent {
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     batches: BTreeMap<(TopicId, u32), Vec<u64>>,
-    /// Those that waited for room when their producer was answered: they are stored once there is some, if the broker lives.
+    /// Batches that were waiting for space when the producer got its response. They are stored once space is available, if the broker
+    /// survives.
     doubts: BTreeMap<(TopicId, u32), u64>,
     next: u64,
     pub(super) acknowledged: u64,
@@ -39,7 +40,7 @@ pub(super) struct Ledger {
 }
 
 impl Ledger {
-    /// Sends the next batch. Which one it is decides its partition and its bytes.
+    /// Sends the next batch. Its number determines its partition and contents.
     pub(super) fn send(&mut self, session: &mut Session, topic: TopicId) -> Result<Sent, SiegeError> {
         let number = self.next;
         self.next += 1;
@@ -72,19 +73,19 @@ impl Ledger {
         }
     }
 
-    /// A topic is deleted.
+    /// Forgets the batches of a deleted topic.
     pub(super) fn forget(&mut self, topic: TopicId) {
         self.batches.retain(|&(id, _), _| id != topic);
     }
 
-    /// Bytes that were acknowledged of a topic.
+    /// Returns the number of acknowledged bytes in a topic.
     pub(super) fn bytes_of(&self, topic: TopicId) -> u64 {
         let numbers =
             self.batches.iter().filter(|((id, _), _)| *id == topic).map(|(_, numbers)| numbers.len());
         numbers.sum::<usize>() as u64 * (BATCH_RECORDS as usize * RECORD_WORDS * 8) as u64
     }
 
-    /// Reads all that was acknowledged. Where the outcome of a batch is not known, one more may be there.
+    /// Reads back everything that was acknowledged. If a batch's outcome is unknown, one extra batch may be present.
     pub(super) fn read_back(&mut self, session: &mut Session) -> Result<(), SiegeError> {
         for (&(topic, partition), numbers) in &self.batches {
             let mut place = 0;
@@ -102,7 +103,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// The outcome of the last batch is not known: it is among the acknowledged if it is there.
+    /// Resolves the unknown outcome of the last batch: if it is stored, it counts as acknowledged.
     pub(super) fn resolve_unknown_outcome(
         &mut self,
         session: &mut Session,
@@ -121,7 +122,7 @@ impl Ledger {
     }
 }
 
-/// How many batches those are, each the one that is due.
+/// Checks that each batch in `found` is the expected one, and returns their count.
 fn compare(place: usize, due: &[u64], found: &[u8]) -> Result<usize, String> {
     let mut read = 0;
     for (found, &number) in Batches::new(found).zip(due) {
@@ -142,7 +143,7 @@ fn compare(place: usize, due: &[u64], found: &[u8]) -> Result<usize, String> {
     Ok(read)
 }
 
-/// The batch of that number, of values that no filesystem could shrink.
+/// Builds batch `number`, with incompressible values.
 fn batch(number: u64) -> Vec<u8> {
     let mut dice = Dice::new(1, number);
     let mut builder = BatchBuilder::new(Codec::None);

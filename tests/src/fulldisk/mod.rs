@@ -1,8 +1,8 @@
-//! A real broker on a small filesystem of its own that fills up, and on one whose device fails.
+//! Runs a real broker on a small dedicated filesystem that fills up, and on one whose device fails.
 //!
-//! [`full`] fills the disk at a moment that a ballast file chooses, round after round; [`shared`] fills it when a snapshot or a copy
-//! shares the blocks of the data directory; [`failing`] lets writes end with EIO.
-//! Both need root and loop devices; where those are not to be had, the run says so and counts as skipped.
+//! [`full`] fills the disk repeatedly, at a point determined by a ballast file. [`shared`] fills it while a snapshot or a copy shares the
+//! blocks of the data directory. [`failing`] makes writes fail with EIO. They need root and loop devices; without those, the run reports
+//! that it is skipped.
 
 pub mod failing;
 pub mod full;
@@ -20,10 +20,10 @@ use crate::siege::error::SiegeError;
 pub use image::{Filesystem, obstacle};
 pub(crate) use small::SmallDisk;
 
-/// A new directory for images, mount points and logs.
+/// Creates a directory for images, mount points and logs.
 ///
 /// # Errors
-/// When it cannot be made.
+/// Returns an error if the directory cannot be created.
 pub fn run_directory() -> Result<PathBuf, SiegeError> {
     Ok(place::make_directory(None, &format!("fulldisk-{}", std::process::id()))?)
 }

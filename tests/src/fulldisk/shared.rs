@@ -1,5 +1,5 @@
-//! A disk that fills up while a snapshot or a copy shares the blocks of the data directory: each block that is written over takes new
-//! room then, and there is none.
+//! Tests a disk that fills up while a snapshot or a copy shares the blocks of the data directory. Overwriting a block then needs new space,
+//! and there is none.
 
 use std::path::Path;
 use std::process::Command;
@@ -17,12 +17,12 @@ use crate::siege::error::SiegeError;
 use crate::siege::run::pause;
 
 const DISK_BYTES: u64 = 512 << 20;
-/// Of each topic, before its blocks are shared.
+/// Number of batches written to each topic before its blocks are shared.
 const BATCHES: u64 = 200;
-/// Once there is room, some is kept again so soon.
+/// Time limit for the broker to reserve space again once some is free.
 const KEPT_WITHIN: Duration = Duration::from_secs(20);
 
-/// Has something share the blocks of `volume`: a snapshot, or where there are none a copy.
+/// Shares the blocks of `volume` with a snapshot, or with a copy if the filesystem has no snapshots.
 fn share(filesystem: Filesystem, volume: &Path, taken: &Path) -> Result<(), SiegeError> {
     let mut command = match filesystem {
         Filesystem::Btrfs => btrfs(&["subvolume", "snapshot", "-r"]),
@@ -49,10 +49,10 @@ fn program(name: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// Fills a disk with a shared data directory: topics can be deleted, and the node stops and starts, until the last is gone.
+/// Fills a disk whose data directory has shared blocks. Deleting topics and restarting the node must work until the last topic is gone.
 ///
 /// # Errors
-/// When a promise was broken, or the run could not go on.
+/// Returns an error if a guarantee was violated or the run could not continue.
 pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     let image = directory.join("shared.img");
     filesystem.make(&image, DISK_BYTES)?;
@@ -80,7 +80,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     share(filesystem, &volume, &taken)?;
     disk.leave_nothing()?;
 
-    // While it runs: records never take what deletions need.
+    // While the broker runs, records never use the space that deletions need.
     for (name, topic) in [("first", first), ("second", second)] {
         fill(&mut session, &mut ledger, fifth)?;
         delete_soon(&mut session, name)?;
@@ -94,7 +94,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
     disk.leave_nothing()?;
     broker.stop()?;
 
-    // Where others have taken all that was free, once after a stop and once after a crash.
+    // Other files have used all free space: once after a stop and once after a crash.
     for (name, topic) in [("third", third), ("fourth", fourth)] {
         disk.leave_nothing()?;
         let broker = Broker::start(&options, &log)?;
@@ -105,7 +105,7 @@ pub fn run(directory: &Path, filesystem: Filesystem) -> Result<(), SiegeError> {
         broker.kill()?;
     }
 
-    // When nothing is shared any more, and others have taken what that gave.
+    // No blocks are shared any more, and other files have used the space that this freed.
     unshare(filesystem, disk.path(), &taken)?;
     disk.clear()?;
     let broker = Broker::start(&options, &log)?;

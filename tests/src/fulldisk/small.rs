@@ -1,4 +1,4 @@
-//! A small disk for a broker of another trial, which can be filled and gets its room back.
+//! A small disk that other tests can run a broker on, fill up and free again.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -12,10 +12,10 @@ use crate::crash::session::Session;
 use crate::siege::client::create_topic;
 use crate::siege::error::SiegeError;
 
-/// What is left when it is full: less than any file of a log.
+/// Free space left on a full disk: less than any log file.
 const LEFT_BYTES: u64 = 1 << 20;
 
-/// An ext4 with nothing on it but what the trial puts there.
+/// An initially empty ext4 filesystem for one test.
 #[derive(Debug)]
 pub(crate) struct SmallDisk {
     disk: Mounted,
@@ -23,7 +23,7 @@ pub(crate) struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Makes and mounts it.
+    /// Creates and mounts the disk.
     pub(crate) fn new() -> Result<Self, SiegeError> {
         let directory = run_directory()?;
         let image = directory.join("small.img");
@@ -32,12 +32,12 @@ impl SmallDisk {
         Ok(Self { disk, directory })
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub(crate) fn path(&self) -> &Path {
         self.disk.path()
     }
 
-    /// Takes its room, and then sends records to the broker on it until that refuses them for want of room.
+    /// Uses up the free space, then sends records until the broker rejects them for lack of space.
     pub(crate) fn fill(&self, broker: SocketAddr) -> Result<(), SiegeError> {
         let mut session = Session::connect(broker)?.0;
         let topic = create_topic(&mut session, "ballast", PARTITIONS)?;
@@ -45,12 +45,12 @@ impl SmallDisk {
         fill(&mut session, &mut Ledger::default(), topic)
     }
 
-    /// Gives the room back.
+    /// Frees the space again.
     pub(crate) fn clear(&self) -> Result<(), SiegeError> {
         self.disk.clear()
     }
 
-    /// Removes it. One that is only dropped stays as a file, with what went wrong on it.
+    /// Removes the disk. If it is only dropped, its image file remains for debugging.
     pub(crate) fn remove(self) -> Result<(), SiegeError> {
         drop(self.disk);
         fs::remove_dir_all(&self.directory).map_err(SiegeError::io("removing a disk"))

@@ -1,23 +1,23 @@
-//! Parsers with planted bugs of the usual kinds: a run that does not find them proves nothing about the others.
+//! Parsers with planted bugs of common kinds. A run that misses these bugs proves nothing about the real parsers.
 //!
-//! A CRC-32C over the rest stands in front, then a count, then records of a tag, a length and as many bytes. Each canary
-//! leaves out one check, behind the CRC and only for one tag.
+//! The format is a CRC-32C of the rest, a count, and records that each consist of a tag, a length and that many bytes. Each canary omits
+//! one check, after the CRC check and for only one tag.
 
 use core::hint::black_box;
 
 use super::Verdict;
 
-/// Bytes of checksum and count.
+/// Combined size of the checksum and the count.
 const HEADER_BYTES: usize = 8;
-/// The tag whose records are treated wrongly.
+/// The tag whose records trigger the bugs.
 const TAG: u8 = 3;
 
-/// Believes a record's length: reads beyond the end, which panics.
+/// Trusts a record's length, so it reads out of bounds and panics.
 pub(super) fn run_out_of_bounds(input: &[u8]) -> Verdict {
     walk(input, |_, rest| if rest[0] == TAG { Some(2 + usize::from(rest[1])) } else { checked_length(rest) })
 }
 
-/// Believes the count: makes room for as many records before it has seen them.
+/// Trusts the count, so it allocates for that many records before it has seen them.
 pub(super) fn run_overallocating(input: &[u8]) -> Verdict {
     walk(input, |count, rest| {
         if rest[0] == TAG {
@@ -28,12 +28,12 @@ pub(super) fn run_overallocating(input: &[u8]) -> Verdict {
     })
 }
 
-/// Lets a length of 255 mean that nothing is to be passed over, and so never comes to the end.
+/// Does not advance when a length is 255, so it loops forever.
 pub(super) fn run_looping_forever(input: &[u8]) -> Verdict {
     walk(input, |_, rest| if rest[..2] == [TAG, 255] { Some(0) } else { checked_length(rest) })
 }
 
-/// Two sound inputs that have everything but the damage.
+/// Returns two valid inputs that have everything needed to trigger the bugs except the corruption.
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let long = [&[1, 4][..], b"long", &[TAG, 6], b"enough", &[2, 0]].concat();
     [(1, vec![TAG, 1, b'x']), (3, long)]
@@ -55,7 +55,7 @@ pub(super) fn seal(input: &mut [u8]) {
     }
 }
 
-/// Passes over the records; `length` says how many bytes the one in front takes.
+/// Iterates over the records. `length` returns the size of the next one.
 fn walk(input: &[u8], length: impl Fn(u32, &[u8]) -> Option<usize>) -> Verdict {
     let Some((header, mut rest)) = input.split_first_chunk::<HEADER_BYTES>() else { return Verdict::Refused };
     let (crc, count) = header.split_at(4);

@@ -1,4 +1,4 @@
-//! The inputs of one run by number: the corpus first, then its mutations.
+//! The numbered inputs of one run: first the corpus, then its mutations.
 
 use super::Target;
 use super::corpus;
@@ -15,10 +15,10 @@ pub struct Cases {
 }
 
 impl Cases {
-    /// The target's committed corpus and that many mutations of it.
+    /// Creates the cases from the target's committed corpus and `mutations` mutations of it.
     ///
     /// # Errors
-    /// When the corpus cannot be read or is empty.
+    /// Returns an error if the corpus cannot be read or is empty.
     pub fn new(target: &'static Target, seed: u64, mutations: u64) -> Result<Self, corpus::CorpusError> {
         let corpus = corpus::read(target)?.into_iter().map(Entry::new).collect();
         Ok(Self { target, corpus, seed, mutations })
@@ -29,14 +29,14 @@ impl Cases {
         self.corpus.len() as u64 + self.mutations
     }
 
-    /// One input; the same whenever it is asked for.
+    /// Returns the input of a case. The result is deterministic.
     pub fn input(&self, case: u64) -> Vec<u8> {
         if let Some(entry) = usize::try_from(case).ok().and_then(|case| self.corpus.get(case)) {
             return entry.bytes.clone();
         }
         let mut dice = Dice::new(self.seed, case);
         let mut input = mutate(&self.corpus, &mut dice);
-        // Unsealed now and then: the checksum's own check is code too.
+        // Sometimes leave the checksums wrong, to cover the code that verifies them.
         if let Some(seal) = self.target.seal
             && !dice.once_in(4)
         {

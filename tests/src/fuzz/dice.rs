@@ -1,9 +1,9 @@
-//! The choices of one case.
+//! The random choices of one case.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 
-/// A stream of choices that seed and case decide.
+/// A random number generator determined by the seed and the case.
 #[derive(Debug)]
 pub(crate) struct Dice(ChaCha8Rng);
 
@@ -14,28 +14,28 @@ impl Dice {
         Self(stream)
     }
 
-    /// Any number.
+    /// Returns a random number.
     pub(crate) fn number(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number below `end`, which must not be 0.
     pub(crate) fn below(&mut self, end: usize) -> usize {
-        // Below `end`, so it fits.
+        // The result is below `end`, so it fits.
         ((u128::from(self.number()) * end as u128) >> 64) as usize
     }
 
-    /// True once in `of` cases.
+    /// Returns true with a probability of 1 in `of`.
     pub(crate) fn once_in(&mut self, of: usize) -> bool {
         self.below(of) == 0
     }
 
-    /// One of them.
+    /// Returns a random element of `of`.
     pub(crate) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len())]
     }
 
-    /// A length from 1 to `max`, short ones more often.
+    /// Returns a length from 1 to `max`, biased towards short lengths.
     pub(crate) fn length(&mut self, max: usize) -> usize {
         let halvings = self.below(max.ilog2() as usize + 1);
         1 + self.below(max >> halvings)

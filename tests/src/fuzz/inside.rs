@@ -1,7 +1,7 @@
-//! The process that runs the cases of one target, and how another one looks into it.
+//! The child process that runs the cases of one target, and the progress file through which it is monitored.
 //!
-//! Nothing is caught here: a panic ends the process as an abort does. What it did last stands in a file that the
-//! supervisor holds, the number of the case first; what it has to say goes to standard error.
+//! Nothing is caught here: a panic ends the process just as an abort does. The process writes its progress, starting with the case number,
+//! to a file that the supervisor holds. Its messages go to standard error.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,28 +13,28 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::cases::Cases;
 use super::{Target, Verdict};
 
-/// Address space that a run may take beyond what it has before its first case. Above what the limits that targets give
-/// to parsers let them take, far below what a length field can claim.
+/// Address space that a run may use beyond what it has before its first case. It is above what the targets' limits let parsers allocate,
+/// and far below what a length field can claim.
 pub const MEMORY_BYTES_MAX: u64 = 16 << 20;
 
-/// How far a run has come.
+/// The progress of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The case that is running, or ran last.
     pub case: u64,
-    /// Inputs that were taken.
+    /// Number of accepted inputs.
     pub accepted: u64,
-    /// Inputs that were refused.
+    /// Number of rejected inputs.
     pub refused: u64,
 }
 
-/// Runs every case with limited memory and keeps what stands at the beginning of `progress` up to date.
+/// Runs every case with limited memory, and keeps the record at the start of `progress` up to date.
 ///
 /// # Errors
-/// When the process cannot be limited or `progress` cannot be written.
+/// Returns an error if the limit cannot be set or `progress` cannot be written.
 ///
 /// # Panics
-/// When the parser does: that is what this is for.
+/// Panics if the parser does, which is how bugs are detected.
 pub fn run(target: &Target, cases: &Cases, progress: &File) -> io::Result<()> {
     limit_memory()?;
     let mut reached = Progress::default();
@@ -50,19 +50,19 @@ pub fn run(target: &Target, cases: &Cases, progress: &File) -> io::Result<()> {
     reached.write(progress)
 }
 
-/// The file behind this process's standard output.
+/// Returns this process's standard output as a file.
 ///
 /// # Errors
-/// When it cannot be had.
+/// Returns an error if the descriptor cannot be duplicated.
 pub fn standard_output() -> io::Result<File> {
     Ok(File::from(io::stdout().as_fd().try_clone_to_owned()?))
 }
 
 impl Progress {
-    /// What a run wrote last.
+    /// Reads the progress that a run wrote last.
     ///
     /// # Errors
-    /// When it cannot be read.
+    /// Returns an error if the file cannot be read.
     pub fn read(file: &File) -> io::Result<Self> {
         let mut bytes = [0; 24];
         match file.read_exact_at(&mut bytes, 0) {
@@ -84,7 +84,7 @@ impl Progress {
     }
 }
 
-/// An allocation beyond the limit fails, which ends the process.
+/// Limits the address space. An allocation beyond the limit fails, which ends the process.
 fn limit_memory() -> io::Result<()> {
     let limit = address_space_bytes()? + MEMORY_BYTES_MAX;
     let Rlimit { maximum, .. } = getrlimit(Resource::As);

@@ -1,9 +1,8 @@
-//! Every parser that meets bytes from outside as a plain function in a registry, and what throws damaged bytes at it.
+//! A fuzzer, with a registry that exposes every parser of external input as a plain function.
 //!
-//! A target runs over a committed corpus and over mutations of it. A case is a number: seed and case give the same input
-//! every time, so a failure is replayed by naming both. Cases run in a process of their own whose memory is limited; a
-//! panic, an abort, a stack that overflows, an allocation that no input deserves and a loop without end all show
-//! themselves in how that process ends. Canaries with a planted bug of each kind prove that this is so.
+//! A target runs over a committed corpus and mutations of it. Cases are numbered, and a seed and a case always give the same input, so the
+//! two are enough to replay a failure. Cases run in a separate process with limited memory. Panics, aborts, stack overflows, excessive
+//! allocations and infinite loops are all detected from how that process ends. Canaries with a planted bug of each kind verify this.
 
 pub mod cases;
 pub mod corpus;
@@ -16,40 +15,40 @@ pub(crate) mod dice;
 pub(crate) mod mutate;
 pub(crate) mod targets;
 
-/// One parser, or one way into several.
+/// A fuzz target: one parser, or one entry point to several.
 #[derive(Clone, Copy, Debug)]
 pub struct Target {
-    /// What the command line and the corpus call it.
+    /// The target's name on the command line and in the corpus.
     pub name: &'static str,
-    /// Parses the bytes and checks what must hold of the outcome.
+    /// Parses the bytes and checks the invariants of the result.
     pub run: fn(&[u8]) -> Verdict,
-    /// Valid encodings: what the corpus is made of.
+    /// Returns the valid encodings that make up the corpus.
     pub seeds: fn() -> Vec<Vec<u8>>,
-    /// Makes the checksums within the bytes right again, so that mutations reach the code behind them.
+    /// Recomputes the checksums in the bytes, so that mutations reach the code past the checksum checks.
     pub seal: Option<fn(&mut [u8])>,
-    /// How the bug that is planted in it shows itself: not finding it, or anything else, is the failure then.
+    /// How the target's planted bug shows up. If set, the run fails when it finds nothing or something else.
     pub planted: Option<Ending>,
 }
 
-/// How a process ended that ran into a bug.
+/// How a process ended after hitting a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
     /// It panicked.
     Panicked,
-    /// A signal ended it: it aborted because memory was refused, or its stack overflowed.
+    /// It was killed by a signal: an allocation failed or the stack overflowed.
     Killed,
-    /// It did not end by itself.
+    /// It did not terminate.
     Hung,
-    /// It gave up, or nothing was accepted.
+    /// It exited with an error, or no input was accepted.
     Failed,
 }
 
-/// What a parser made of its input.
+/// Whether a parser accepted its input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It was taken, whole or in part.
+    /// The input was accepted, in whole or in part.
     Accepted,
-    /// It was refused with an error.
+    /// The input was rejected with an error.
     Refused,
 }
 
@@ -68,7 +67,7 @@ impl Target {
 }
 
 impl Verdict {
-    /// Accepted if it went well.
+    /// Returns `Accepted` for `Ok` and `Refused` for `Err`.
     pub(crate) const fn of<T, E>(result: &Result<T, E>) -> Self {
         if result.is_ok() { Self::Accepted } else { Self::Refused }
     }

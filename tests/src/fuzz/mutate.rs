@@ -1,15 +1,15 @@
-//! Damage: what becomes of a corpus entry before a parser sees it.
+//! Mutates corpus entries to produce parser inputs.
 
 use super::dice::Dice;
 
-/// No input is longer: what parsers do with long inputs, they do with these.
+/// Maximum input length. It is enough to exercise how parsers handle long inputs.
 pub(super) const INPUT_BYTES_MAX: usize = 64 * 1024;
 
-/// Most changes to one input.
+/// Maximum number of changes to one input.
 const CHANGES_MAX: usize = 6;
-/// Most bytes that are moved, repeated or made up at once.
+/// Maximum number of bytes that one change moves, repeats or generates.
 const RANGE_BYTES_MAX: usize = 4 * 1024;
-/// What lengths, counts and offsets are compared with, off by one included.
+/// Boundary values for lengths, counts and offsets, including off-by-one values.
 const INTERESTING: &[u64] = &[
     0,
     1,
@@ -54,7 +54,7 @@ const INTERESTING: &[u64] = &[
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(super) bytes: Vec<u8>,
-    /// Where it is not zero: blocks on disk are mostly padding, and changing that finds nothing.
+    /// Positions of non-zero bytes. On-disk blocks are mostly padding, and mutating that finds nothing.
     dense: Vec<usize>,
 }
 
@@ -65,7 +65,7 @@ impl Entry {
     }
 }
 
-/// One entry of `corpus`, which is not empty, with one or a few changes.
+/// Returns an entry of `corpus`, which must not be empty, with one or a few changes.
 pub(crate) fn mutate(corpus: &[Entry], dice: &mut Dice) -> Vec<u8> {
     let entry = dice.pick(corpus);
     let mut bytes = entry.bytes.clone();
@@ -97,7 +97,7 @@ fn change(bytes: &mut Vec<u8>, entry: &Entry, corpus: &[Entry], dice: &mut Dice)
     }
 }
 
-/// Mostly where the entry means something, or just behind; sometimes anywhere.
+/// Picks a position: usually at or just after a non-zero byte of the entry, sometimes anywhere.
 fn pick_byte_position(bytes: &[u8], entry: &Entry, dice: &mut Dice) -> usize {
     if entry.dense.is_empty() || dice.once_in(4) {
         return dice.below(bytes.len());
@@ -114,7 +114,7 @@ fn insert_noise(bytes: &mut Vec<u8>, dice: &mut Dice) {
     bytes.splice(position..position, noise);
 }
 
-/// A field becomes an interesting number, the number of bytes there are, or a little more or less than it was.
+/// Overwrites a field with a boundary value, the number of bytes available, or a value close to its previous one.
 fn overwrite_integer(bytes: &mut [u8], position: usize, dice: &mut Dice) {
     let width = *dice.pick(&[1, 2, 4, 8]);
     let is_big_endian = dice.once_in(2);
@@ -138,7 +138,7 @@ fn read_integer(field: &[u8], is_big_endian: bool) -> u64 {
     if is_big_endian { field.iter().fold(0, add) } else { field.iter().rev().fold(0, add) }
 }
 
-/// Goes on as another entry does.
+/// Replaces the rest of the input with the tail of another entry.
 fn splice(bytes: &mut Vec<u8>, position: usize, other: &Entry, dice: &mut Dice) {
     let from = match dice.once_in(2) {
         true => position.min(other.bytes.len()),
@@ -148,7 +148,7 @@ fn splice(bytes: &mut Vec<u8>, position: usize, other: &Entry, dice: &mut Dice) 
     bytes.extend_from_slice(&other.bytes[from..]);
 }
 
-/// A range stands there twice, or over something else.
+/// Duplicates a range, or copies it over other bytes.
 fn repeat_range(bytes: &mut Vec<u8>, position: usize, dice: &mut Dice) {
     let length = dice.length((bytes.len() - position).min(RANGE_BYTES_MAX));
     let range = bytes[position..position + length].to_vec();

@@ -1,4 +1,4 @@
-//! All targets, a line each.
+//! The list of all fuzz targets.
 
 use ringmain_wire::batch::Codec;
 use ringmain_wire::native::messages::*;
@@ -14,7 +14,7 @@ use super::targets::{
 };
 use super::{Ending, Target, canaries};
 
-/// A new parser is one more line, and `cargo fuzzing --renew-corpus`.
+/// All targets. To add a parser, add a line here and run `cargo fuzzing --renew-corpus`.
 pub const TARGETS: &[Target] = &[
     Target::new("frame", frame::run, frame::seeds).sealed(frame::seal),
     body::<HelloRequest>("body-hello-request"),
@@ -102,7 +102,7 @@ pub const TARGETS: &[Target] = &[
         .planted(Ending::Hung),
 ];
 
-/// The target called `name`.
+/// Returns the target called `name`.
 pub fn find(name: &str) -> Option<&'static Target> {
     TARGETS.iter().find(|target| target.name == name)
 }

@@ -1,4 +1,4 @@
-//! Runs a target in a process of its own and tells how that ended.
+//! Runs a target in a child process and reports how the process ended.
 
 use core::fmt;
 use core::time::Duration;
@@ -16,11 +16,11 @@ use super::{Ending, Target};
 /// First argument of the process that runs the cases.
 pub const INSIDE: &str = "--inside";
 
-/// How often the process is looked at.
+/// Interval between progress checks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Looks at the same case after which it counts as hanging.
+/// A case counts as hung after this many checks without progress.
 const STALLED_CHECKS_MAX: u32 = 5;
-/// Longest input that is printed rather than only kept in a file.
+/// Maximum size of an input that is printed as well as saved to a file.
 const PRINTED_BYTES_MAX: usize = 512;
 
 /// How the run of one target ended.
@@ -28,33 +28,33 @@ const PRINTED_BYTES_MAX: usize = 512;
 pub enum Outcome {
     /// All cases passed.
     Passed(Progress),
-    /// A case did not.
+    /// A case failed.
     Found(Finding),
 }
 
-/// A case that ended the process, or would not end.
+/// A case that crashed or hung the process.
 #[derive(Debug)]
 pub struct Finding {
     /// The target.
     pub target: &'static str,
-    /// With the case, it decides the input.
+    /// The seed, which together with the case determines the input.
     pub seed: u64,
     /// The case.
     pub case: u64,
     /// How the process ended.
     pub ending: Ending,
-    /// What is known of that, with what the process said.
+    /// A description of the failure, including the process's output.
     pub what: String,
-    /// What the parser was given.
+    /// The parser's input.
     pub input: Vec<u8>,
-    /// Where that is kept.
+    /// The file in which the input is saved.
     pub kept: PathBuf,
 }
 
 /// Runs `mutations` mutations of the target's corpus.
 ///
 /// # Errors
-/// When the process or its files cannot be had, or the corpus cannot be read.
+/// Returns an error if the process or its files cannot be created, or the corpus cannot be read.
 pub fn run(
     target: &'static Target,
     seed: u64,
@@ -64,7 +64,7 @@ pub fn run(
     let progress = tempfile::tempfile()?;
     let mut child = Command::new(std::env::current_exe()?)
         .args([INSIDE, target.name, "--seed", &seed.to_string(), "--mutations", &mutations.to_string()])
-        // A backtrace takes more memory than is left. Whoever replays the case can have one.
+        // A backtrace needs more memory than is left. Replay the case to get one.
         .env("RUST_BACKTRACE", "0")
         .stdin(Stdio::null())
         .stdout(progress.try_clone()?)
@@ -80,7 +80,7 @@ pub fn run(
     Ok(Outcome::Found(Finding { target: target.name, seed, case: reached.case, ending, what, input, kept }))
 }
 
-/// Waits for the process; how it ended, unless all was well.
+/// Waits for the process. Returns how it ended, or `None` if it succeeded.
 fn watch(child: &mut Child, progress: &File) -> io::Result<Option<(Ending, String)>> {
     let output = child.stderr.take().map(listen).expect("standard error was piped");
     let (mut seen, mut looks) = (Progress::default(), 0);
@@ -108,7 +108,7 @@ fn watch(child: &mut Child, progress: &File) -> io::Result<Option<(Ending, Strin
 }
 
 fn ending(status: ExitStatus) -> Option<Ending> {
-    /// What a program that panics exits with.
+    /// The exit code of a program that panics.
     const PANICKED: i32 = 101;
     match status.code() {
         Some(0) => None,
@@ -118,26 +118,26 @@ fn ending(status: ExitStatus) -> Option<Ending> {
     }
 }
 
-/// All that the process says until it ends.
+/// Collects the process's standard error until it exits.
 fn listen(mut stderr: ChildStderr) -> mpsc::Receiver<String> {
     let (sender, receiver) = mpsc::channel();
     thread::spawn(move || {
         let mut output = Vec::new();
         let failed = stderr.read_to_end(&mut output).err();
         let read_error = failed.map(|error| format!(" (and more that could not be read: {error})"));
-        // Nobody listens any more to a process that was killed.
+        // The receiver is gone if the process was killed.
         let _ = sender.send(String::from_utf8_lossy(&output).into_owned() + &read_error.unwrap_or_default());
     });
     receiver
 }
 
-/// A parser that refuses everything, the corpus included, is not tested.
+/// Reports a failure if the parser rejected every input, including the corpus, since it was then not really tested.
 fn nothing_accepted(reached: Progress) -> Option<(Ending, String)> {
     let what = "no input was accepted: renew the corpus with cargo fuzzing --renew-corpus";
     (reached.accepted == 0).then(|| (Ending::Failed, what.to_owned()))
 }
 
-/// Writes the input beside the build.
+/// Saves the input next to the executable.
 fn keep(target: &str, seed: u64, case: u64, input: &[u8]) -> io::Result<PathBuf> {
     let program = std::env::current_exe()?;
     let build = program.parent().and_then(Path::parent).ok_or(io::ErrorKind::NotFound)?;

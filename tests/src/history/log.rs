@@ -1,12 +1,13 @@
-//! What was seen at each offset of a partition, in little more than eight bytes a record: runs of hours keep all of it.
+//! Stores the value seen at each offset of a partition in little more than eight bytes per record, so that runs of several hours can keep
+//! all of them.
 
 use std::collections::BTreeMap;
 
 use super::Value;
 
-/// Offsets that lie together: few, because there may be thousands of partitions with a record each.
+/// Number of offsets per page. It is small, because there may be thousands of partitions with one record each.
 const PAGE: usize = 64;
-/// No record has this number.
+/// Marks an empty slot. No record has this number.
 const NOTHING: u64 = u64::MAX;
 
 /// The records of a partition.
@@ -15,7 +16,7 @@ pub(super) struct Log {
     pages: BTreeMap<i64, Box<[u64; PAGE]>>,
 }
 
-/// The page of an offset, and its place there.
+/// Returns the page of an offset and its index within that page.
 const fn place_of(offset: i64) -> (i64, usize) {
     (offset.div_euclid(PAGE as i64), offset.rem_euclid(PAGE as i64) as usize)
 }
@@ -31,7 +32,7 @@ impl Log {
         self.pages.entry(page).or_insert_with(|| Box::new([NOTHING; PAGE]))[slot] = value;
     }
 
-    /// Forgets those from `end` on.
+    /// Removes the records from `end` on.
     pub(super) fn truncate(&mut self, end: i64) {
         let (page, slot) = place_of(end);
         self.pages.split_off(&(page + 1));
@@ -40,7 +41,7 @@ impl Log {
         }
     }
 
-    /// All of them, by offset.
+    /// Returns all records in offset order.
     pub(super) fn records(&self) -> impl Iterator<Item = (i64, Value)> {
         let pages = self.pages.iter().flat_map(|(page, values)| (page * PAGE as i64..).zip(values.iter()));
         pages.filter(|&(_, value)| *value != NOTHING).map(|(offset, value)| (offset, Value(*value)))

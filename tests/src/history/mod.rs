@@ -1,7 +1,7 @@
-//! What clients of a cluster were told and read, and whether that can be of a log that keeps its promises.
+//! Records the responses and reads that a cluster's clients observe, and checks them against the log's guarantees.
 //!
-//! Knows nothing of the cluster: simulated and real ones are judged by the same rules, after those of Jepsen's Kafka workload. Every
-//! record has a value of its own; what became of one that no client was told may be anything.
+//! The checker knows nothing about the cluster: simulated and real clusters are checked by the same rules, modelled on Jepsen's Kafka
+//! workload. Every record has a unique value. A record whose outcome no client learned may or may not be stored.
 
 mod log;
 mod rules;
@@ -14,45 +14,45 @@ use ringmain_wire::native::errors::ErrorCode;
 
 use self::log::Log;
 
-/// What is told of one anomaly at most: a broken log may have one for each record.
+/// Maximum number of findings kept per kind of anomaly. A broken log may have one for every record.
 const FINDINGS_KEPT: u64 = 100;
-/// Where a record stands that nobody has seen.
+/// Placeholder offset of a record that has not been observed.
 const NOWHERE: i64 = i64::MIN;
 
-/// A record's own number, in the order in which records were sent.
+/// A record's unique number, assigned in the order of sending.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value(pub u64);
 
-/// Partition, by its index, or whatever number tells it from all others.
+/// A partition's index, or any other number that identifies it.
 pub type Partition = u32;
 
-/// What cannot be.
+/// A violation of the log's guarantees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Anomaly {
-    /// Two records were seen at one offset: a log was cut and written anew, or there are two.
+    /// Two records were seen at one offset: a log was truncated and rewritten, or there are two logs.
     InconsistentOffset,
-    /// One record stands at two offsets.
+    /// One record appears at two offsets.
     Duplicate,
-    /// A record that was acknowledged or read is not there.
+    /// A record that was acknowledged or read is missing.
     Lost,
-    /// A record that was refused, or that nobody sent, is there.
+    /// A record that was rejected or never sent is stored.
     Unsent,
     /// A reader got a record again.
     ReadAgain,
-    /// A reader was not given a record that was there.
+    /// A reader did not receive a stored record.
     Skipped,
-    /// A reader is given nothing more, and does not have everything.
+    /// A reader stopped receiving records before it had all of them.
     Withheld,
-    /// Of one writer's records the later one stands before the earlier one.
+    /// A writer's later record is stored before its earlier one.
     OutOfOrder,
-    /// A partition was said to end before a record that was acknowledged or shown by then.
+    /// A partition's reported end was before a record that had already been acknowledged or observed.
     StaleEnd,
-    /// An offset that a group had committed is gone, or another one is there.
+    /// A group's committed offset is missing or has a different value.
     Uncommitted,
 }
 
 impl Anomaly {
-    /// All of them.
+    /// All kinds of anomalies.
     pub const ALL: [Self; 10] = [
         Self::InconsistentOffset,
         Self::Duplicate,
@@ -66,7 +66,7 @@ impl Anomaly {
         Self::Uncommitted,
     ];
 
-    /// A few words for reports.
+    /// Returns a short name for reports.
     pub const fn name(self) -> &'static str {
         match self {
             Self::InconsistentOffset => "two records at one offset",
@@ -86,9 +86,9 @@ impl Anomaly {
 /// An anomaly, and where it was seen.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// What cannot be.
+    /// The kind of anomaly.
     pub anomaly: Anomaly,
-    /// Where.
+    /// Where it was seen.
     pub what: String,
 }
 
@@ -98,21 +98,21 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What became of a record.
+/// The outcome of sending a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// Nobody was told: it may be there or not.
+    /// No client learned the outcome: the record may or may not be stored.
     Unknown,
     /// Acknowledged.
     Stored,
-    /// Refused for good.
+    /// Definitively rejected.
     Refused,
 }
 
-/// There are many: it takes 16 bytes.
+/// A sent record. Kept to 16 bytes, because there are many.
 #[derive(Clone, Copy, Debug)]
 struct Sent {
-    /// Where it was seen first.
+    /// The offset at which the record was first seen.
     offset: i64,
     partition: Partition,
     writer: u16,
@@ -120,39 +120,39 @@ struct Sent {
 }
 
 impl Sent {
-    /// Where it was seen first, if it was.
+    /// Returns the offset at which the record was first seen, if any.
     const fn offset(self) -> Option<i64> {
         if self.offset == NOWHERE { None } else { Some(self.offset) }
     }
 }
 
-/// All that clients have seen so far.
+/// Everything that clients have observed so far.
 #[derive(Debug, Default)]
 pub struct History {
-    /// By value.
+    /// The sent records, indexed by value.
     sent: Vec<Sent>,
     /// What was read or acknowledged at each offset.
     logs: BTreeMap<Partition, Log>,
-    /// The offset that each reader is to be given next.
+    /// The offset that each reader should receive next.
     readers: BTreeMap<(u32, Partition), i64>,
-    /// Behind the last record of which somebody was told: that it is stored, what it is, or that the partition ends behind it.
+    /// The offset after the last record that a client knows of, through an acknowledgement, a read or a reported end offset.
     known_ends: BTreeMap<Partition, i64>,
     acknowledged: u64,
     read: u64,
     commits: u64,
-    /// The first of each kind.
+    /// The first findings of each kind.
     findings: Vec<Finding>,
     found: BTreeMap<Anomaly, u64>,
 }
 
 impl History {
-    /// A writer sends a record; gives its value.
+    /// Records that a writer sends a record, and returns the record's value.
     pub fn handle_sent(&mut self, writer: u16, partition: Partition) -> Value {
         self.sent.push(Sent { offset: NOWHERE, partition, writer, fate: Fate::Unknown });
         Value(self.sent.len() as u64 - 1)
     }
 
-    /// It was acknowledged; where it stands may not be known of one that was sent again.
+    /// Records an acknowledgement. The offset may be unknown if the record was resent.
     pub fn handle_stored(&mut self, value: Value, offset: Option<i64>) {
         let Some(sent) = self.sent.get_mut(value.0 as usize) else { return };
         sent.fate = Fate::Stored;
@@ -163,7 +163,7 @@ impl History {
         self.see(partition, offset, value);
     }
 
-    /// It was refused in a way that says that it is not there.
+    /// Records a rejection which guarantees that the record is not stored.
     pub fn handle_refused(&mut self, value: Value) {
         let Some(sent) = self.sent.get_mut(value.0 as usize) else { return };
         sent.fate = Fate::Refused;
@@ -172,8 +172,8 @@ impl History {
         }
     }
 
-    /// Its producer has given it up, and that is why. Only where the reason lies in the batch itself is it not there: the same was said
-    /// to every attempt. Any other may follow on an attempt that went well and had no answer.
+    /// Records that a producer gave up on a record with `error`. The record is known to be absent only if the batch itself caused the
+    /// error, because then every attempt got it. Any other error may follow a successful attempt whose response was lost.
     pub fn handle_failed(&mut self, value: Value, error: &ClientError) {
         let is_refused_always = match error {
             ClientError::Batch { .. } => true,
@@ -191,7 +191,7 @@ impl History {
         }
     }
 
-    /// People have accepted that a partition has lost its records from `end` on: they may be there or not, and are read again.
+    /// Records that an operator accepted the loss of a partition's records from `end` on. They may or may not exist, and are read again.
     pub fn handle_loss(&mut self, partition: Partition, end: i64) {
         let is_lost = |sent: &Sent| sent.fate != Fate::Refused && sent.offset().is_none_or(|at| at >= end);
         for sent in self.sent.iter_mut().filter(|sent| sent.partition == partition && is_lost(sent)) {
@@ -203,12 +203,12 @@ impl History {
         readers.map(|(_, next)| next).chain(known_end).for_each(|offset| *offset = end.min(*offset));
     }
 
-    /// A reader is to be given a partition's records from `offset` on.
+    /// Records that a reader should receive a partition's records from `offset` on.
     pub fn handle_assigned(&mut self, reader: u32, partition: Partition, offset: i64) {
         self.readers.insert((reader, partition), offset);
     }
 
-    /// A reader was given a record.
+    /// Records that a reader received a record.
     pub fn handle_read(&mut self, reader: u32, partition: Partition, offset: i64, value: Value) {
         self.read += 1;
         let next = self.readers.insert((reader, partition), offset + 1).unwrap_or(offset);
@@ -223,29 +223,29 @@ impl History {
         match self.sent.get(value.0 as usize) {
             Some(sent) if sent.partition == partition && sent.fate != Fate::Refused => {
                 self.see(partition, offset, value);
-                // The last that was read counts in the end.
+                // The final checks use the value that was read last.
                 self.logs.entry(partition).or_default().insert(offset, value);
             }
             _ => self.find_unsent(value, offset),
         }
     }
 
-    /// The offset that a reader is to be given next.
+    /// Returns the offset that a reader should receive next.
     pub fn next_of(&self, reader: u32, partition: Partition) -> Option<i64> {
         self.readers.get(&(reader, partition)).copied()
     }
 
-    /// Whether a reader was given all that was acknowledged.
+    /// Returns whether a reader has received everything that was acknowledged.
     pub fn has_all(&self, reader: u32, partition: Partition) -> bool {
         self.next_of(reader, partition).unwrap_or_default() >= self.acknowledged_end(partition)
     }
 
-    /// Where a partition ends at least for whoever asks from now on.
+    /// Returns the lowest end offset that a query started now may report for a partition.
     pub fn acknowledged_end(&self, partition: Partition) -> i64 {
         self.known_ends.get(&partition).copied().unwrap_or_default()
     }
 
-    /// A partition was said to end at `end`, after it had been asked when `least` was its acknowledged end.
+    /// Records that a query reported `end` as a partition's end. `least` is the acknowledged end from when the query was sent.
     pub fn handle_end(&mut self, partition: Partition, least: i64, end: i64) {
         if end < least {
             let what =
@@ -260,7 +260,7 @@ impl History {
         *known = (*known).max(end);
     }
 
-    /// A group was told that `committed` is committed, has committed nothing since, and has `found` now.
+    /// Records that a group's offset is now `found`, after its most recent commit, of `committed`, was acknowledged.
     pub fn handle_committed_offset(&mut self, group: u32, committed: i64, found: Option<i64>) {
         self.commits += 1;
         if found != Some(committed) {
@@ -268,37 +268,37 @@ impl History {
         }
     }
 
-    /// Records sent.
+    /// Returns the number of records sent.
     pub fn sent(&self) -> u64 {
         self.sent.len() as u64
     }
 
-    /// Where a record was sent to.
+    /// Returns the partition that a record was sent to.
     pub fn partition_of(&self, value: Value) -> Option<Partition> {
         self.sent.get(value.0 as usize).map(|sent| sent.partition)
     }
 
-    /// Records acknowledged.
+    /// Returns the number of records acknowledged.
     pub fn acknowledged(&self) -> u64 {
         self.acknowledged
     }
 
-    /// Records that readers were given.
+    /// Returns the number of records that readers received.
     pub fn read(&self) -> u64 {
         self.read
     }
 
-    /// Committed offsets that were looked for.
+    /// Returns the number of committed offsets that were checked.
     pub fn commits(&self) -> u64 {
         self.commits
     }
 
-    /// What cannot be, of all that was seen so far: the first findings of each kind.
+    /// Returns the anomalies found so far, limited to the first findings of each kind.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// How often that was found.
+    /// Returns how often `anomaly` was found.
     pub fn times(&self, anomaly: Anomaly) -> u64 {
         self.found.get(&anomaly).copied().unwrap_or_default()
     }
@@ -315,7 +315,7 @@ impl History {
         self.find(Anomaly::Unsent, format!("{value:?} is at {offset}"));
     }
 
-    /// A record was seen at an offset.
+    /// Records that a record was seen at an offset.
     fn see(&mut self, partition: Partition, offset: i64, value: Value) {
         let log = self.logs.entry(partition).or_default();
         match log.get(offset) {

@@ -1,4 +1,4 @@
-//! What can only be judged in the end, when somebody has read all there is.
+//! Checks that can only run at the end, after a reader has read everything.
 
 use std::collections::BTreeMap;
 
@@ -6,18 +6,17 @@ use super::log::Log;
 use super::{Anomaly, Fate, History, Partition, Value};
 
 impl History {
-    /// All faults are over, and `reader` was given the whole partition to its end. Adds to the findings what is missing and what is
-    /// out of order.
+    /// Adds findings for missing and reordered records. Call it when all faults are over and `reader` has read the whole partition.
     pub fn check_whole_partition(&mut self, reader: u32, partition: Partition) {
         self.check_replica_contents(reader, partition);
         self.check_writer_order(partition);
     }
 
-    /// The same when `reader` was given another copy of a partition that is judged already: what is in another order there is another
-    /// record at its offset.
+    /// Adds findings for missing records after `reader` has read another replica of an already checked partition. Reordering in that
+    /// replica shows up as a different record at an offset.
     pub fn check_replica_contents(&mut self, reader: u32, partition: Partition) {
         let end = self.next_of(reader, partition).unwrap_or_default();
-        // Readers are given only what stays, whether its writer was told of it or not.
+        // A record that was read must persist, whether or not its writer got an acknowledgement.
         let must_stay = |sent: &super::Sent| match sent.fate {
             Fate::Stored => true,
             Fate::Unknown => sent.offset().is_some(),
@@ -38,7 +37,7 @@ impl History {
         }
     }
 
-    /// Nothing is written any more, and `reader`, who reads all the time, had time to come to the end.
+    /// Checks that the tailing `reader` has reached the end. Call it after writes have stopped and the reader has had time to catch up.
     pub fn check_tailing_reader(&mut self, reader: u32, partition: Partition) {
         if !self.has_all(reader, partition) {
             let (next, end) = (self.next_of(reader, partition), self.acknowledged_end(partition));
@@ -48,7 +47,7 @@ impl History {
         }
     }
 
-    /// What was never acknowledged may land late.
+    /// Checks the order of each writer's records. A record that was never acknowledged may be stored late.
     fn check_writer_order(&mut self, partition: Partition) {
         let mut newest: BTreeMap<u16, Value> = BTreeMap::new();
         let mut wrong = Vec::new();
@@ -77,7 +76,7 @@ mod tests {
 
     use super::*;
 
-    /// Three records of one writer, and what of them is acknowledged where.
+    /// Returns a history with three records from one writer, and the given acknowledgements and offsets.
     fn history(acknowledged: &[(u64, i64)]) -> History {
         let mut history = History::default();
         for _ in 0..3 {
@@ -89,7 +88,7 @@ mod tests {
         history
     }
 
-    /// A reader gets these records from the beginning on; then all is judged.
+    /// Has a reader receive these records from the beginning, then runs all checks.
     fn judged(mut history: History, read: &[(i64, u64)]) -> Vec<Anomaly> {
         history.handle_assigned(1, 0, 0);
         for &(offset, value) in read {
@@ -103,7 +102,7 @@ mod tests {
     fn a_valid_history_has_no_findings() {
         let all = [(0, 0), (1, 1), (2, 2)];
         assert_eq!(judged(history(&all), &[(0, 0), (1, 1), (2, 2)]), []);
-        // What was not acknowledged may be there, late, or not at all.
+        // An unacknowledged record may be stored, stored late, or absent.
         assert_eq!(judged(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2), (2, 1)]), []);
         assert_eq!(judged(history(&[(0, 0), (2, 1)]), &[(0, 0), (1, 2)]), []);
     }
@@ -191,7 +190,7 @@ mod tests {
         for code in [ErrorCode::MessageTooLarge, ErrorCode::CorruptBatch, ErrorCode::InvalidBatch] {
             assert_eq!(found(&refused(code)), [Anomaly::Unsent], "{code}");
         }
-        // Its first attempt may have gone well.
+        // With these errors, the first attempt may have succeeded.
         let passing = [ErrorCode::TimedOut, ErrorCode::NotLeader, ErrorCode::UnknownTopicOrPartition];
         for error in passing.map(refused).into_iter().chain([ClientError::OrderBroken, ClientError::Closed]) {
             assert_eq!(found(&error), [], "{error}");

@@ -1,4 +1,4 @@
-//! Topics and groups through the administration that clients bring.
+//! Tests topic and group management through each library's admin client.
 
 use std::net::SocketAddr;
 use std::thread;
@@ -11,7 +11,7 @@ use super::program::{Program, Programs};
 use super::records::numbered;
 use super::{Findings, Subject};
 
-/// Has every library make, change, look at and delete a topic and a group, all at the same time.
+/// Has all libraries concurrently create, alter, describe and delete a topic and a group.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let address = broker.address();
     let tried: Vec<Result<String, InteropError>> = thread::scope(|scope| {
@@ -63,7 +63,7 @@ fn administer(program: &mut Program) -> Result<(), InteropError> {
     expect(program, json!({"do": "groups"}), "groups", |found| !has_group(found))?;
 
     program.ask(&json!({"do": "delete", "topic": name}))?;
-    // Some say that it is unknown, some that it has no partitions.
+    // Some clients report that the topic is unknown, others that it has no partitions.
     match program.ask(&json!({"do": "describe", "topic": name})) {
         Ok(found) if found["partitions"] != 0 => {
             Err(InteropError::Wrong(format!("{}: finds a deleted topic: {found}", program.client.name)))
@@ -73,7 +73,7 @@ fn administer(program: &mut Program) -> Result<(), InteropError> {
     }
 }
 
-/// Asks, and holds a field of the answer against what it should be.
+/// Sends a command and compares a field of the response with the expected value.
 fn expect(
     program: &mut Program,
     command: Value,

@@ -1,4 +1,4 @@
-//! The broker that clients are tried with: ours as people start it, or one that runs already.
+//! The broker under test: Ringmain, started as users start it, or a broker that is already running.
 
 use std::net::SocketAddr;
 use std::os::unix::process::CommandExt;
@@ -13,7 +13,7 @@ use crate::broker::Broker;
 use crate::container;
 use crate::crash::place::free_address;
 
-/// The name under which the proof's binary is the command line that users have.
+/// Invoked under this name, the test binary acts as the user-facing CLI.
 pub const PROGRAM: &str = "ringmain";
 
 /// A broker with a Kafka port.
@@ -21,38 +21,38 @@ pub const PROGRAM: &str = "ringmain";
 pub enum Subject {
     /// Started by this run.
     Ours(Box<Ours>),
-    /// Somebody else's: a Kafka tells whether the trials are right.
+    /// An external broker. Running against Kafka validates the tests themselves.
     Other(SocketAddr),
 }
 
-/// A node with a directory of its own, whose port for Kafka clients stays over a restart.
+/// A node with its own data directory and a Kafka port that stays the same across restarts.
 #[derive(Debug)]
 pub struct Ours {
     directory: TempDir,
     kafka: SocketAddr,
-    /// What it is started with besides.
+    /// Extra command-line arguments.
     arguments: Vec<String>,
-    /// How often it was started: every second time as in a container, on epoll.
+    /// Number of starts so far. Every second start uses epoll, as in a container.
     starts: u32,
     /// None while it is down.
     broker: Option<Broker>,
 }
 
 impl Subject {
-    /// Starts ours.
+    /// Starts a Ringmain broker.
     ///
     /// # Errors
-    /// When it does not come up.
+    /// Returns an error if the broker does not start.
     pub fn start() -> Result<Self, InteropError> {
         Self::start_with(&[])
     }
 
-    /// The same with further arguments.
+    /// Starts a Ringmain broker with extra arguments.
     pub(super) fn start_with(arguments: &[&str]) -> Result<Self, InteropError> {
         Ok(Self::Ours(Box::new(Ours::start_in(&std::env::temp_dir(), arguments)?)))
     }
 
-    /// Where clients connect.
+    /// Returns the address for Kafka clients.
     pub fn address(&self) -> SocketAddr {
         match self {
             Self::Ours(ours) => ours.address(),
@@ -60,15 +60,15 @@ impl Subject {
         }
     }
 
-    /// Lets ours serve for that long.
+    /// Lets our broker serve for `time`. Does nothing for an external broker.
     pub(super) fn run_for(&self, time: Duration) -> Result<(), InteropError> {
         if let Self::Ours(ours) = self { ours.run_for(time) } else { Ok(()) }
     }
 
-    /// Stops ours; it must end well.
+    /// Stops our broker.
     ///
     /// # Errors
-    /// When it does not.
+    /// Returns an error if the broker does not exit cleanly.
     pub fn stop(self) -> Result<(), InteropError> {
         match self {
             Self::Ours(ours) => ours.stop(),
@@ -78,7 +78,7 @@ impl Subject {
 }
 
 impl Ours {
-    /// Starts it with its data somewhere below `folder`.
+    /// Starts the broker with its data in a subdirectory of `folder`.
     pub(super) fn start_in(folder: &Path, arguments: &[&str]) -> Result<Self, InteropError> {
         let directory = tempfile::tempdir_in(folder);
         let directory = directory.map_err(InteropError::io("making a directory for the broker"))?;
@@ -89,27 +89,27 @@ impl Ours {
         Ok(ours)
     }
 
-    /// Stops it; it must end well.
+    /// Stops the broker, which must exit cleanly.
     pub(super) fn stop(self) -> Result<(), InteropError> {
         self.broker.map_or(Ok(()), |broker| broker.stop().map(drop).map_err(Into::into))
     }
 
-    /// Where the command line and the native client connect, until it is started again.
+    /// Returns the address for the CLI and the native client. It is valid until the next restart.
     pub(super) fn native_address(&self) -> SocketAddr {
         self.broker.as_ref().expect("it runs").address()
     }
 
-    /// Where clients connect.
+    /// Returns the address for Kafka clients.
     pub(super) const fn address(&self) -> SocketAddr {
         self.kafka
     }
 
-    /// Lets it serve for that long.
+    /// Lets the broker serve for `time`.
     pub(super) fn run_for(&self, time: Duration) -> Result<(), InteropError> {
         self.broker.as_ref().map_or(Ok(()), |broker| broker.run_for(time)).map_err(Into::into)
     }
 
-    /// Kills it with SIGKILL and starts it again on the same ports.
+    /// Kills the broker with SIGKILL and restarts it on the same ports.
     pub(super) fn kill_and_start(&mut self) -> Result<(), InteropError> {
         if let Some(broker) = self.broker.take() {
             broker.kill()?;
@@ -117,7 +117,7 @@ impl Ours {
         self.start()
     }
 
-    /// The same, and from then on with other arguments.
+    /// Kills and restarts the broker, using `arguments` from now on.
     pub(super) fn start_again_with(&mut self, arguments: &[&str]) -> Result<(), InteropError> {
         self.arguments = arguments.iter().map(ToString::to_string).collect();
         self.kill_and_start()
@@ -140,7 +140,7 @@ impl Ours {
     }
 }
 
-/// The command line that users have.
+/// Returns a command that runs the user-facing CLI.
 pub(super) fn command() -> Result<Command, InteropError> {
     let this = std::env::current_exe().map_err(InteropError::io("looking for this program"))?;
     let mut command = Command::new(this);

@@ -1,36 +1,36 @@
-//! The clients: what each is, how it is started, and what it cannot do.
+//! The tested clients, with their start commands and limitations.
 
 use std::path::Path;
 use std::process::Command;
 
 use super::install::{Package, sources};
 
-/// A Kafka client that people use.
+/// A third-party Kafka client.
 #[derive(Debug)]
 pub struct Client {
-    /// What the command line calls it.
+    /// The client's name on the command line.
     pub name: &'static str,
-    /// What has to be installed.
+    /// The packages that it needs.
     pub(super) packages: &'static [&'static Package],
-    /// Its program, given the folder of installed packages.
+    /// Builds the command for its program, given the folder of installed packages.
     command: fn(&Path) -> Command,
     /// Whether it sends headers whose value is null.
     pub(super) sends_null_headers: bool,
     /// Whether it sends records with neither key nor value.
     pub(super) sends_empty_records: bool,
-    /// Whether it sends only what a command line can carry: keys and headers of text, no empty ones, no times.
+    /// Whether it is limited to what a command line can express: non-empty text keys and headers, and no timestamps.
     pub(super) sends_texts_only: bool,
-    /// Whether it knows groups and administration.
+    /// Whether it supports groups and administration.
     pub(super) is_library: bool,
-    /// Whether the broker can tell it what to read (`group.protocol=consumer`).
+    /// Whether it supports broker-side assignment (`group.protocol=consumer`).
     pub(super) supports_consumer_protocol: bool,
-    /// Whether it spreads partitions in a way that no other client knows. Such clients have no static members either.
+    /// Whether it uses an assignor that no other client supports. Such clients have no static membership either.
     pub(super) has_own_assignor: bool,
-    /// Whether its producers go on by themselves when their topic was deleted and made anew.
+    /// Whether its producers continue automatically after their topic is deleted and recreated.
     pub(super) survives_topic_recreation: bool,
 }
 
-/// All of them. Those that can administer come first: they make topics for the others.
+/// All clients. Those with an admin client come first, because they create topics for the others.
 pub const CLIENTS: &[Client] = &[
     Client {
         command: |packages| java(packages, &[&Package::JAVA, &Package::KAFKA], "Client"),
@@ -102,13 +102,14 @@ const fn library(name: &'static str) -> Client {
 }
 
 impl Client {
-    /// Its program with what is installed in `packages`; the broker's address is its only argument.
+    /// Returns the command for the client's program, using `packages`. The program's only argument is the broker's address.
     pub(super) fn command(&self, packages: &Path) -> Command {
         (self.command)(packages)
     }
 }
 
-/// A class with what is installed in those packages. What lives for seconds only is not worth the better compiler.
+/// Returns the command that runs a Java class from the given packages. The optimizing compiler does not pay off for programs that run for
+/// seconds.
 pub(super) fn java(packages: &Path, from: &[&Package], class: &str) -> Command {
     let folders = from.iter().map(|package| packages.join(package.name));
     let classes: Vec<String> = folders.map(|folder| format!("{0}:{0}/lib/*", folder.display())).collect();
@@ -118,11 +119,11 @@ pub(super) fn java(packages: &Path, from: &[&Package], class: &str) -> Command {
     command
 }
 
-/// A script of `tests/interop/python/`.
+/// Returns the command that runs a script from `tests/interop/python/`.
 pub(super) fn python(packages: &Path, script: &str) -> Command {
     let mut command = Command::new(packages.join(Package::PYTHON.name).join("bin/python"));
     command.arg(sources().join("python").join(script));
-    // Not beside the sources.
+    // Keep bytecode files out of the source tree.
     command.env("PYTHONDONTWRITEBYTECODE", "1");
     command
 }

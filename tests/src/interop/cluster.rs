@@ -1,5 +1,5 @@
-//! Clients of a cluster go on while the node that leads their partition is killed and comes back, and then the one that coordinates
-//! their group: each record is stored once and in order, and read, and the group goes on from where it had committed.
+//! Checks that clients continue while their partition leader, and then their group coordinator, is killed and restarted. Each record must
+//! be stored once and in order, and be read, and the group must resume from its committed offsets.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -17,10 +17,10 @@ use super::{Findings, raw};
 use crate::crash::clock::Stopwatch;
 use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
 
-/// How long a client may take to find out who leads now. Nobody is as slow as that, but a machine may be.
+/// Time limit for a client to discover the new leader. It is generous to allow for slow machines.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client that writes and reads, in a program each.
+/// A producer and a consumer of one client, each in its own process.
 struct Pair {
     producer: Program,
     reader: Program,
@@ -28,17 +28,17 @@ struct Pair {
     read: Progress,
 }
 
-/// How far a program is, and the longest time in which it got no further.
+/// A program's progress and its longest stall.
 #[derive(Debug)]
 struct Progress {
     began: Stopwatch,
     records: AtomicUsize,
-    /// In milliseconds since it began.
+    /// Time of the last progress, in milliseconds since the start.
     last_ms: AtomicU64,
     longest_ms: AtomicU64,
 }
 
-/// How a client's programs do while they work.
+/// The progress of a client's running programs.
 #[derive(Clone, Copy, Debug)]
 struct Watched<'a> {
     name: &'static str,
@@ -46,7 +46,7 @@ struct Watched<'a> {
     read: &'a Progress,
 }
 
-/// What is killed.
+/// The role of the node that is killed.
 #[derive(Clone, Copy, Debug)]
 enum Lost {
     Leader,
@@ -99,13 +99,13 @@ fn lose_nodes(programs: &Programs, findings: &mut Findings) -> Result<(), Intero
     Ok(())
 }
 
-/// For each client, kills who leads its partition, and then who coordinates its group.
+/// For each client, kills its partition leader and then its group coordinator.
 fn lose_each(
     nodes: &mut Nodes,
     clients: &[Watched<'_>],
     findings: &mut Findings,
 ) -> Result<(), InteropError> {
-    // All are at it before the first node goes.
+    // Make sure that all clients are working before the first node is killed.
     wait_for_client_progress(clients, "the start")?;
     for (name, lost) in
         clients.iter().flat_map(|client| [(client.name, Lost::Leader), (client.name, Lost::Coordinator)])
@@ -128,7 +128,7 @@ fn lose_each(
     Ok(())
 }
 
-/// Waits until each has written something that was not under way yet, and has read of that.
+/// Waits until each client has written records that were not yet in flight, and has read some of them.
 fn wait_for_client_progress(clients: &[Watched<'_>], since: &str) -> Result<(), InteropError> {
     let before: Vec<usize> = clients.iter().map(|client| client.sent.records()).collect();
     let stuck = || {
@@ -148,7 +148,7 @@ fn wait_for_client_progress(clients: &[Watched<'_>], since: &str) -> Result<(), 
     Ok(())
 }
 
-/// The node that coordinates a client's group.
+/// Returns the node that coordinates a client's group.
 fn coordinator(nodes: &Nodes, client: &str) -> Result<usize, InteropError> {
     let brokers = nodes.kafka_brokers();
     let mut found = None;
@@ -159,7 +159,7 @@ fn coordinator(nodes: &Nodes, client: &str) -> Result<usize, InteropError> {
     let id = found.unwrap_or_else(|| {
         Err(InteropError::Wrong(format!("cluster: nobody coordinates {}", group(client))))
     })?;
-    // Nodes count from one.
+    // Node ids start at 1.
     Ok(id - 1)
 }
 
@@ -183,7 +183,7 @@ impl Pair {
         Ok(pair)
     }
 
-    /// Everything is stored once and in order, everything was read, and who joins the group next gets what comes next.
+    /// Checks that all records are stored once and in order and were read, and that the next group member resumes after them.
     fn finish(
         mut self,
         programs: &Programs,
@@ -229,7 +229,7 @@ fn join(program: &mut Program, name: &str) -> Result<(), InteropError> {
     program.ask(&join).map(drop)
 }
 
-/// Sends numbers until it is over.
+/// Sends numbered records until `is_over` is set.
 fn write(producer: &mut Program, sent: &Progress, is_over: &AtomicBool) -> Result<(), InteropError> {
     while !is_over.load(Ordering::Relaxed) {
         let first = sent.records();
@@ -239,7 +239,7 @@ fn write(producer: &mut Program, sent: &Progress, is_over: &AtomicBool) -> Resul
     Ok(())
 }
 
-/// Reads until all is written and read; says how often it got each value.
+/// Reads until everything is written and read. Returns how often each value was received.
 fn follow(
     reader: &mut Program,
     sent: &Progress,
@@ -295,7 +295,7 @@ impl Progress {
         self.records.load(Ordering::Relaxed)
     }
 
-    /// There are so many now.
+    /// Updates the record count to `records`.
     fn advance(&self, records: usize) {
         let now = self.now_ms();
         let before = self.last_ms.swap(now, Ordering::Relaxed);
@@ -303,7 +303,7 @@ impl Progress {
         self.records.store(records, Ordering::Relaxed);
     }
 
-    /// Pauses count from now on.
+    /// Resets the longest pause.
     fn forget_pauses(&self) {
         self.longest_ms.store(0, Ordering::Relaxed);
     }

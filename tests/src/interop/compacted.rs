@@ -1,4 +1,4 @@
-//! Clients read a compacted topic to its end, over offsets at the ends of segments that compaction has emptied.
+//! Checks that clients read a compacted topic to its end, across the offset gaps that compaction leaves at the ends of segments.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use super::{Findings, Subject, raw};
 use crate::failover::wait_for;
 
 const TOPIC: &str = "compacted";
-/// So many segments, each with records that stay, and then some that do not.
+/// Number of segments. Each has records that survive compaction, followed by some that do not.
 const SEGMENTS: usize = 3;
 const RECORDS: usize = 20;
-/// Until a segment is closed by its age and compacted.
+/// Time limit for a segment to be closed by age and compacted.
 const COMPACTED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Has every client read the topic.
@@ -30,7 +30,7 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     findings
 }
 
-/// Makes the topic, and gives the records that stay.
+/// Creates the topic and returns the records that survive compaction.
 fn prepare(programs: &Programs, broker: SocketAddr) -> Result<Vec<Record>, InteropError> {
     let Some(client) = programs.libraries().next() else {
         return Err(InteropError::Wrong("compacted: no client can make a topic".to_owned()));

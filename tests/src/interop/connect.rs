@@ -1,5 +1,5 @@
-//! Kafka Connect keeps its settings, offsets and states in topics, and copies a file through a topic to another file. It is
-//! stopped on the way, and goes on.
+//! Tests Kafka Connect, which stores its settings, offsets and status in topics and copies a file through a topic to another file. It is
+//! stopped midway and must resume.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -20,16 +20,16 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::place::free_address;
 use crate::http_client::Http;
 
-/// Its topics, and how many partitions each has by itself.
+/// Connect's internal topics and their default partition counts.
 const TOPICS: [(&str, u64); 3] = [("connect-configs", 1), ("connect-offsets", 25), ("connect-status", 5)];
-/// Lines that are copied at a time.
+/// Number of lines copied at a time.
 const LINES: usize = 1000;
 const READY_AT_MOST: Duration = Duration::from_secs(90);
 const COPIED_AT_MOST: Duration = Duration::from_secs(60);
 const ENDED_AT_MOST: Duration = Duration::from_secs(40);
 const POLL_EVERY: Duration = Duration::from_millis(200);
 
-/// Has Kafka Connect copy a file, and copy on after a stop.
+/// Has Kafka Connect copy a file and resume copying after a restart.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     let copied = programs.install_more("connect", &Package::FRAMEWORKS).and_then(|is_there| {
@@ -81,7 +81,7 @@ fn worker_settings(broker: SocketAddr, rest: SocketAddr) -> String {
     settings
 }
 
-/// Starts a worker, and waits until it answers.
+/// Starts a worker and waits until it responds.
 fn start(programs: &Programs, settings: &Path, rest: SocketAddr) -> Result<Process, InteropError> {
     let main = "org.apache.kafka.connect.cli.ConnectDistributed";
     let mut command = java(&programs.packages, &[&Package::FRAMEWORKS], main);
@@ -93,7 +93,7 @@ fn start(programs: &Programs, settings: &Path, rest: SocketAddr) -> Result<Proce
     Err(worker.problem(&format!("does not answer within {READY_AT_MOST:?}")))
 }
 
-/// Its topics must be compacted, or its settings would go.
+/// Checks that Connect's topics are compacted. Otherwise its settings would expire.
 fn check_topics(administrator: &mut Program) -> Result<(), InteropError> {
     for (topic, partitions) in TOPICS {
         let found = administrator.ask(&json!({"do": "describe", "topic": topic}))?;

@@ -1,5 +1,5 @@
-//! Consumer groups whose members the broker tells what to read (`group.protocol=consumer`): clients of different kinds share partitions,
-//! come back to what they had, read topics by pattern, and take over from members of the classic protocol one by one.
+//! Tests consumer groups with broker-side assignment (`group.protocol=consumer`). Different clients share partitions, regain their previous
+//! assignments, subscribe by pattern, and replace members of the classic protocol one by one.
 
 use core::ops::Range;
 use std::time::Duration;
@@ -14,15 +14,16 @@ use super::program::{Program, Programs};
 use super::records::{numbered, read};
 use super::{Findings, Subject};
 
-/// The broker decides on these times. With its own, each change would take as long as two heartbeats, and the loss of a member 45 s.
+/// Shortens the broker-controlled timings. With the defaults, each change would take two heartbeat intervals, and detecting a lost member
+/// 45 s.
 const QUICK: &[&str] =
     &["--group-consumer-heartbeat-interval", "500ms", "--group-consumer-session-timeout", "8s"];
-/// Partitions of a topic that is read by pattern.
+/// Number of partitions of a topic that is read by pattern.
 const PARTITIONS: usize = 3;
-/// Records in each of them.
+/// Number of records in each of those partitions.
 const RECORDS: usize = 12;
 
-/// Has all clients that know the protocol share groups.
+/// Has all clients that support the protocol share groups.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     match broker {
@@ -56,8 +57,8 @@ fn try_all(programs: &Programs, broker: &Subject, findings: &mut Findings) {
     findings.note(gone_over);
 }
 
-/// Consumers of the classic protocol are restarted one after the other with the new one, and then back: those that are still to come share
-/// the group with those that have gone over.
+/// Migrates consumers from the classic protocol to the new one and back with rolling restarts, so that the group has members of both
+/// protocols.
 fn migrate_group_protocol(
     group: &mut Members<'_>,
     clients: &[&'static Client],
@@ -84,7 +85,7 @@ fn migrate_group_protocol(
     ))
 }
 
-/// A member reads topics whose names look so, also one that comes later.
+/// Checks that a member subscribed to a pattern reads the matching topics, including one that is created later.
 fn read_by_pattern(
     programs: &Programs,
     broker: &Subject,

@@ -1,4 +1,4 @@
-//! Why a trial of Kafka clients could not be made.
+//! Errors of the interoperability tests.
 
 use core::fmt;
 use std::io;
@@ -7,34 +7,34 @@ use crate::broker::BrokerError;
 use crate::failover::FailoverError;
 use crate::siege::error::SiegeError;
 
-/// A client or the broker could not be had, or did not answer.
+/// A client or the broker was unavailable or did not respond.
 #[derive(Debug)]
 pub enum InteropError {
     /// A client could not be installed.
     Install {
-        /// Which.
+        /// The name of the package.
         what: &'static str,
         /// What went wrong.
         problem: String,
     },
-    /// A client's program ended, was silent for too long, or told an error.
+    /// A client's program exited, timed out, or reported an error.
     Client {
-        /// Which.
+        /// The name of the client.
         client: &'static str,
         /// What it did.
         problem: String,
     },
-    /// All answered, and not as they should.
+    /// All responses arrived, but a result was wrong.
     Wrong(String),
-    /// The broker did not come up, ended by itself, or did not stop.
+    /// The broker did not start, exited unexpectedly, or did not stop.
     Broker(BrokerError),
-    /// Three nodes did not become a cluster, or not again.
+    /// Three nodes failed to form or re-form a cluster.
     Cluster(FailoverError),
-    /// Files, processes or ports cannot be had.
+    /// An operation on a file, process or port failed.
     Io {
-        /// While doing what.
+        /// The operation that failed.
         during: &'static str,
-        /// What the operating system said.
+        /// The error from the operating system.
         error: io::Error,
     },
 }

@@ -1,4 +1,4 @@
-//! Each client writes what records can be with every codec, and reads what all have written, byte for byte.
+//! Has each client write every kind of record with every codec, then read what all clients wrote and compare it byte for byte.
 
 use std::collections::BTreeMap;
 
@@ -32,10 +32,10 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
             let client = running[place].client;
             let topic = format!("{}-{name}", client.name);
             let records = samples(client, now_ms());
-            // Who cannot make topics has them made by the first one.
+            // The first client creates topics for clients that cannot.
             let creator = if client.is_library { place } else { 0 };
             let create = json!({"do": "create", "topic": topic, "partitions": PARTITIONS, "settings": {}});
-            // With the first codec as it was before producers were idempotent.
+            // The first codec is tested with a non-idempotent producer.
             let produce = json!({"do": "produce", "topic": topic, "codec": name, "idempotent": codec != Codec::None, "records": records});
             let asked = running[creator].ask(&create).and_then(|_| running[place].ask(&produce));
             if findings.take(asked).is_some() {
@@ -60,7 +60,7 @@ pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     findings
 }
 
-/// Batches are stored as they were compressed. Clients leave small ones as they are; the large record is worth it.
+/// Checks that batches are stored with the producer's codec. Clients leave small batches uncompressed, but do compress the large record.
 fn check_codec(broker: &Subject, topic: &str, records: &[Record], codec: Codec) -> Result<(), InteropError> {
     let bytes = |record: &&Record| record.value.as_ref().map_or(0, String::len);
     let partition = records.iter().max_by_key(bytes).map_or(0, |record| record.partition);
@@ -71,7 +71,7 @@ fn check_codec(broker: &Subject, topic: &str, records: &[Record], codec: Codec) 
     Err(InteropError::Wrong(format!("{topic}: stored with {stored:?} instead of {codec:?}")))
 }
 
-/// Says what one client reads differently.
+/// Returns the differences between what one client reads and what was written.
 fn read_all(reader: &mut Program, written: &Written) -> Result<Vec<String>, InteropError> {
     let topics: Vec<&String> = written.keys().collect();
     let count: usize = written.values().map(Vec::len).sum();
@@ -83,7 +83,7 @@ fn read_all(reader: &mut Program, written: &Written) -> Result<Vec<String>, Inte
     for (topic, sent) in written {
         let found: Vec<&Record> = found.iter().filter(|record| record.topic == *topic).collect();
         let mut sent: Vec<&Record> = sent.iter().collect();
-        // Stable: within a partition the order is that of sending.
+        // The sort is stable, so records within a partition stay in send order.
         sent.sort_by_key(|record| record.partition);
         if found.len() != sent.len() {
             complaints.push(format!(

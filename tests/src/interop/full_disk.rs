@@ -1,4 +1,4 @@
-//! Idempotent producers go on when the disk was full for a while: each record is stored once and in order.
+//! Checks that idempotent producers continue after the disk was temporarily full, and that each record is stored once and in order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,9 +12,9 @@ use super::restart::{begin, check, produce};
 use crate::fulldisk::{SmallDisk, obstacle};
 use crate::skip::skip;
 
-/// How long producers meet a full disk: less than their patience, and more than the broker's.
+/// How long the disk stays full: shorter than the producers' timeout, and longer than the broker's.
 const FULL_FOR: Duration = Duration::from_secs(6);
-/// They go on for that long before and after.
+/// How long producers run before and after the disk is full.
 const FREE_SPACE_FOR: Duration = Duration::from_secs(2);
 
 /// Has every library produce to a broker on a small disk.

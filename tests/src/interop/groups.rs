@@ -1,5 +1,5 @@
-//! Consumer groups of clients of different kinds: they share partitions while records come, take over from each other, and go on
-//! where another has committed.
+//! Tests consumer groups of mixed clients. They share partitions while records arrive, take over from each other, and resume from each
+//! other's committed offsets.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -14,36 +14,36 @@ use super::program::{Program, Programs};
 use super::records::{Record, numbered, read};
 use super::{Findings, Subject};
 
-/// Members of a group at its largest.
+/// Maximum number of members in a group.
 const MEMBERS: usize = 4;
-/// Records that each client reads before it hands over.
+/// Number of records that each client reads before it hands over.
 const RECORDS_EACH: usize = 7;
-/// Records that are sent at a time while a group shares them.
+/// Number of records sent at a time while a group consumes them.
 const RECORDS_AT_A_TIME: usize = 20;
 
-/// A member more, and all know within this time what they have.
+/// Time limit for all members to have their assignments after one more joins.
 const REBALANCE_AT_MOST: Duration = Duration::from_secs(5);
-/// The very first member waits for others who might come; one that was killed is missed after its session timeout, 6 s; those
-/// that keep what they can need two rounds.
+/// Time limit for slower changes: the first member waits for others to join, a killed member is detected after its 6 s session timeout, and
+/// cooperative assignors need two rounds.
 pub(super) const CHANGE_AT_MOST: Duration = Duration::from_secs(15);
-/// Somebody else's broker may want heartbeats every 5 s, and miss members after 45 s.
+/// Timeout multiplier for an external broker, which may use 5 s heartbeats and a 45 s session timeout.
 const EXTERNAL_TIMEOUT_FACTOR: u32 = 6;
-/// A static member comes back before anybody misses it.
+/// A static member must return within this time, before its session expires.
 const RETURN_AT_MOST: Duration = Duration::from_secs(6);
 
-/// Has clients of all kinds read one after the other, share the partitions of a topic, and come back to what they had.
+/// Has all kinds of clients read in succession, share the partitions of a topic, and regain their previous assignments.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     findings.note(hand_over(programs, broker));
-    // Who spreads partitions in a way of its own cannot be in a group with others.
+    // A client with its own assignor cannot be in a group with other clients.
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
     findings.note(share(programs, broker, "shared".to_owned(), Assignor::Range, &clients));
     findings.note(come_back(programs, broker, "static", Assignor::Range, &clients));
     findings
 }
 
-/// Has clients of one kind share a topic, each keeping what need not move. Clients of several kinds do not agree on how to
-/// spread partitions so, with Kafka neither. With native members they share in ranges, or as the broker says.
+/// Has clients of one kind share a topic with cooperative assignment. Different kinds do not agree on that assignor, even with Kafka.
+/// Groups with native members use range or broker-side assignment.
 pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     for client in programs.libraries() {
@@ -61,7 +61,7 @@ pub fn run_alike(programs: &Programs, broker: &Subject) -> Findings {
     findings
 }
 
-/// One after the other reads a part and commits it.
+/// Has each client in turn read some records and commit its offsets.
 fn hand_over(programs: &Programs, broker: &Subject) -> Result<String, InteropError> {
     let topic = "handed-over";
     let mut running = programs.start_libraries(broker.address())?;
@@ -89,7 +89,7 @@ fn hand_over(programs: &Programs, broker: &Subject) -> Result<String, InteropErr
     Ok(format!("groups: {} clients went on one after the other where the last had committed", running.len()))
 }
 
-/// Members join one after the other while records come, and one is killed. Where the broker assigns, one more says that it goes.
+/// Has members join one by one while records arrive, then kills one. With broker-side assignment, another one also leaves gracefully.
 pub(super) fn share(
     programs: &Programs,
     broker: &Subject,
@@ -101,7 +101,7 @@ pub(super) fn share(
     read_all(programs, broker, topic, assignor, first, |group| grow_and_shrink(group, assignor, clients))
 }
 
-/// Has members come and go while records come. In the end they have read all of them.
+/// Has members join and leave while records arrive, and checks that all records are read.
 pub(super) fn read_all(
     programs: &Programs,
     broker: &Subject,
@@ -134,7 +134,7 @@ fn members<'a>(programs: &'a Programs, broker: &Subject, name: String, assignor:
     group
 }
 
-/// Says what happened when, in words.
+/// Adds and removes members. Returns a description of the changes and their timing.
 fn grow_and_shrink(
     group: &mut Members<'_>,
     assignor: Assignor,
@@ -178,7 +178,7 @@ fn grow_and_shrink(
     Ok(told)
 }
 
-/// Sends numbers until it is over, and says how many.
+/// Sends numbered records until `is_over` is set, and returns their count.
 pub(super) fn send(producer: &mut Program, topic: &str, is_over: &AtomicBool) -> Result<usize, InteropError> {
     let mut sent = 0;
     while !is_over.load(Ordering::Relaxed) {
@@ -191,7 +191,7 @@ pub(super) fn send(producer: &mut Program, topic: &str, is_over: &AtomicBool) ->
     Ok(sent)
 }
 
-/// Static members end and are started again: each has what it had, and the others notice nothing.
+/// Restarts static members. Each must regain its assignment without affecting the others.
 pub(super) fn come_back(
     programs: &Programs,
     broker: &Subject,
@@ -214,7 +214,7 @@ pub(super) fn come_back(
         let before: Vec<_> =
             group.members.iter().map(|member| (member.held.clone(), member.rebalances)).collect();
         if matches!(assignor, Assignor::Broker) {
-            // Nobody takes the place of a member that has not said that it goes, before its session is over.
+            // A member that has not left explicitly cannot be replaced before its session expires.
             group.leave(place)?;
         } else {
             group.kill(place);

@@ -1,5 +1,5 @@
-//! schemathesis reads `/openapi.json` and sends what is described there, and what is not: every answer has to be one that the
-//! description has, and none a fault of the broker.
+//! Runs schemathesis, which reads `/openapi.json` and sends valid and invalid requests. Every response must match the specification, and
+//! none may be a server error.
 
 use std::fs;
 use std::path::Path;
@@ -14,12 +14,12 @@ use super::{Findings, Programs};
 use crate::broker::Broker;
 use crate::http_client::Http;
 
-/// Its settings, beside the clients' programs.
+/// The schemathesis configuration, stored next to the clients' programs.
 const SETTINGS: &str = "http/schemathesis.toml";
-/// The same requests each time.
+/// A fixed seed, so that every run sends the same requests.
 const SEED: &str = "1";
 
-/// Tries every path of a broker of its own.
+/// Tests every path against a dedicated broker.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     let tried = programs.install_more("http", &Package::SCHEMATHESIS).and_then(|is_there| {
@@ -46,7 +46,7 @@ fn try_all(packages: &Path) -> Result<String, InteropError> {
         .arg("--config-file")
         .arg(sources().join(SETTINGS))
         .args(["run", &format!("http://{address}/openapi.json"), "--seed", SEED, "--no-color"])
-        // It remembers failures in the folder that it runs in.
+        // schemathesis stores failures in its working directory.
         .current_dir(directory.path())
         .output()
         .map_err(InteropError::io("starting schemathesis"))?;
@@ -64,7 +64,7 @@ fn try_all(packages: &Path) -> Result<String, InteropError> {
     Ok(format!("http: every answer was as /openapi.json says; test cases: {cases}"))
 }
 
-/// A topic with records and a group that reads it.
+/// Creates a topic with records and a group that reads it.
 fn prepare(http: &Http) -> Result<(), InteropError> {
     let requests = [
         ("/v1/topics", json!({ "name": "orders", "partitions": 3 })),

@@ -1,4 +1,4 @@
-//! Installs clients from their ordinary registries into a folder that later runs find again.
+//! Installs clients from their usual registries into a cache folder that later runs reuse.
 
 use std::env;
 use std::fs::{self, File};
@@ -8,24 +8,24 @@ use std::process::Command;
 
 use super::error::InteropError;
 
-/// Something that is installed as a whole.
+/// A unit of installation.
 #[derive(Debug)]
 pub(super) struct Package {
     /// Its folder.
     pub(super) name: &'static str,
-    /// A file in its folder without which it is not there.
+    /// A file in its folder that must exist for it to count as installed.
     has: &'static str,
-    /// Files of `tests/interop/` that say what it consists of: it is installed again when one changes.
+    /// The files in `tests/interop/` that define the package. It is reinstalled when one changes.
     made_of: &'static [&'static str],
-    /// Shell commands that install it into the folder in which they run; `$sources` is `tests/interop`, `$packages` has all
+    /// Shell commands that install the package into their working directory. `$sources` is `tests/interop`, and `$packages` contains all
     /// packages.
     script: &'static str,
 }
 
-/// Where axe-core is in its folder.
+/// Path of the axe-core script within its package folder.
 const AXE_SCRIPT: &str = "node_modules/axe-core/axe.min.js";
 
-/// Tells by which files a package was installed. There only when all went well.
+/// Marker file that records which files a package was installed from. It is written only on success.
 const INSTALLED: &str = "installed";
 
 impl Package {
@@ -35,7 +35,7 @@ impl Package {
         made_of: &["python/requirements.txt"],
         script: "python3 -m venv . && bin/pip install --quiet --requirement \"$sources/python/requirements.txt\"",
     };
-    /// Tries what speaks HTTP by its description.
+    /// Tests an HTTP API against its OpenAPI description.
     pub(super) const SCHEMATHESIS: Self = Self {
         name: "schemathesis",
         has: "bin/schemathesis",
@@ -66,7 +66,7 @@ impl Package {
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-copier/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/copier\" ./franz-go-copier",
     };
-    /// It brings librdkafka built; linking it takes a C compiler.
+    /// Includes a prebuilt librdkafka. Linking it needs a C compiler.
     pub(super) const CONFLUENT_GO: Self = Self {
         name: "confluent-go",
         has: "client",
@@ -78,7 +78,7 @@ impl Package {
         name: "kafka-4.3.1",
         has: "lib",
         made_of: &["../../bench/peers/kafka.sh"],
-        // It makes the folder anew, and Maven does not start in one that is gone.
+        // The script recreates the folder, and Maven does not start in a deleted directory.
         script: "cd .. && RINGMAIN_BENCH_CACHE=$packages \"$sources/../../bench/peers/kafka.sh\" install",
     };
     pub(super) const JAVA: Self = Self {
@@ -87,7 +87,7 @@ impl Package {
         made_of: &["java/Client.java"],
         script: "javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/Client.java\"",
     };
-    /// What stands on Kafka's client, with a program of ours.
+    /// Frameworks built on Kafka's client, with a test program of ours.
     pub(super) const FRAMEWORKS: Self = Self {
         name: "frameworks",
         has: "WordCount.class",
@@ -116,7 +116,7 @@ impl Package {
                 -Dmdep.stripVersion -DoutputDirectory=\"$PWD\"
             javac -cp \"$packages/kafka-4.3.1/lib/*\" -d . \"$sources/java/agent/Order.java\"",
     };
-    /// The part of the OpenTelemetry Collector that takes spans. Without optimisation it is built sooner.
+    /// The span receiver of the OpenTelemetry Collector. It is built without optimisation to save time.
     pub(super) const COLLECTOR: Self = Self {
         name: "collector",
         has: "collector",
@@ -132,7 +132,7 @@ impl Package {
             ln -s \"$(command -v kcat)\" kcat",
     };
 
-    /// Installs it into `packages`, unless it is there.
+    /// Installs the package into `packages`, unless it is already installed.
     pub(super) fn install(&self, packages: &Path) -> Result<(), InteropError> {
         let folder = packages.join(self.name);
         let made_of = self.made_of.iter().map(|file| fs::read_to_string(sources().join(file)));
@@ -143,7 +143,7 @@ impl Package {
             folder.join(self.has).exists()
                 && fs::read_to_string(&stamp).is_ok_and(|installed| installed == made_of)
         };
-        // Of several runs one installs, and the others wait.
+        // With concurrent runs, one installs while the others wait.
         let _lock = lock(packages).map_err(InteropError::io("locking the folder for clients"))?;
         if is_there() {
             return Ok(());
@@ -169,10 +169,10 @@ impl Package {
     }
 }
 
-/// The script of axe-core, which finds what keeps people from using a page; installed unless it is there.
+/// Returns the script of axe-core, an accessibility checker, and installs it first if necessary.
 ///
 /// # Errors
-/// When it cannot be had.
+/// Returns an error if it cannot be installed or read.
 pub fn axe() -> Result<String, InteropError> {
     let packages = packages()?;
     Package::AXE.install(&packages)?;
@@ -187,12 +187,12 @@ fn lock(packages: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// The clients' programs.
+/// Returns the directory with the sources of the clients' programs.
 pub(super) fn sources() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("interop")
 }
 
-/// Where packages are kept: where `RINGMAIN_INTEROP_CACHE` says, or with what else the user's programs can have again.
+/// Returns the directory for packages: `RINGMAIN_INTEROP_CACHE` if set, otherwise one in the user's cache directory.
 pub(super) fn packages() -> Result<PathBuf, InteropError> {
     let folder = |variable| env::var_os(variable).filter(|value| !value.is_empty()).map(PathBuf::from);
     folder("RINGMAIN_INTEROP_CACHE")

@@ -1,4 +1,4 @@
-//! Kafka itself, which tells what others have to do.
+//! Runs Apache Kafka as the reference for expected behaviour.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::error::InteropError;
 use super::install::sources;
 
-/// One node of it or three, stopped when dropped.
+/// One or three Kafka nodes, stopped on drop.
 pub(super) struct Kafka<'a> {
     packages: &'a Path,
     folder: TempDir,
@@ -18,8 +18,8 @@ pub(super) struct Kafka<'a> {
 }
 
 impl<'a> Kafka<'a> {
-    /// Starts it with what `settings` adds to its settings, given three addresses: where its clients connect, where it does so itself, and
-    /// one that is free.
+    /// Starts one node with extra settings. `settings` receives three addresses: the client listener, the node's internal listener, and a
+    /// spare one.
     pub(super) fn start(
         packages: &'a Path,
         settings: impl FnOnce([SocketAddr; 3]) -> String,
@@ -52,18 +52,18 @@ impl<'a> Kafka<'a> {
         Err(InteropError::Wrong(format!("Kafka does not start: {problem}")))
     }
 
-    /// Where clients connect.
+    /// Returns the address for clients.
     pub(super) fn address(&self) -> SocketAddr {
         self.addresses()[0]
     }
 
-    /// As `settings` were given them.
+    /// Returns the addresses that were passed to `settings`.
     pub(super) fn addresses(&self) -> [SocketAddr; 3] {
         let mut addresses = self.ports.addresses();
         [(); 3].map(|()| addresses.next().expect("three were reserved"))
     }
 
-    /// The benchmarks start it the same way.
+    /// Returns a command for the script that controls Kafka. The benchmarks use the same script.
     fn script(&self, command: &str) -> Command {
         let mut script = Command::new(sources().join("../../bench/peers/kafka.sh"));
         script.arg(command).arg("--dir").arg(self.folder.path()).env("RINGMAIN_BENCH_CACHE", self.packages);

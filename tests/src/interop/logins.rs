@@ -1,4 +1,4 @@
-//! Clients log in in every way that there is, are refused with a wrong password, and log in again while they work.
+//! Checks that clients authenticate with every mechanism, are rejected with a wrong password, and reauthenticate while they work.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -24,20 +24,20 @@ use crate::crash::place::free_address;
 const MECHANISMS: [&str; 3] = ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"];
 const USER: &str = "ann";
 const PASSWORD: &str = "pencil, =1 \u{e4}";
-/// How long a login counts,
+/// How long an authentication stays valid.
 const LIFETIME_SECONDS: &str = "4";
-/// and how long clients work: over several of those.
+/// How long clients work. It spans several authentication lifetimes.
 const WORK_FOR: Duration = Duration::from_secs(11);
 /// The client whose program runs Kafka's tools.
 const TOOLS: &str = "java";
 
-/// Where a broker wants to know who its clients are, and what they need for that.
+/// The address of a broker that requires authentication, and the files that its clients need.
 struct Guarded {
     folder: TempDir,
     address: SocketAddr,
 }
 
-/// Has every library log in.
+/// Has every library authenticate.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     let Some((guarded, broker)) = findings.take(Guarded::start()) else { return findings };
@@ -60,7 +60,7 @@ pub fn run(programs: &Programs) -> Findings {
 }
 
 impl Guarded {
-    /// Users are made while nobody has to be one.
+    /// Starts the broker. Users are created before authentication is required.
     fn start() -> Result<(Self, Ours), InteropError> {
         let folder = tempfile::tempdir().map_err(InteropError::io("making a folder for certificates"))?;
         let path = |name: &str| folder.path().join(name).to_string_lossy().into_owned();
@@ -88,7 +88,7 @@ impl Guarded {
         json!({"do": "log-in", "mechanism": mechanism, "user": user, "password": password, "ca": self.authority()})
     }
 
-    /// What Kafka's tools are told of the login.
+    /// Writes the authentication settings for Kafka's tools and returns their path.
     fn tool_settings(&self) -> Result<PathBuf, InteropError> {
         let path = self.folder.path().join("client.properties");
         let settings = format!(
@@ -102,7 +102,7 @@ impl Guarded {
     }
 }
 
-/// Runs a command of the command line, which has to go well.
+/// Runs a CLI command, which must succeed.
 pub(super) fn ringmain(arguments: &[&str]) -> Result<(), InteropError> {
     let done = command()?.args(arguments).output().map_err(InteropError::io("running a command"))?;
     if done.status.success() {
@@ -112,12 +112,12 @@ pub(super) fn ringmain(arguments: &[&str]) -> Result<(), InteropError> {
     Err(InteropError::Wrong(format!("ringmain {}: {said}", arguments.join(" "))))
 }
 
-/// One client in every way, and then on for several lifetimes of its login.
+/// Authenticates one client with every mechanism, then keeps it working for several authentication lifetimes.
 fn log_in(programs: &Programs, broker: &Guarded, client: &'static Client) -> Result<String, InteropError> {
     let mut program = programs.start_one(client, broker.address)?;
     let mut sent = 0;
     for mechanism in MECHANISMS {
-        // Failures under one name would add up, and delay each other's refusals.
+        // Use distinct names: failures for one user would accumulate and delay later rejections.
         let unknown = format!("nobody-{}-{mechanism}", client.name);
         for (user, password) in [(USER, "pen"), (&unknown, PASSWORD)] {
             must_be_refused(&mut program, &broker.login(mechanism, user, password))?;
@@ -151,7 +151,7 @@ fn must_be_refused(program: &mut Program, login: &Value) -> Result<(), InteropEr
     }
 }
 
-/// A group reads what somebody sends, for as long as the others work.
+/// Has a group consume from a producer for as long as the other clients work.
 fn read_on(programs: &Programs, broker: SocketAddr) -> Result<String, InteropError> {
     let topic = "read-by-users";
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
@@ -176,7 +176,7 @@ fn read_on(programs: &Programs, broker: SocketAddr) -> Result<String, InteropErr
     Ok(format!("logins: {} members of a group read {sent} records over several lifetimes", clients.len()))
 }
 
-/// `kafka-configs` makes a user, shows and deletes it.
+/// Creates, describes and deletes a user with `kafka-configs`.
 fn administer(programs: &Programs, broker: &Guarded) -> Result<String, InteropError> {
     let Some(client) = programs.libraries().find(|client| client.name == TOOLS) else {
         return Ok(format!("logins: kafka-configs is not tried without {TOOLS}"));

@@ -1,4 +1,4 @@
-//! The members of a consumer group, each a client's program of its own: what they hold and what they have read.
+//! Runs the members of a consumer group as separate client programs, and tracks their assignments and what they have read.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,48 +13,48 @@ use super::program::{Program, Programs};
 use super::records::read;
 use crate::crash::clock::Stopwatch;
 
-/// Partitions of a topic that a group shares.
+/// Number of partitions of a topic that a group shares.
 pub(super) const PARTITIONS: usize = 10;
 
-/// How a group spreads partitions.
+/// A group's partition assignment strategy.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Assignor {
-    /// Everybody gives everything back, and each gets a range.
+    /// Eager: all partitions are revoked, and each member gets a range.
     Range,
-    /// Everybody keeps what is not to move.
+    /// Cooperative: members keep the partitions that do not have to move.
     Cooperative,
-    /// The broker does, with the consumer protocol. Everybody keeps what is not to move.
+    /// The broker assigns, using the consumer protocol. Members keep the partitions that do not have to move.
     Broker,
 }
 
-/// One of them.
+/// A group member.
 #[derive(Debug)]
 pub(super) struct Member {
     program: Program,
     /// Its partitions, in order.
     pub(super) held: Vec<u64>,
-    /// How often the group gave it some.
+    /// Number of assignments that the member has received.
     pub(super) rebalances: u64,
 }
 
-/// A group that shares the topic of its name.
+/// A group that consumes the topic of the same name.
 #[derive(Debug)]
 pub(super) struct Members<'a> {
     programs: &'a Programs,
     broker: SocketAddr,
-    /// The group's name and the topic's.
+    /// The name of both the group and the topic.
     pub(super) name: String,
     pub(super) assignor: Assignor,
-    /// How many times as long as usual everything may take.
+    /// Multiplier for all timeouts.
     pub(super) patience: u32,
-    /// In the order in which they joined.
+    /// The members, in the order in which they joined.
     pub(super) members: Vec<Member>,
     /// The values that they have read, and how often.
     pub(super) read: BTreeMap<String, usize>,
 }
 
 impl Assignor {
-    /// What the programs call it.
+    /// Returns the name that the client programs use for the assignor.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Range => "range",
@@ -65,12 +65,12 @@ impl Assignor {
 }
 
 impl<'a> Members<'a> {
-    /// A group without members. Its topic has to be there.
+    /// Creates an empty group. Its topic must already exist.
     pub(super) fn new(programs: &'a Programs, broker: SocketAddr, name: String, assignor: Assignor) -> Self {
         Self { programs, broker, name, assignor, patience: 1, members: Vec::new(), read: BTreeMap::new() }
     }
 
-    /// Starts a client's program, which joins: at the end, or in the place of the member that was there.
+    /// Starts a client's program and has it join. It is added at the end of the list, or at the index of a previous member.
     pub(super) fn join(
         &mut self,
         place: usize,
@@ -97,7 +97,7 @@ impl<'a> Members<'a> {
         killed
     }
 
-    /// Has a member say that it goes, and ends its program.
+    /// Has a member leave the group, and stops its program.
     pub(super) fn leave(&mut self, place: usize) -> Result<Member, InteropError> {
         let mut left = self.members.remove(place);
         left.program.ask(&json!({"do": "leave", "member": "one"}))?;
@@ -105,7 +105,7 @@ impl<'a> Members<'a> {
         Ok(left)
     }
 
-    /// Has all listen until it is so, and says how long that took.
+    /// Polls all members until the condition holds, and returns how long that took.
     pub(super) fn until(
         &mut self,
         what: &str,
@@ -130,7 +130,7 @@ impl<'a> Members<'a> {
         }
     }
 
-    /// Has all listen for a moment, at the same time: a member that nobody listens for takes no part.
+    /// Polls all members briefly and concurrently. A member that is not polled does not take part in rebalances.
     fn listen(&mut self) -> Result<(), InteropError> {
         let responses: Vec<Result<Value, InteropError>> = thread::scope(|scope| {
             let asked: Vec<_> = self
@@ -153,12 +153,12 @@ impl<'a> Members<'a> {
         Ok(())
     }
 
-    /// Whether every partition has one member, and nobody has two more than another.
+    /// Returns whether every partition has one owner and the members' partition counts differ by at most one.
     pub(super) fn is_even(&self) -> bool {
         is_even(self.held())
     }
 
-    /// The same, and everybody has neighbours only: those with more come first.
+    /// Returns whether the assignment is even and each member has a contiguous range, with the larger ranges first.
     pub(super) fn are_ranges(&self) -> bool {
         are_ranges(self.held())
     }
@@ -169,7 +169,7 @@ impl<'a> Members<'a> {
 }
 
 impl Member {
-    /// Its client's.
+    /// Returns the name of the member's client.
     pub(super) fn name(&self) -> &'static str {
         self.program.client.name
     }
@@ -189,7 +189,7 @@ fn are_ranges(mut held: Vec<&[u64]>) -> bool {
         && held.iter().map(|held| held.len()).eq(even_partition_counts(held.len()).into_iter().rev())
 }
 
-/// How many partitions each has when they are spread evenly, the smallest number first.
+/// Returns the partition count of each member in an even assignment, smallest first.
 fn even_partition_counts(members: usize) -> Vec<usize> {
     (0..members).map(|place| (PARTITIONS + place) / members).collect()
 }

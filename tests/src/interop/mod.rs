@@ -1,5 +1,5 @@
-//! Clients that people use, installed from their registries, against a real broker: Kafka's each as a program of its own that
-//! does as it is told (`tests/interop/`), and one for HTTP that needs nothing but `/openapi.json`.
+//! Tests real third-party clients, installed from their registries, against a real broker. Each Kafka client runs as a separate
+//! command-driven program (`tests/interop/`). The HTTP client needs only `/openapi.json`.
 
 mod administration;
 mod broker;
@@ -48,23 +48,23 @@ pub use self::{
     traces::run as traces, transactions::run as transactions,
 };
 
-/// What a trial found.
+/// The results of a test.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What went well.
+    /// Checks that passed.
     pub facts: Vec<String>,
-    /// What did not.
+    /// Checks that failed.
     pub complaints: Vec<String>,
 }
 
 impl Findings {
-    /// Remembers how a part of the trial went; the next one is tried all the same.
+    /// Records the result of one part of the test. Later parts run even if it failed.
     fn note(&mut self, tried: Result<String, InteropError>) {
         let told = self.take(tried);
         self.facts.extend(told);
     }
 
-    /// What came of it; an error becomes a complaint.
+    /// Returns the value, or records the error as a complaint.
     fn take<T>(&mut self, tried: Result<T, InteropError>) -> Option<T> {
         tried.map_err(|error| self.complaints.push(error.to_string())).ok()
     }

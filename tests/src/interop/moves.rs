@@ -1,5 +1,5 @@
-//! Partitions move among three nodes as among three of Kafka: Java's tools print the same, and its admin client carries a plan out the way
-//! Cruise Control does.
+//! Compares partition reassignment on three nodes with Kafka. The Java tools must print the same output, and the admin client executes a
+//! plan the way Cruise Control does.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -16,11 +16,11 @@ use super::tools::{CLIENT, Step, blank, difference};
 use crate::crash::clock::Stopwatch;
 use crate::failover::{Nodes, WHOLE_WITHIN, wait_for};
 
-/// How long a move may take that nothing holds back.
+/// Time limit for an unthrottled reassignment.
 const DONE_WITHIN: Duration = Duration::from_secs(60);
-/// Ringmain gives a partition back to its first node by itself, but not before so long after a move has begun.
+/// Ringmain moves leadership to the preferred replica automatically, but no sooner than this after a reassignment starts.
 const AUTO_ELECTION_AFTER: Duration = Duration::from_secs(10);
-/// Of the topic that the admin client moves.
+/// Number of records in the topic that the admin client reassigns.
 const RECORDS: usize = 3_000;
 
 const EXECUTE: &str = "kafka-reassign-partitions --execute --reassignment-json-file FILE";
@@ -33,16 +33,16 @@ const ELECT: &str = "kafka-leader-election --election-type preferred --topic t -
 /// Each command that is compared, with what it printed.
 type Transcript = Vec<(String, Vec<String>)>;
 
-/// Java's client at one cluster.
+/// The Java client, connected to one cluster.
 struct Session {
     program: Program,
     broker: SocketAddr,
-    /// What the tools read.
+    /// The input file for the tools.
     file: PathBuf,
     transcript: Transcript,
 }
 
-/// Does the same with three nodes of each, one cluster after the other, and compares.
+/// Runs the same steps on a three-node cluster of each broker in turn, and compares the results.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     let told = compare(programs, &mut findings);
@@ -94,7 +94,7 @@ fn try_cluster(
 
 impl Session {
     fn use_tools(&mut self) -> Result<(), InteropError> {
-        // Where a new topic is, is up to chance: what is compared begins on node 1.
+        // A new topic is placed randomly, so the comparison starts with it on node 1.
         self.prepare("kafka-topics --create --topic t --partitions 1 --replication-factor 3")?;
         self.wait_until(DESCRIBE, "Isr: 1,2,3")?;
         self.plan(&[1])?;
@@ -108,7 +108,7 @@ impl Session {
         self.plan(&[1, 9])?;
         self.compare(EXECUTE)?;
 
-        // At this rate it would take a quarter of an hour.
+        // At this throttle rate the reassignment would take 15 minutes.
         self.plan(&[1, 2, 3])?;
         self.compare(&format!("{EXECUTE} --throttle 10000"))?;
         self.compare_when(DESCRIBE, "Adding Replicas: 2,3")?;
@@ -123,7 +123,7 @@ impl Session {
         self.wait_until(DESCRIBE, "Isr: 1,2,3")?;
         let mut elected = self.print(ELECT)?;
         if since_move.elapsed() >= AUTO_ELECTION_AFTER {
-            // On a slow machine there may have been nothing left to do.
+            // On a slow machine the preferred leader may already have been elected.
             let done = "Successfully completed leader election (PREFERRED)";
             for line in &mut elected {
                 *line = line.replace("Valid replica already elected", done);
@@ -161,7 +161,7 @@ impl Session {
 
     fn print(&mut self, line: &str) -> Result<Vec<String>, InteropError> {
         let printed = Step::of(line).run(&mut self.program, self.broker, &self.file)?;
-        // This tool prints where an error came up among its output.
+        // This tool prints stack traces in its regular output.
         let printed = printed.iter().filter(|line| !line.starts_with("\tat "));
         Ok(printed.map(|line| with_sorted_isr(&blank(line, "\"log_dirs\":[\"/", ']'))).collect())
     }
@@ -181,7 +181,7 @@ impl Session {
         Ok(())
     }
 
-    /// Of a command that is repeated until it prints these words, the last time is compared.
+    /// Repeats a command until it prints `words`, and compares only the last output.
     fn compare_when(&mut self, line: &str, words: &str) -> Result<(), InteropError> {
         let printed = self.wait_until(line, words)?;
         self.transcript.push((line.to_owned(), printed));
@@ -201,7 +201,7 @@ impl Session {
     }
 }
 
-/// Kafka lists copies in sync in the order in which they caught up.
+/// Sorts the ISR in a line, because Kafka lists replicas in the order in which they caught up.
 fn with_sorted_isr(line: &str) -> String {
     let sort = |field: &str| {
         let Some(nodes) = field.strip_prefix("Isr: ") else { return field.to_owned() };

@@ -1,4 +1,4 @@
-//! Members of the native client in one group with a Kafka client: it joins them, stays alone, is joined by others, and leaves.
+//! Tests a group with both native members and a Kafka client. The Kafka client joins them, is left alone, is joined by others, and leaves.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,16 +17,16 @@ use super::groups::CHANGE_AT_MOST;
 use super::members::{Assignor, Members, PARTITIONS};
 use super::program::Programs;
 
-/// What the native members have.
+/// The state of the native members.
 #[derive(Default)]
 struct Natives {
-    /// Their partitions, by their numbers.
+    /// The assigned partitions, by member number.
     held: BTreeMap<usize, Vec<u64>>,
     read: usize,
     sent: usize,
 }
 
-/// Records keep coming through all of that, and each is read once.
+/// Runs the scenario while records keep arriving. Each record must be read once.
 pub(super) fn run(
     programs: &Programs,
     broker: &super::broker::Ours,
@@ -50,7 +50,7 @@ pub(super) fn run(
                 usize::from(producer.post(&name, &ProduceRecord::new(&value).partition(partition)).is_ok());
             let held = natives.held.values().chain(others.members.iter().map(|member| &member.held));
             let held: Vec<&[u64]> = held.map(Vec::as_slice).collect();
-            // Without Kafka's members nothing else waits.
+            // Without Kafka members, nothing else in this loop blocks.
             thread::park_timeout(Duration::from_millis(5));
             held.len() == members && super::members::is_even(held)
         })

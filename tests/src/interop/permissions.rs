@@ -1,4 +1,4 @@
-//! What a Kafka says to clients with and without each permission. A unit test holds ours against the same answers.
+//! Collects Kafka's responses to clients with and without each ACL. A unit test compares Ringmain with the same responses.
 
 use std::io;
 use std::net::{SocketAddr, TcpStream};
@@ -18,7 +18,7 @@ use super::raw::exchange_on;
 #[path = "../../../src/node/kafka/needs/acl_matrix.rs"]
 mod questions;
 
-/// Somebody who has not logged in, and one who may do everything.
+/// An unauthenticated connection and a superuser connection.
 struct Clients {
     anybody: TcpStream,
     admin: TcpStream,
@@ -31,7 +31,7 @@ impl questions::Broker for Clients {
     }
 }
 
-/// Asks a Kafka of its own everything that there is to ask.
+/// Sends all of the requests to a dedicated Kafka broker.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     let asked = programs
@@ -69,7 +69,7 @@ fn log_in(mut connection: TcpStream) -> io::Result<TcpStream> {
     Ok(connection)
 }
 
-/// Permissions hold for whoever connects to the first address. The node itself logs in.
+/// Returns Kafka's settings. ACLs apply to clients of the first address. The node itself authenticates.
 fn settings([anybody, controller, admin]: [SocketAddr; 3]) -> String {
     let login = "org.apache.kafka.common.security.plain.PlainLoginModule required \
                  username=\"admin\" password=\"secret\" user_admin=\"secret\";";

@@ -1,4 +1,4 @@
-//! Somebody else's program: lines go in, lines come out, and it ends when it is told to.
+//! Runs a third-party program with line-based input and output, and stops it on request.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
@@ -13,21 +13,21 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::error::InteropError;
 use crate::crash::clock::Stopwatch;
 
-/// A program that runs. Killed when dropped.
+/// A running program. It is killed on drop.
 #[derive(Debug)]
 pub(super) struct Process {
     name: &'static str,
     process: Child,
     /// None once it is closed.
     input: Option<ChildStdin>,
-    /// What it prints; closes when it ends.
+    /// The lines that it prints. The channel closes when it exits.
     lines: Receiver<String>,
-    /// Where it logs.
+    /// The path of its log.
     log: PathBuf,
 }
 
 impl Process {
-    /// Starts it. What it writes to standard error is added to a log of its name in `logs`.
+    /// Starts the program. Its standard error is appended to a log in `logs` that is named after it.
     pub(super) fn start(
         name: &'static str,
         command: &mut Command,
@@ -50,17 +50,17 @@ impl Process {
         Ok(Self { name, process, input, lines, log })
     }
 
-    /// Gives it a line. Whether it takes it shows in what it says next.
+    /// Writes a line to the program. Write errors are ignored; they show in its next output.
     pub(super) fn say(&mut self, line: &str) {
         let _ = self.input.as_mut().map(|input| writeln!(input, "{line}"));
     }
 
-    /// The next line that it prints; none if it is silent for that long, or has ended.
+    /// Returns the next line of output, or `None` if there is none within `limit` or the program has exited.
     pub(super) fn hear(&self, limit: Duration) -> Option<String> {
         self.lines.recv_timeout(limit).ok()
     }
 
-    /// Waits for a line that has `text` in it.
+    /// Waits for a line that contains `text`.
     pub(super) fn hear_of(&self, text: &str, limit: Duration) -> Result<(), InteropError> {
         let since = Stopwatch::start();
         while let Some(line) = since.left_of(limit).and_then(|left| self.hear(left)) {
@@ -71,21 +71,21 @@ impl Process {
         Err(self.problem(&format!("does not say {text:?} within {limit:?}")))
     }
 
-    /// Closes its input and waits until it ends by itself, as it should.
+    /// Closes the program's input and waits for it to exit cleanly.
     pub(super) fn end(mut self, limit: Duration) -> Result<(), InteropError> {
         drop(self.input.take());
         let status = self.wait(limit)?;
         if status.success() { Ok(()) } else { Err(self.problem(&format!("ended with {status}"))) }
     }
 
-    /// Asks it to end with SIGTERM, and waits until it has.
+    /// Sends SIGTERM and waits for the program to exit.
     pub(super) fn terminate(mut self, limit: Duration) -> Result<(), InteropError> {
         kill_process(Pid::from_child(&self.process), Signal::TERM)
             .map_err(|error| InteropError::Io { during: "stopping a client", error: error.into() })?;
         self.wait(limit).map(drop)
     }
 
-    /// Its standard output closes when it ends.
+    /// Waits for the program to exit, which closes its standard output.
     fn wait(&mut self, limit: Duration) -> Result<ExitStatus, InteropError> {
         let since = Stopwatch::start();
         while let Some(left) = since.left_of(limit) {
@@ -96,19 +96,19 @@ impl Process {
         Err(self.problem(&format!("does not end within {limit:?}")))
     }
 
-    /// How it has ended, if it has.
+    /// Returns the exit status if the program has exited.
     pub(super) fn ended(&mut self) -> Option<ExitStatus> {
         self.process.try_wait().ok().flatten()
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills the program with SIGKILL.
     pub(super) fn kill(&mut self) {
-        // Gone already, unless a run ends early; then there is nobody to tell.
+        // The program has already exited unless a run ends early, and then errors cannot be reported.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }
 
-    /// What it did, and where more is to be read.
+    /// Returns an error with `problem` and the path of the program's log.
     pub(super) fn problem(&self, problem: &str) -> InteropError {
         InteropError::client(self.name, format!("{problem}; its log is {}", self.log.display()))
     }

@@ -1,4 +1,4 @@
-//! Running clients: commands go in, answers come out, a JSON object a line.
+//! Drives client programs with commands and reads their responses, one JSON object per line.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::install::{self, Package};
 use super::process::Process;
 use crate::skip::skip;
 
-/// Longest silence. Programs give up by themselves before that, and say so.
+/// Time limit for a response. The programs time out earlier themselves and report that.
 const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A client's program. Killed when dropped.
@@ -22,21 +22,21 @@ pub(super) struct Program {
     process: Process,
 }
 
-/// Every client that is to be tried and could be installed.
+/// All selected clients that could be installed.
 #[derive(Clone, Debug)]
 pub struct Programs {
     pub(super) packages: PathBuf,
     pub(super) logs: PathBuf,
     clients: Vec<&'static Client>,
-    /// What each is told first, where it has to log in.
+    /// The first command sent to each program if it has to authenticate.
     login: Option<Value>,
 }
 
 impl Programs {
-    /// Installs `clients`, as far as they are not. Those that this machine cannot have are told as skipped.
+    /// Installs any of `clients` that are missing. Clients that are unavailable on this machine are reported as skipped.
     ///
     /// # Errors
-    /// When there is no place to install them.
+    /// Returns an error if there is no directory to install them in.
     pub fn install(
         clients: impl IntoIterator<Item = &'static Client>,
         logs: &Path,
@@ -53,7 +53,7 @@ impl Programs {
         Ok(programs)
     }
 
-    /// Installs more for a trial, unless it is there. False where this machine cannot have it, which is told as skipped.
+    /// Installs an extra package for a test if it is missing. If it is unavailable on this machine, reports a skip and returns false.
     pub(super) fn install_more(&self, trial: &str, package: &Package) -> Result<bool, InteropError> {
         match package.install(&self.packages) {
             Ok(()) => Ok(true),
@@ -65,17 +65,17 @@ impl Programs {
         }
     }
 
-    /// The same, and each logs in as this command says.
+    /// Returns a clone whose programs authenticate with the `login` command.
     pub(super) fn with_login(&self, login: Value) -> Self {
         Self { login: Some(login), ..self.clone() }
     }
 
-    /// Starts each of them.
+    /// Starts the program of each client.
     pub(super) fn start(&self, broker: SocketAddr) -> Result<Vec<Program>, InteropError> {
         self.clients.iter().map(|client| self.start_one(client, broker)).collect()
     }
 
-    /// Those that are libraries: the others know no groups.
+    /// Returns the clients that are libraries. The others do not support groups.
     pub(super) fn libraries(&self) -> impl Iterator<Item = &'static Client> {
         self.clients.iter().copied().filter(|client| client.is_library)
     }
@@ -85,7 +85,7 @@ impl Programs {
         self.libraries().map(|client| self.start_one(client, broker)).collect()
     }
 
-    /// Starts one; of several brokers, there is a comma between two.
+    /// Starts one client's program. Multiple broker addresses are separated by commas.
     pub(super) fn start_one(
         &self,
         client: &'static Client,
@@ -102,7 +102,7 @@ impl Programs {
 }
 
 impl Program {
-    /// Has it do something.
+    /// Sends a command and returns the response.
     pub(super) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
         let name = self.client.name;
         self.process.say(&command.to_string());
@@ -120,7 +120,7 @@ impl Program {
         }
     }
 
-    /// Ends it with SIGKILL.
+    /// Kills the program with SIGKILL.
     pub(super) fn kill(&mut self) {
         self.process.kill();
     }

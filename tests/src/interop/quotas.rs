@@ -1,4 +1,4 @@
-//! Clients with quotas take their time, whichever shards their connections have, and lose nothing.
+//! Checks that clients with quotas are throttled, whichever shards own their connections, and lose no records.
 
 use std::thread;
 
@@ -14,17 +14,17 @@ use super::program::{Program, Programs};
 use super::records::{PARTITIONS, Record, read};
 use crate::crash::clock::{Stopwatch, now_ms};
 
-/// What each client id may produce in a second, and consume.
+/// The produce and consume quota of each client id.
 const BYTES_A_SECOND: u32 = 400_000;
-/// Programs that share it.
+/// Number of programs that share one quota.
 const SHARING: u32 = 2;
-/// Each sends so often,
+/// Number of times that each program sends.
 const ROUNDS: u32 = 30;
-/// so many records,
+/// Number of records per round.
 const RECORDS: u32 = 10;
-/// of this size.
+/// Size of each record.
 const RECORD_BYTES: u32 = 10_000;
-/// Seconds of a quota that are had without waiting: the first one, and the last request of each program, which is one at most.
+/// Seconds' worth of quota that is not throttled: the first second, and each program's last request, which is worth at most one second.
 const SECONDS_FREE: u32 = 1 + SHARING;
 
 /// Has every library produce and consume above its quota.
@@ -63,7 +63,7 @@ fn start() -> Result<Ours, InteropError> {
     Ok(broker)
 }
 
-/// Programs of one client write a topic each, and read it.
+/// Has several programs of one client each write a topic and read it back.
 fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
     let name = sharing[0].client.name;
     for (place, program) in sharing.iter_mut().enumerate() {
@@ -81,7 +81,7 @@ fn exceed(sharing: &mut [Program]) -> Result<String, InteropError> {
     Ok(format!("quotas: {name} {words}"))
 }
 
-/// How many seconds it takes until all have done that with their topics.
+/// Runs an operation on all programs and their topics, and returns the seconds until all have finished.
 fn together(
     sharing: &mut [Program],
     work: fn(&mut Program, &str) -> Result<(), InteropError>,

@@ -1,4 +1,4 @@
-//! Asks the broker itself what it has stored: through our own codec, past every client.
+//! Queries the broker's stored data directly with our own codec, bypassing all clients.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -11,19 +11,19 @@ use ringmain_wire::kafka::{Records, Request, Response};
 
 use super::error::InteropError;
 
-/// The last version that names topics.
+/// The last version that identifies topics by name.
 const FETCH_VERSION: i16 = 12;
-/// The last version that looks for one group.
+/// The last version that looks up a single group.
 const COORDINATOR_VERSION: i16 = 3;
 const BYTES_MAX: i32 = 8 << 20;
 
-/// The codecs of the batches in a partition, from its beginning.
+/// Returns the codecs of a partition's batches, from its beginning.
 pub(super) fn codecs(broker: SocketAddr, topic: &str, partition: i32) -> Result<Vec<Codec>, InteropError> {
     let batches = batches(broker, topic, partition, 0)?;
     Ok(batches.iter().filter_map(|header| header.codec().ok()).collect())
 }
 
-/// How many records a partition has.
+/// Returns the number of records in a partition.
 pub(super) fn count(broker: SocketAddr, topic: &str, partition: i32) -> Result<u32, InteropError> {
     let (mut records, mut from) = (0, 0);
     loop {
@@ -34,7 +34,7 @@ pub(super) fn count(broker: SocketAddr, topic: &str, partition: i32) -> Result<u
     }
 }
 
-/// The batches that a fetch gives from an offset on.
+/// Returns the batches of one fetch from the given offset.
 fn batches(
     broker: SocketAddr,
     topic: &str,
@@ -57,11 +57,11 @@ fn batches(
     let Some(Records::Within(records)) = partition.map(|partition| partition.records) else {
         return Err(InteropError::client("raw", format!("fetched no partition: {response:?}")));
     };
-    // The last one may be cut.
+    // The last batch may be truncated.
     Ok(Batches::new(records).map_while(Result::ok).map(|(header, _)| header).collect())
 }
 
-/// The node that coordinates a group, if one does. The first of the brokers is asked.
+/// Asks the first of `brokers` for a group's coordinator. Returns `None` if there is none.
 pub(super) fn coordinator(brokers: &str, group: &str) -> Result<Option<usize>, InteropError> {
     let first = brokers.split(',').next().and_then(|first| first.parse().ok());
     let Some(first) = first else { return Err(InteropError::Wrong(format!("no address: {brokers}"))) };
@@ -73,14 +73,14 @@ pub(super) fn coordinator(brokers: &str, group: &str) -> Result<Option<usize>, I
     Ok(usize::try_from(response.node_id).ok())
 }
 
-/// Sends a request, and gives the answer without its size.
+/// Sends a request and returns the response without its size prefix.
 pub(crate) fn exchange(broker: SocketAddr, request: &[u8]) -> io::Result<Vec<u8>> {
     let mut connection = TcpStream::connect(broker)?;
     connection.set_read_timeout(Some(Duration::from_secs(10)))?;
     exchange_on(&mut connection, request)
 }
 
-/// The same on a connection that stays.
+/// Sends a request on an existing connection and returns the response without its size prefix.
 pub(super) fn exchange_on(connection: &mut TcpStream, request: &[u8]) -> io::Result<Vec<u8>> {
     connection.write_all(request)?;
     let mut size = [0; 4];

@@ -1,4 +1,4 @@
-//! Records that clients send and read, as their programs write them.
+//! The records that clients send and read, in the format that their programs use.
 
 use core::ops::Range;
 
@@ -12,7 +12,7 @@ use super::error::InteropError;
 use crate::crash::clock::now_ms;
 use crate::fuzz::dice::Dice;
 
-/// Partitions of the topics that are written to.
+/// Number of partitions of the topics that are written to.
 pub(super) const PARTITIONS: u32 = 3;
 
 /// A record. Keys and values are base64 or null; comparing those is comparing the bytes.
@@ -29,7 +29,7 @@ pub(super) struct Record {
     pub(super) timestamp: Option<i64>,
 }
 
-/// What every client sends: whatever a record can be, as far as the client can. Times begin at `time_ms`.
+/// Returns every kind of record that `client` can send. Timestamps start at `time_ms`.
 pub(super) fn samples(client: &Client, time_ms: i64) -> Vec<Record> {
     let all: Vec<u8> = (0..=u8::MAX).collect();
     let mut dice = Dice::new(1, 0);
@@ -76,11 +76,11 @@ pub(super) fn samples(client: &Client, time_ms: i64) -> Vec<Record> {
     samples.into_iter().filter(is_sent).enumerate().map(record).collect()
 }
 
-/// Records whose values are these numbers, in turn for each partition.
+/// Returns records with `numbers` as their values, assigned to the partitions round-robin.
 pub(super) fn numbered(numbers: Range<usize>, partitions: usize) -> Vec<Record> {
     let record = |number: usize| Record {
         partition: (number % partitions) as u32,
-        // Eight digits are base64, too.
+        // Eight digits are also valid base64.
         value: Some(format!("{number:08}")),
         timestamp: Some(now_ms()),
         ..Record::default()
@@ -88,14 +88,14 @@ pub(super) fn numbered(numbers: Range<usize>, partitions: usize) -> Vec<Record> 
     numbers.map(record).collect()
 }
 
-/// The records of an answer.
+/// Parses the records in a response.
 pub(super) fn read(response: &Value) -> Result<Vec<Record>, InteropError> {
     serde_json::from_value(response["records"].clone())
         .map_err(|error| InteropError::Wrong(format!("an answer without records: {error}")))
 }
 
 impl Record {
-    /// In which field it differs from what was sent.
+    /// Describes the field in which this record differs from `sent`, if any.
     pub(super) fn difference(&self, sent: &Self) -> Option<String> {
         let told = |name: &str, read: &dyn core::fmt::Debug, sent: &dyn core::fmt::Debug| {
             let short =

@@ -1,4 +1,5 @@
-//! Idempotent producers go on while their topic is deleted and made anew: what they were told is stored is there, once and in order.
+//! Checks that idempotent producers continue while their topic is deleted and recreated. Acknowledged records must be stored once and in
+//! order.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -12,22 +13,22 @@ use super::records::{numbered, read};
 use super::restart::{RECORDS_AT_A_TIME, produce, send, topic};
 use super::{Findings, Subject};
 
-/// How often each topic is made anew.
+/// Number of times that each topic is recreated.
 const TIMES: usize = 5;
-/// How long it lives each time.
+/// How long the topic exists each time.
 const LIFE: Duration = Duration::from_millis(700);
 
-/// Has every library produce to a topic that another program deletes and makes again.
+/// Has every library produce to a topic that another program deletes and recreates.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
-    // Whoever asks for a topic while there is none must not make it.
+    // A request for the topic while it is deleted must not create it.
     let started = Subject::start_with(&["--auto-create-topics", "false"]).and_then(|subject| {
         let clients = || programs.libraries().filter(|client| client.survives_topic_recreation);
         let start = |client| programs.start_one(client, subject.address());
         let mut producers = clients().map(start).collect::<Result<Vec<_>, _>>()?;
         let mut others = clients().map(start).collect::<Result<Vec<_>, _>>()?;
         others.iter_mut().try_for_each(make)?;
-        // Their first records, so that all are at it when the first topic goes.
+        // Send the first records, so that all producers are active before the first deletion.
         producers.iter_mut().try_for_each(|producer| send(producer, 0..RECORDS_AT_A_TIME))?;
         Ok((subject, producers, others))
     });
@@ -56,7 +57,7 @@ pub fn run(programs: &Programs) -> Findings {
     findings
 }
 
-/// What was sent before the last deletion is gone, and nothing behind that. A last record shows that no copy lies behind the others.
+/// Checks that only records sent before the last deletion are missing. A final record shows that no duplicate follows the others.
 fn check(program: &mut Program, sent: usize) -> Result<String, InteropError> {
     let (name, topic) = (program.client.name, topic(program.client.name));
     send(program, sent..sent + 1)?;

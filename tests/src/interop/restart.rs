@@ -1,4 +1,5 @@
-//! Producers and groups go on while the broker is killed and comes back: each record is stored once and in order, and read.
+//! Checks that producers and groups continue while the broker is killed and restarted. Each record must be stored once and in order, and be
+//! read.
 
 use core::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,16 +17,16 @@ use super::program::{Program, Programs};
 use super::records::{numbered, read};
 use super::{Findings, Subject};
 
-/// Records that are sent at a time.
+/// Number of records sent at a time.
 pub(super) const RECORDS_AT_A_TIME: usize = 20;
-/// How long the broker lives between two kills.
+/// How long the broker runs between two kills.
 const LIFE: Duration = Duration::from_millis(1500);
 
-/// Has every library produce while the broker is killed so many times.
+/// Has every library produce while the broker is killed `kills` times.
 pub fn run(programs: &Programs, broker: &mut Subject, kills: usize) -> Findings {
     let mut findings = Findings::default();
     let started = programs.start_libraries(broker.address()).and_then(|mut running| {
-        // Their first records, so that all are at it when the first kill comes.
+        // Send the first records, so that all producers are active before the first kill.
         running.iter_mut().try_for_each(begin)?;
         Ok(running)
     });
@@ -60,7 +61,7 @@ pub fn run(programs: &Programs, broker: &mut Subject, kills: usize) -> Findings 
     findings
 }
 
-/// A group whose members read while records come and the broker is killed.
+/// Has a group consume while records arrive and the broker is killed.
 fn read_on(programs: &Programs, broker: &mut Ours, kills: usize) -> Result<String, InteropError> {
     let topic = "read-on";
     let clients: Vec<&Client> = programs.libraries().filter(|client| !client.has_own_assignor).collect();
@@ -102,7 +103,7 @@ pub(super) fn begin(program: &mut Program) -> Result<(), InteropError> {
     send(program, 0..RECORDS_AT_A_TIME)
 }
 
-/// Sends numbers until it is over, and says how many there are.
+/// Sends numbered records until `is_over` is set, and returns the total count.
 pub(super) fn produce(program: &mut Program, is_over: &AtomicBool) -> Result<usize, InteropError> {
     let mut sent = RECORDS_AT_A_TIME;
     while !is_over.load(Ordering::Relaxed) {
@@ -120,7 +121,7 @@ pub(super) fn send(program: &mut Program, numbers: Range<usize>) -> Result<(), I
         .map(drop)
 }
 
-/// Everything is there, once and in order. A last record shows that no copy lies behind the others.
+/// Checks that every record is stored once and in order. A final record shows that no duplicate follows the others.
 pub(super) fn check(program: &mut Program, sent: usize) -> Result<(), InteropError> {
     let topic = topic(program.client.name);
     send(program, sent..sent + 1)?;
@@ -136,7 +137,7 @@ pub(super) fn check(program: &mut Program, sent: usize) -> Result<(), InteropErr
     }
 }
 
-/// The topic to which a client sends.
+/// Returns the topic to which a client sends.
 pub(super) fn topic(client: &str) -> String {
     format!("numbers-{client}")
 }

@@ -1,4 +1,4 @@
-//! Kafka Streams counts words in a state store: it runs, stops, goes on, and finds its counts again without its files.
+//! Tests a Kafka Streams word count with a state store. It runs, stops, resumes, and restores its counts after losing its local files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,11 +19,11 @@ use super::{Findings, Subject};
 use crate::crash::clock::now_ms;
 
 const LINES: &[&str] = &["to be or not to be", "to see or not to see", "be", "see what is to be"];
-/// A virtual machine starts, the group notices that the last run has gone, and topics are made.
+/// Allows for JVM startup, the group noticing that the previous instance is gone, and topic creation.
 const RUNNING_AT_MOST: Duration = Duration::from_secs(60);
 const ENDED_AT_MOST: Duration = Duration::from_secs(40);
 
-/// Has Kafka Streams count words three times, where it stopped before.
+/// Runs the word count three times, each time resuming where it stopped.
 pub fn run(programs: &Programs, broker: &Subject) -> Findings {
     let mut findings = Findings::default();
     let counted = programs.install_more("streams", &Package::FRAMEWORKS).and_then(|is_there| {
@@ -43,7 +43,7 @@ fn count(programs: &Programs, broker: &Subject) -> Result<String, InteropError> 
     let mut words = BTreeMap::new();
     for round in 0..3 {
         if round == 2 {
-            // All that is left of it is the changelog on the broker.
+            // Leave only the changelog on the broker.
             fs::remove_dir_all(state.path()).map_err(InteropError::io("removing the state"))?;
             fs::create_dir(state.path()).map_err(InteropError::io("making a folder for the state"))?;
         }
@@ -78,7 +78,7 @@ fn send_lines(program: &mut Program) -> Result<(), InteropError> {
     program.ask(&produce).map(drop)
 }
 
-/// Each word was counted from one up to its number, and never twice the same.
+/// Checks that each word's count rose from one to its total without repeating a value.
 fn check(program: &mut Program, words: &BTreeMap<String, usize>) -> Result<(), InteropError> {
     let count: usize = words.values().sum();
     let records = read(&program.ask(&json!({"do": "read", "topics": ["words"], "count": count}))?)?;

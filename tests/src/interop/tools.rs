@@ -1,4 +1,4 @@
-//! Java's own tools print the same with Ringmain as with Kafka, but for what names a run: ids, times, ports and folders.
+//! Checks that Kafka's Java tools print the same with Ringmain as with Kafka, apart from run-specific ids, times, ports and folders.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -14,8 +14,8 @@ use super::members::{Assignor, Members, PARTITIONS};
 use super::program::{Program, Programs};
 use super::{Findings, Subject};
 
-/// What is run with both. A line is a tool and its arguments, and behind `<` the lines that it reads. In front may stand `~`, where
-/// numbers are measured, or `%`, where lines come in any order.
+/// The script that is run against both brokers. Each line has a tool and its arguments, and after `<` its input lines. The prefix `~` marks
+/// output with measured numbers, and `%` output whose lines may be in any order.
 const SCRIPT: &str = include_str!("../../interop/tools.txt");
 
 /// The tools by the names of their scripts.
@@ -36,11 +36,11 @@ const TOOLS: &[(&str, &str)] = &[
 
 /// The client whose program runs them.
 pub(super) const CLIENT: &str = "java";
-/// What the script deletes records by.
+/// The offsets file with which the script deletes records.
 const DELETED: &str = r#"{"partitions": [{"topic":"orders","partition":0,"offset":1}, {"topic":"table","partition":0,"offset":1}]}"#;
-/// The first member of a group waits for others who might come.
+/// The first member of a group waits for others to join.
 const JOINED_WITHIN: Duration = Duration::from_secs(30);
-/// Lines of a difference that are told.
+/// Number of differing lines that are reported.
 const DIFF_LINES_REPORTED: usize = 4;
 
 /// A line of the script.
@@ -51,7 +51,7 @@ pub(super) struct Step<'a> {
     line: &'a str,
 }
 
-/// Has the tools do the same with a Ringmain and a Kafka of its own, and compares what they print.
+/// Runs the script against a dedicated Ringmain and a dedicated Kafka, and compares the output.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     let actual = compare(programs, &mut findings);
@@ -81,7 +81,7 @@ fn compare(programs: &Programs, findings: &mut Findings) -> Result<String, Inter
     Ok(format!("tools: {same} of {} commands print the same as with Kafka", steps().count()))
 }
 
-/// What each line of the script prints, without what names the run.
+/// Returns the output of each line of the script, without run-specific details.
 fn run_script(programs: &Programs, broker: SocketAddr) -> Result<Vec<Vec<String>>, InteropError> {
     let client = programs.libraries().find(|client| client.name == CLIENT).expect("it was looked for");
     let folder = tempfile::tempdir().map_err(InteropError::io("making a folder for a tool"))?;
@@ -107,7 +107,7 @@ impl<'a> Step<'a> {
         Self { is_measured: marks.contains('~'), has_order: !marks.contains('%'), line: command }
     }
 
-    /// What it prints, and its exit code. The word `FILE` stands for `file`.
+    /// Runs the step and returns its output and exit code. The word `FILE` is replaced by `file`.
     pub(super) fn run(
         self,
         program: &mut Program,
@@ -132,7 +132,7 @@ impl<'a> Step<'a> {
         let text = |field: &str| response[field].as_str().unwrap_or_default().replace(broker, "BROKER");
         let output = text("output");
         let errors = text("errors");
-        // Where in a tool an error came up is no matter.
+        // Ignore stack traces.
         let errors = errors.lines().filter(|line| !line.starts_with("\tat "));
         let actual = output.lines().chain(errors).map(|line| self.without_names(line));
         let mut lines: Vec<String> = actual.collect();
@@ -143,11 +143,11 @@ impl<'a> Step<'a> {
         lines
     }
 
-    /// The line without what names this run.
+    /// Returns the line without run-specific details.
     fn without_names(self, line: &str) -> String {
         let line = blank(line, "TopicId: ", '\t');
         let line = blank(&line, "\"logDir\":\"", '"');
-        // The Kafka beside it was started so that its files go at once.
+        // The reference Kafka is configured to delete files immediately.
         let line = line.replace(",file.delete.delay.ms=0", "");
         let line = without_uuids(&line);
         if !self.is_measured {
@@ -161,13 +161,13 @@ impl<'a> Step<'a> {
     }
 }
 
-/// The line without what stands between `before` and `end`.
+/// Returns the line without the text between `before` and `end`.
 pub(super) fn blank(line: &str, before: &str, end: char) -> String {
     let Some((head, tail)) = line.split_once(before) else { return line.to_owned() };
     format!("{head}{before}{}", tail.find(end).map_or("", |end| &tail[end..]))
 }
 
-/// The line with one word for each UUID, which members have in their ids.
+/// Replaces each UUID, such as those in member ids, with a placeholder.
 fn without_uuids(line: &str) -> String {
     const GROUPS: [usize; 5] = [8, 4, 4, 4, 12];
     let is_uuid = |text: &str| {
@@ -184,7 +184,7 @@ fn without_uuids(line: &str) -> String {
     found.map_or_else(|| line.to_owned(), |uuid| without_uuids(&line.replace(uuid, "UUID")))
 }
 
-/// The first lines that only one of the two has.
+/// Returns the first lines that appear in only one of the two outputs.
 pub(super) fn difference(actual: &[String], expected: &[String]) -> Option<String> {
     if actual == expected {
         return None;

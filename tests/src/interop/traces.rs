@@ -1,5 +1,5 @@
-//! One order, one trace: from a Java producer under OpenTelemetry's agent through the broker to the Rust consumer. All three send their
-//! spans to the OTLP receiver of the OpenTelemetry Collector.
+//! Checks that one order yields one trace, from a Java producer with the OpenTelemetry agent through the broker to the Rust consumer. All
+//! three send their spans to the OTLP receiver of the OpenTelemetry Collector.
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -20,11 +20,11 @@ use crate::ended_spans;
 use crate::http_client::Http;
 
 const SILENT_AT_MOST: Duration = Duration::from_secs(90);
-/// The children of the producer's span: who makes them, and their names.
+/// The expected children of the producer's span, as service and span name.
 const CHILDREN: [(&str, &str); 3] =
     [("ringmain", "ringmain.store"), ("ringmain", "ringmain.deliver"), ("billing", "kafka.consume")];
 
-/// Tries it with a broker of its own.
+/// Runs the test with a dedicated broker.
 pub fn run(programs: &Programs) -> Findings {
     let mut findings = Findings::default();
     findings.note(follow_order(programs));
@@ -88,7 +88,7 @@ fn produce(programs: &Programs, broker: SocketAddr, collector: &str) -> Result<(
     Process::start("java", &mut java, &programs.logs)?.end(SILENT_AT_MOST)
 }
 
-/// What a program's exporter does, which takes longer to build than all of these tests.
+/// Exports a span by hand, because a real exporter takes longer to build than all of these tests.
 fn export(collector: SocketAddr, span: &SpanData) -> Result<(), InteropError> {
     let nanos = |time: SystemTime| {
         time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_nanos().to_string()
@@ -114,7 +114,8 @@ fn export(collector: SocketAddr, span: &SpanData) -> Result<(), InteropError> {
     }
 }
 
-/// The trace in words, if all spans are of the same record and children of the producer's, which lasts while the broker stores.
+/// Returns a description of the trace if all spans belong to the same record and are children of the producer's span, which must still be
+/// open while the broker stores the record.
 fn judge(spans: &[Value]) -> Option<String> {
     let root = spans.iter().find(|span| span["service"] == "shop" && span["kind"] == "Producer")?;
     let child =

@@ -1,4 +1,4 @@
-//! Why a run did not end well.
+//! Errors of the corruption test.
 
 use core::fmt;
 use std::io;
@@ -11,18 +11,18 @@ use crate::crash::session::SessionError;
 /// Why a run failed.
 #[derive(Debug)]
 pub enum CorruptionError {
-    /// A bit rotted, and what it did was not told, or was worse than told.
+    /// The effect of a flipped bit was not reported, or was worse than reported.
     Violation {
         /// The bit.
         flip: String,
         /// What went wrong.
         what: String,
     },
-    /// What was made is not what was acknowledged, before anything rotted.
+    /// The directory differs from what was acknowledged even before any corruption.
     Unsound(String),
-    /// A proof that is too weak to count.
+    /// The run covered too little to be meaningful.
     InsufficientCoverage(String),
-    /// The broker, a connection, or files cannot be had.
+    /// An operation on the broker, a connection or a file failed.
     Run(CrashError),
 }
 
@@ -31,7 +31,7 @@ impl CorruptionError {
         move |error| Self::Run(CrashError::Io { during, error })
     }
 
-    /// The same, if it says that something was wrong, with the bit that had been flipped.
+    /// Attaches the flipped bit to the error, if the error reports incorrect data.
     pub(super) fn after(self, flip: &Flip) -> Self {
         match self {
             Self::Unsound(what) => Self::Violation { flip: flip.to_string(), what },

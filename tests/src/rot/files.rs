@@ -1,4 +1,4 @@
-//! The files of a data directory, and bits in them that rot.
+//! Lists the files of a data directory and flips bits in them.
 
 use core::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -9,12 +9,12 @@ use std::path::Path;
 use super::error::CorruptionError;
 use crate::crash::dice::Dice;
 
-/// Blocks that are zero are left out of copies.
+/// Zero blocks of this size are skipped when copying.
 const BLOCK_BYTES: usize = 4096;
-/// Bytes of a stretch of a file: where not all of them are zero, something was written.
+/// Size of the ranges into which a file is divided. A range with a non-zero byte counts as written.
 const STRETCH_BYTES: usize = 64;
 
-/// The kinds of files that can rot.
+/// The kinds of files that can be corrupted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     Log,
@@ -24,7 +24,7 @@ pub(crate) enum FileKind {
     Superblock,
 }
 
-/// All of them, for one that is chosen.
+/// All kinds of files, to choose from.
 pub(super) const KINDS: [FileKind; 5] =
     [FileKind::Log, FileKind::Segment, FileKind::Index, FileKind::Checkpoint, FileKind::Superblock];
 
@@ -38,11 +38,11 @@ struct DataFile {
     /// Relative to the data directory.
     path: String,
     bytes: u64,
-    /// Where the stretches begin that are not zero.
+    /// The start positions of the non-zero ranges.
     written: Vec<u64>,
 }
 
-/// A bit that rots.
+/// A bit to flip.
 #[derive(Clone, Debug)]
 pub(super) struct Flip {
     pub(super) kind: FileKind,
@@ -53,7 +53,7 @@ pub(super) struct Flip {
     pub(super) bit: u32,
 }
 
-/// A file with a bit that has rotted.
+/// A file with a flipped bit.
 #[derive(Debug)]
 pub(super) struct Rotten {
     file: File,
@@ -62,7 +62,7 @@ pub(super) struct Rotten {
 }
 
 impl DataFiles {
-    /// Those in `root`.
+    /// Lists the files in `root`.
     pub(super) fn of(root: &Path) -> Result<Self, CorruptionError> {
         let mut files = Vec::new();
         for (path, kind) in list(root).map_err(CorruptionError::io("listing the data directory"))? {
@@ -85,18 +85,18 @@ impl DataFiles {
         Ok(Self(files))
     }
 
-    /// How many there are of a kind, and their bytes.
+    /// Returns the number of files of a kind and their total size.
     pub(super) fn count(&self, kind: FileKind) -> (u64, u64) {
         let of_kind = || self.0.iter().filter(|file| file.kind == kind);
         (of_kind().count() as u64, of_kind().map(|file| file.bytes).sum())
     }
 
-    /// A bit of any file, every kind as often.
+    /// Chooses a bit of any file, with equal probability for each kind of file.
     pub(super) fn choose(&self, dice: &mut Dice) -> Flip {
         self.choose_of(KINDS[pick(dice, KINDS.len())], dice)
     }
 
-    /// A bit of a file of that kind, three times out of four where something was written.
+    /// Chooses a bit in a file of the given kind, three times out of four in a written range.
     pub(super) fn choose_of(&self, kind: FileKind, dice: &mut Dice) -> Flip {
         let anywhere = dice.once_in(4);
         let is_choice = |file: &&DataFile| file.kind == kind && (anywhere || !file.written.is_empty());
@@ -114,7 +114,7 @@ impl DataFiles {
 }
 
 impl Flip {
-    /// Lets it rot.
+    /// Flips the bit.
     pub(super) fn apply(&self, root: &Path) -> Result<Rotten, CorruptionError> {
         let flip = || {
             let file = OpenOptions::new().read(true).write(true).open(root.join(&self.path))?;
@@ -128,14 +128,14 @@ impl Flip {
 }
 
 impl Rotten {
-    /// As it was before.
+    /// Restores the original byte.
     pub(super) fn restore(self) -> Result<(), CorruptionError> {
         let restored = self.file.write_all_at(&[self.before], self.position);
         restored.map_err(CorruptionError::io("flipping a bit back"))
     }
 }
 
-/// Copies a data directory, blocks of zeroes aside: they are holes in the copy.
+/// Copies a data directory. Zero blocks become holes in the copy.
 pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<(), CorruptionError> {
     let copy = || -> io::Result<()> {
         for directory in ["logs", "partitions"] {
@@ -160,7 +160,7 @@ pub(super) fn copy_directory(from: &Path, to: &Path) -> Result<(), CorruptionErr
     copy().map_err(CorruptionError::io("copying the data directory"))
 }
 
-/// All files but the lock.
+/// Lists all files except the lock file.
 pub(crate) fn list(root: &Path) -> io::Result<Vec<(String, FileKind)>> {
     let names = |directory: String| -> io::Result<Vec<String>> {
         let entries = fs::read_dir(root.join(&directory))?;

@@ -1,11 +1,10 @@
-//! A real data directory, in which one bit after the other rots: each is told, or means nothing.
+//! Flips bits one at a time in a real data directory, and checks that each flip is either reported or harmless.
 //!
-//! [`run`] is what the binary `rot` runs. A broker process makes the directory and is stopped well. Then, again and again,
-//! one bit of one file is flipped, and what `ringmain debug verify` tells is held against what a start makes of it, in
-//! this process: what it would serve is what was acknowledged, or less, and then the damage was told with its place. A bit
-//! that nothing is told of must change nothing. For some of the flips a real broker is started on a copy and asked for
-//! everything, by somebody who knows nothing of the client's code. At last bits rot in many batches of segments at once,
-//! and one broker is asked for each of those batches: it serves none; and in all indexes at once: it serves everything.
+//! [`run`] is the entry point of the `rot` binary. A broker process creates the directory and stops cleanly. Then one bit of one file is
+//! flipped repeatedly, and the report of `ringmain debug verify` is compared with the result of an in-process recovery. Recovery must serve
+//! what was acknowledged, or less if the damage was reported with its location. An unreported flip must change nothing. For some flips, a
+//! real broker is started on a copy and read in full, without using any code of the client library. Finally many segment batches are
+//! corrupted at once, and one broker must serve none of them; and all indexes are corrupted at once, and it must serve everything.
 
 pub mod error;
 
@@ -35,26 +34,26 @@ use sweep::Sweep;
 
 pub use report::CorruptionReport;
 
-/// Of so many batches in segments one is asked for with a rotten bit.
+/// One in this many segment batches is corrupted and then fetched.
 const SWEPT_ONE_IN: u64 = 4;
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct CorruptionOptions {
-    /// Bits flipped, one at a time.
+    /// Number of bits to flip, one at a time.
     pub flips: u64,
-    /// For so many of them a broker is started.
+    /// Number of flips for which a broker is started.
     pub brokers: u64,
-    /// Decides which.
+    /// The seed that selects the bits.
     pub seed: u64,
-    /// Where the run keeps its data; it stays there then. Otherwise in `target/`, and it is removed if all was well.
+    /// Directory for the run's data, which is then kept. By default the data is in `target/` and is removed on success.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the corruption test.
 ///
 /// # Errors
-/// When a bit rotted unnoticed, when the run proved too little, or when it could not go on. The data stays then.
+/// Returns an error if corruption went undetected, the run covered too little, or it could not continue. The data is then kept.
 pub fn run(options: &CorruptionOptions) -> Result<CorruptionReport, CorruptionError> {
     let name = format!("rot-{}-{}", options.seed, std::process::id());
     let directory = place::make_directory(options.directory.as_deref(), &name)?;
@@ -79,7 +78,7 @@ fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport
     let mut dice = Dice::new(options.seed, 0);
     let mut kinds = KINDS.iter().cycle().peekable();
     for number in 0..options.flips {
-        // Spread evenly over all flips, and each kind of file in turn.
+        // Spread the broker runs evenly over all flips, cycling through the kinds of files.
         let is_served =
             number * options.brokers / options.flips < (number + 1) * options.brokers / options.flips;
         let kind = kinds.next_if(|_| is_served);
@@ -103,7 +102,7 @@ fn rot(options: &CorruptionOptions, directory: &Path) -> Result<CorruptionReport
     Ok(report)
 }
 
-/// Starts a broker on a copy with that bit flipped.
+/// Starts a broker on a copy of the directory with the given bit flipped.
 fn serve_flip(
     made: &Path,
     directory: &Path,
@@ -112,7 +111,7 @@ fn serve_flip(
 ) -> Result<served::Served, CorruptionError> {
     let copy = directory.join("served");
     copy_directory(made, &copy)?;
-    // It stays rotten.
+    // The bit is not restored.
     drop(flip.apply(&copy)?);
     let log = directory.join("served.log");
     fs::write(&log, []).map_err(CorruptionError::io("emptying the broker's log"))?;

@@ -68,7 +68,7 @@ fn a_write_cut_short_leaves_the_one_before() {
 fn what_is_written_of_a_slot_replaces_all_that_is_read_of_it() {
     let mut longer = sample(1);
     longer.logs = logs(400);
-    // Of this one nothing but zeroes stands in the second block.
+    // This checkpoint has only zeroes in the second block.
     let mut next = sample(3);
     next.logs = logs(254);
     next.logs[253].last = Sequence::ZERO;

@@ -269,7 +269,7 @@ mod tests {
         assert_eq!(files.first_from(Sequence(1)), 1, "the first file holds nothing");
     }
 
-    /// Files of two groups each, the last of them in use, and one ahead.
+    /// Builds files of two commit groups each, with the last one in use and one prepared ahead.
     fn filled(last_file: u32) -> LogFiles {
         let mut files = LogFiles::new(8192, 8192, LOG_BYTES_MAX);
         for sequence in 1..=2 * (u64::from(last_file) + 1) {

@@ -19,7 +19,7 @@ fn config() -> GroupCommitConfig {
     }
 }
 
-/// A log whose files are prepared as soon as they are asked for.
+/// Creates a log whose files are prepared as soon as they are requested.
 fn ready(config: GroupCommitConfig) -> GroupCommit {
     let mut commit = GroupCommit::new(config);
     prepare(&mut commit);
@@ -238,7 +238,7 @@ fn without_room_groups_gather_until_a_file_is_ready() {
     assert_eq!((write.file, write.position, write.entries.len()), (1, 0, 2));
 }
 
-/// Groups of 16 KiB that fill the log to its limit, four a file, all durable; one more waits.
+/// Builds a log filled to its limit with durable 16 KiB commit groups, four per file. One more group is waiting.
 fn full_log() -> GroupCommit {
     let mut commit = ready(GroupCommitConfig { log_bytes_max: 4 * 65_536, ..config() });
     for sequence in 1..=16 {

@@ -22,7 +22,7 @@ fn head(kind: EntryKind, position: usize, bytes: &[u8]) -> EntryHead {
     }
 }
 
-/// A group of an append of 5000 bytes, a truncation and an append of 100 bytes.
+/// Builds a commit group with an append of 5000 bytes, a truncation and an append of 100 bytes.
 fn sample() -> (GroupHeader, Vec<EntryHead>, Vec<u8>) {
     let (first, second) = (vec![1; 5000], vec![2; 100]);
     let heads = vec![
@@ -37,7 +37,7 @@ fn sample() -> (GroupHeader, Vec<EntryHead>, Vec<u8>) {
     (header, heads, bytes)
 }
 
-/// Puts directory, padding and header around entries that are in place.
+/// Adds the directory, padding and header around entries that are already in position.
 fn seal(mut bytes: Vec<u8>, heads: &[EntryHead]) -> (GroupHeader, Vec<u8>) {
     let directory_position = bytes.len();
     bytes.extend(heads.iter().flat_map(EntryHead::encode));
@@ -59,7 +59,7 @@ fn seal(mut bytes: Vec<u8>, heads: &[EntryHead]) -> (GroupHeader, Vec<u8>) {
     (header, bytes)
 }
 
-/// Writes a field of the header and makes its CRC match again.
+/// Overwrites a header field and recomputes the header's CRC.
 fn forge(bytes: &[u8], place: usize, field: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     put(&mut bytes, place, field);
@@ -243,7 +243,7 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Whoever writes these bytes also knows how to make the CRCs match.
+    /// Anyone who can write these bytes can also make the CRCs match.
     #[test]
     fn no_header_or_directory_leads_out_of_the_group(
         hits in prop::collection::vec((prop_oneof![16..60_usize, 5164..5332_usize], any::<u8>()), 0..4),

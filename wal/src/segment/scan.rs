@@ -159,7 +159,7 @@ mod tests {
 
     use super::*;
 
-    /// Batches of so many records each from offset 10 on, and their lengths.
+    /// Builds batches from offset 10 on, with the given record counts. Returns their bytes and lengths.
     fn segment(batches: &[u32]) -> (Vec<u8>, Vec<usize>) {
         let (mut bytes, mut lengths, mut offset) = (Vec::new(), Vec::new(), 10);
         for &records in batches {
@@ -176,7 +176,7 @@ mod tests {
         (bytes, lengths)
     }
 
-    /// How many batches are given, and the end.
+    /// Returns the number of batches that a scan yields, and how it ends.
     fn scan(bytes: &[u8], expected: Option<Offset>) -> (usize, ScanEnd) {
         let mut scan = Scan::new(bytes, 1 << 40, expected);
         let batches = scan.by_ref().count();
@@ -278,7 +278,7 @@ mod tests {
                     let is_reported = matches!(end, ScanEnd::Damaged { .. });
                     prop_assert!(given == victim && is_reported);
                 }
-                // A length may claim more than there is.
+                // A corrupt length may exceed the available bytes.
                 8..12 => prop_assert!(given == victim && end != ScanEnd::Done),
                 12..16 => prop_assert_eq!((given, end), (lengths.len(), ScanEnd::Done), "the leader epoch"),
                 _ => {

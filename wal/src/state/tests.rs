@@ -67,7 +67,7 @@ fn shared_files_stand_in_front_of_a_state_that_older_versions_refuse() {
         assert_eq!(encoded, [front, bare.encode()].concat());
         assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::SharedState);
         assert_eq!(PartitionState::decode(&encoded), Ok(state));
-        // A segment that there is not, and a table that begins within a block.
+        // Corrupt the bytes to name a nonexistent segment, and a table that starts inside a block.
         for place in [9, 20] {
             let mut changed = encoded.clone();
             changed[place] = 1;
@@ -214,7 +214,7 @@ fn what_contradicts_itself_is_neither_read_nor_written() {
     }
 }
 
-/// Lists in order, of any lengths.
+/// Generates states with sorted lists of any length.
 fn states() -> impl Strategy<Value = PartitionState> {
     let steps = || prop::collection::vec((1..1000_i64, 0..1000_i64, any::<i64>()), 0..8);
     let producers = prop::collection::vec(prop::collection::vec(1..1000_i64, 1..=5), 0..5);

@@ -1,4 +1,5 @@
-//! Random runs that end in a crash: replay gives exactly the groups before the first hole, all that the mark had passed.
+//! Random runs that end in a crash. Replay must return exactly the commit groups before the first hole, including all up to the durable
+//! LSN.
 
 use std::ops::Range;
 
@@ -54,7 +55,7 @@ fn run(log: &mut Log, steps: &[Step]) {
     }
 }
 
-/// The groups from the first that has not been recycled to the last before one that is not wholly on disk.
+/// Returns the commit groups from the first unrecycled one up to the first that is not completely on disk, exclusive.
 fn groups_before_hole(log: &mut Log) -> Range<u64> {
     let first_file = log.first_file();
     let Log { disk, writes, .. } = log;
@@ -152,7 +153,7 @@ proptest! {
         let (groups, report) = replay_with(&mut log.disk, config).unwrap();
         prop_assert_eq!(sequences(&groups), expected.collect::<Vec<_>>());
         prop_assert!(report.cut.is_none() && report.rot.is_empty());
-        // Only where there is no room for it is there no last group.
+        // The closing commit group is missing only if there is no space for it.
         let is_full = used == behind && report.end.1 == log.disk.files[&used].len() as u64;
         prop_assert_eq!(report.closed, !is_full);
         prop_assert!(is_full || report.durable_upto.0 >= written - 1);

@@ -1,4 +1,4 @@
-//! Files of a log: rolling, empty ones, missing ones, recycled beginnings, other versions.
+//! Tests of log files: rolling, empty and missing files, recycled beginnings, and other versions.
 
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{FORMAT_VERSION, GroupDamage, Sequence};
@@ -6,7 +6,7 @@ use ringmain_wal::replay::{Corruption, LogSource, Lost, ReadFailed, Replay, Repl
 
 use crate::model::{Disk, Log, config, header, replay, replay_config, replay_with, sequences};
 
-/// Durable groups of 12 KiB over at least four files.
+/// Builds a log of durable 12 KiB commit groups that spans at least four files.
 fn four_files() -> Log {
     let mut log = Log::new(config(), 1);
     while log.writes.last().is_none_or(|write| write.file < 3) {
@@ -15,7 +15,7 @@ fn four_files() -> Log {
     log
 }
 
-/// The first group in file `file`.
+/// Returns the first commit group in `file`.
 fn first_in(log: &Log, file: u32) -> Sequence {
     log.writes.iter().find(|write| write.file == file).unwrap().sequence
 }
@@ -90,7 +90,7 @@ fn what_stood_in_a_file_that_is_gone_from_the_middle_is_rot() {
         log.disk.files.remove(&1);
         let (first, mut behind) = (first_in(&log, 1), first_in(&log, 2));
         if is_end_lost {
-            // No mark says that there was anything in it.
+            // No durable LSN shows that the file held anything.
             log.disk.files.range_mut(2..).for_each(|(_, file)| file.fill(0));
             behind = first.next();
         }
@@ -110,7 +110,7 @@ fn a_block_that_the_device_does_not_give_costs_what_stood_in_it() {
     for block in 0..3_u64 {
         log.disk.unreadable = [(write.file, write.position + block * 4096)].into();
         let (groups, report) = replay(&mut log.disk).unwrap();
-        // The first has the header, the last one the directory.
+        // The first block holds the header, and the last one the directory.
         let lost = if block == 1 { Lost::Entries(vec![write.entries[0].head]) } else { Lost::Groups };
         assert_eq!(groups.len(), log.writes.len() - usize::from(lost == Lost::Groups));
         let (first, last) = (write.sequence, write.sequence);
@@ -137,7 +137,7 @@ fn blocks_behind_the_last_group_that_the_device_does_not_give_take_nothing() {
     let mut log = four_files();
     let last = log.writes.last().unwrap().clone();
     let behind = last.position + last.bytes.len() as u64;
-    // The next file was made ready and never used.
+    // The next file was prepared but never used.
     let rest = (behind..131_072).step_by(4096).map(|position| (last.file, position));
     let places: Vec<_> = rest.chain([(last.file + 1, 0)]).collect();
     for unreadable in [&places[..1], &places[places.len() - 1..], &places[..]] {
@@ -150,7 +150,7 @@ fn blocks_behind_the_last_group_that_the_device_does_not_give_take_nothing() {
     }
 }
 
-/// A disk that says so many times how large files are, and then fails.
+/// A disk that responds to a limited number of file size queries and then fails.
 struct Failing {
     disk: Disk,
     responses_left: u32,
@@ -170,7 +170,7 @@ impl LogSource for Failing {
 #[test]
 fn a_file_that_is_lost_while_it_is_replayed_ends_within_a_group() {
     let mut log = Log::new(GroupCommitConfig { first_file_bytes: 8 << 20, ..config() }, 1);
-    // Of the group behind these, what is read at a time holds the header alone.
+    // A single read covers only the header of the commit group after these.
     let whole = (4 << 20) / 12_288;
     (0..whole + 2).for_each(|_| log.append_durably(10_000));
     let mut replay = Replay::new(replay_config(&log.disk));
@@ -197,7 +197,7 @@ fn a_read_that_is_refused_or_a_device_that_fails_is_an_error() {
     assert_eq!(replay(&mut log.disk).unwrap_err(), ReplayError::Read { file: 0, position: 1 << 20, error });
 }
 
-/// Two files left of at least four, the first of them numbered 2.
+/// Builds a log with two of at least four files left, the first of which is number 2.
 fn recycled() -> Log {
     let mut log = four_files();
     log.disk.files.retain(|&number, _| number >= 2);
@@ -304,7 +304,7 @@ fn a_log_that_was_served_ends_where_it_ended_then_and_is_rotten_before() {
     assert_eq!(sequences(&groups), (1..=last).collect::<Vec<_>>(), "what is intact behind does not count");
     assert_eq!((report.cut, report.rot.len(), report.last_sequence), (None, 0, Sequence(last)));
 
-    // No header says that the last group was durable, and still its damage is rot, not a torn tail.
+    // No header shows that the last commit group was durable, yet its damage is corruption and not a torn tail.
     let write = log.writes[last as usize - 1].clone();
     log.disk.group_mut(&write)[0] ^= 1;
     let (groups, report) = replay_with(&mut log.disk, config).unwrap();

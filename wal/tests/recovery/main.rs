@@ -1,4 +1,4 @@
-//! Recovery against a model disk: what a crash or rot leaves must be given back, cut or reported, and nothing else.
+//! Tests of recovery on a model disk: whatever a crash or corruption leaves must be replayed, truncated or reported, and nothing else.
 
 #![expect(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 

@@ -1,4 +1,4 @@
-//! A disk that keeps what was synced and any part of what was in flight, and a log that is written to it.
+//! A model disk that keeps synced data and any part of the writes in flight, and a log written to it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -20,7 +20,7 @@ pub(crate) const GENERATION: Generation = Generation(5);
 pub(crate) const LOG: LogId = LogId(2);
 pub(crate) const SECTOR_BYTES: usize = 512;
 
-/// Small groups and files, so that short runs roll.
+/// Returns a configuration with small commit groups and files, so that short runs roll.
 pub(crate) fn config() -> GroupCommitConfig {
     GroupCommitConfig {
         group_bytes_max: 16_384,
@@ -37,11 +37,11 @@ pub(crate) fn config() -> GroupCommitConfig {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) files: BTreeMap<u32, Vec<u8>>,
-    /// Bytes that a read gives at most, if any limit.
+    /// The maximum number of bytes that a read returns, if limited.
     pub(crate) read_bytes_max: Option<usize>,
-    /// The file that may not be read, if any.
+    /// The file that cannot be read, if any.
     pub(crate) broken_file: Option<u32>,
-    /// Blocks that the device does not give, by file and position.
+    /// Unreadable blocks, by file and position.
     pub(crate) unreadable: BTreeSet<(u32, u64)>,
     /// Bytes read so far.
     pub(crate) read_bytes: usize,
@@ -61,13 +61,13 @@ impl Disk {
         file[position..position + SECTOR_BYTES].copy_from_slice(&write.bytes[from..from + SECTOR_BYTES]);
     }
 
-    /// The bytes where `write` went.
+    /// Returns the bytes on disk at the location of `write`.
     pub(crate) fn group_mut(&mut self, write: &GroupWrite) -> &mut [u8] {
         let position = usize::try_from(write.position).unwrap();
         &mut self.files.get_mut(&write.file).unwrap()[position..position + write.bytes.len()]
     }
 
-    /// Whether all of `write` but its padding is there.
+    /// Returns whether all of `write`, except for its padding, is on disk.
     pub(crate) fn holds(&mut self, write: &GroupWrite) -> bool {
         let meaningful = meaningful_bytes(write);
         self.group_mut(write)[..meaningful] == write.bytes[..meaningful]
@@ -96,7 +96,7 @@ impl LogSource for Disk {
     }
 }
 
-/// Bytes of a group without its padding.
+/// Returns the size of a commit group without its padding.
 pub(crate) fn meaningful_bytes(write: &GroupWrite) -> usize {
     let header = header(write);
     header.directory_position as usize + header.entries as usize * group::ENTRY_HEAD_BYTES
@@ -106,28 +106,28 @@ pub(crate) fn header(write: &GroupWrite) -> GroupHeader {
     GroupHeader::decode(&write.bytes, SALT).unwrap()
 }
 
-/// A log, its disk, and every group that it ever handed out.
+/// A log, its disk, and every commit group that it has emitted.
 pub(crate) struct Log {
     pub(crate) commit: GroupCommit,
     pub(crate) disk: Disk,
     pub(crate) writes: Vec<GroupWrite>,
     pub(crate) in_flight: Vec<GroupWrite>,
-    /// Written without a sync, and what stood there before: a loss of power may bring it back.
+    /// Unsynced writes with the previous contents of their location, which a power loss may restore.
     unsynced: Vec<(GroupWrite, Vec<u8>)>,
     syncing: Option<SyncLog>,
-    /// Up to here everything counts as stored.
+    /// The commit group up to which everything counts as stored.
     pub(crate) stored: Sequence,
     pub(crate) now_ns: u64,
     groups_in_flight_max: usize,
     random: ChaCha8Rng,
     offset: i64,
-    /// The group that each batch was promised, by its offset.
+    /// The commit group promised to each batch, by offset.
     promised: BTreeMap<Offset, Sequence>,
-    /// Floors appended and not yet durable: the group and the file that each names.
+    /// Truncation points that are appended but not yet durable: the commit group and the file that each names.
     floors: Vec<(Sequence, u32)>,
-    /// What fresh files hold: bytes of a former generation, repeated; zeroes if empty.
+    /// The contents of fresh files: repeated bytes of a previous generation, or zeroes if this is empty.
     recycled: Vec<u8>,
-    /// Files that went, oldest first: the next ones are made of them, as they are.
+    /// Released files, oldest first. New files reuse them with their contents unchanged.
     spares: VecDeque<Vec<u8>>,
 }
 
@@ -173,7 +173,7 @@ impl Log {
         promised
     }
 
-    /// A batch that counts once it is written.
+    /// Appends a batch with relaxed durability.
     pub(crate) fn append_relaxed(&mut self, partition: u32, length: usize, bound: FlushBound) {
         self.offset += 1;
         let (id, offset) = (partition_id(partition), Offset(self.offset));
@@ -189,14 +189,14 @@ impl Log {
         self.commit.append_entry(partition_id(partition), change).unwrap()
     }
 
-    /// Logs a state and a batch carried: two entries with bytes that are no appends.
+    /// Logs a state and a relogged batch: two entries that have a payload but are not appends.
     pub(crate) fn carry(&mut self, partition: u32, length: usize) {
         let (id, end) = (partition_id(partition), Offset(self.offset));
         self.commit.append_state(id, end, &vec![0xee; length]).unwrap();
         self.commit.append_carried(id, LeaderEpoch(1), end, 1, &vec![0xcc; length]).unwrap();
     }
 
-    /// Logs that no group so and so far behind the mark is needed; files before go once that is durable.
+    /// Logs a truncation point `groups_behind` commit groups before the durable LSN. Earlier files are released once it is durable.
     pub(crate) fn recycle(&mut self, groups_behind: u64) {
         let needed = Sequence(self.commit.mark().next().0.saturating_sub(groups_behind));
         let first_file = self.commit.first_file_from(needed);
@@ -206,12 +206,12 @@ impl Log {
         self.floors.push((self.commit.append_floor(first_file).unwrap(), first_file));
     }
 
-    /// The first file that has not been recycled.
+    /// Returns the first file that has not been recycled.
     pub(crate) fn first_file(&self) -> u32 {
         *self.disk.files.keys().next().unwrap()
     }
 
-    /// Prepares the files asked for and begins the writes that may begin.
+    /// Prepares the requested files and starts all writes that may start.
     pub(crate) fn pump(&mut self) {
         while let Some(file) = self.commit.poll_prepare() {
             let bytes = usize::try_from(file.bytes).unwrap();
@@ -274,7 +274,7 @@ impl Log {
         self.delete_recycled();
     }
 
-    /// Whether nothing is under way.
+    /// Returns whether no operation is in flight.
     pub(crate) fn is_at_rest(&self) -> bool {
         self.in_flight.is_empty() && self.syncing.is_none()
     }
@@ -290,13 +290,13 @@ impl Log {
         assert_eq!(self.commit.live_bytes(), stored as u64);
     }
 
-    /// Appends one batch and completes all that is in flight: a group of its own, durable.
+    /// Appends one batch and completes everything in flight, so that the batch is durable in its own commit group.
     pub(crate) fn append_durably(&mut self, length: usize) {
         self.append(0, length);
         self.complete_all();
     }
 
-    /// Completes all that waits or is in flight.
+    /// Completes everything that is waiting or in flight.
     pub(crate) fn complete_all(&mut self) {
         self.pump();
         while !self.is_at_rest() {
@@ -305,8 +305,8 @@ impl Log {
         }
     }
 
-    /// A loss of power that keeps each sector in flight or not synced with one chance in `out_of`, or all but one in so many
-    /// if negative.
+    /// Simulates a power loss. Each in-flight or unsynced sector is kept with a chance of one in `out_of`, or lost with that chance if
+    /// `out_of` is negative.
     pub(crate) fn crash(&mut self, out_of: i32) {
         for (write, before) in std::mem::take(&mut self.unsynced) {
             self.disk.group_mut(&write).copy_from_slice(&before);
@@ -315,7 +315,7 @@ impl Log {
         self.kill(out_of);
     }
 
-    /// As a loss of power, but what is written stays.
+    /// Simulates a process kill: like a power loss, but completed writes are kept.
     pub(crate) fn kill(&mut self, out_of: i32) {
         for write in std::mem::take(&mut self.in_flight) {
             let keep_group = self.random.next_u32().is_multiple_of(3);
@@ -328,7 +328,7 @@ impl Log {
         }
     }
 
-    /// Checks that `group` is what was written, but for the entries left out.
+    /// Checks that `group` matches what was written, except for `missing` omitted entries.
     pub(crate) fn assert_same(&self, group: &ReplayedGroup, missing: usize) {
         let write = &self.writes[usize::try_from(group.sequence.0).unwrap() - 1];
         let written: Vec<_> = write.entries.iter().map(|entry| (entry.head, entry.bytes.clone())).collect();
@@ -381,7 +381,7 @@ pub(crate) fn sequences(groups: &[ReplayedGroup]) -> Vec<u64> {
     groups.iter().map(|group| group.sequence.0).collect()
 }
 
-/// A batch whose bytes at every block boundary of its group are `planted`.
+/// Builds a batch that contains `planted` at every block boundary of its commit group.
 pub(crate) fn batch_with_planted_blocks(planted: &[u8], blocks: usize) -> Bytes {
     let mut batch = vec![0xcc; blocks * BLOCK_BYTES];
     for block in 1..blocks {

@@ -1,4 +1,4 @@
-//! Rot: damage to what was durable is reported, skipped, and never taken for a torn tail.
+//! Tests of corruption: damage to durable data is reported, skipped, and never taken for a torn tail.
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -8,9 +8,9 @@ use ringmain_wal::replay::Lost;
 
 use crate::model::{Log, config, header, meaningful_bytes, partition_id, replay, sequences};
 
-/// Durable groups with entries of three partitions; all but the last few are covered by a mark on disk.
+/// Builds a log of durable commit groups with entries of three partitions. A durable LSN on disk covers all but the last few.
 fn log_of(groups: usize, seed: u64) -> Log {
-    // One chunk for all: no group is closed early, so that each round of appends is one group.
+    // Use a single chunk, so that no commit group closes early and each round of appends is one group.
     let mut log = Log::new(GroupCommitConfig { chunk_bytes: 1 << 20, ..config() }, seed);
     for group in 0..groups {
         for partition in 0..3 {

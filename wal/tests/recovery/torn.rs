@@ -10,7 +10,7 @@ use crate::model::{
     partition_id, replay, sequences,
 };
 
-/// Two durable groups and one of 12 KiB in flight.
+/// Builds a log with two durable commit groups and a 12 KiB one in flight.
 fn one_in_flight() -> Log {
     let mut log = Log::new(config(), 1);
     log.append_durably(3000);
@@ -153,7 +153,7 @@ fn damage_in_the_sector_of_an_intact_header_is_no_torn_tail() {
     assert_eq!(report.rot[0].lost, Lost::Entries(vec![last.entries[0].head]));
 }
 
-/// What a record looks like whose author wants the log to take it for a group with a mark.
+/// Builds a record crafted to look like a commit group with a durable LSN.
 fn forged(salt: LogSalt, generation: Generation) -> Vec<u8> {
     let mut bytes = vec![0; 4096];
     let header = GroupHeader {

@@ -184,7 +184,7 @@ mod tests {
         assert_eq!("Gzip".parse::<Codec>(), Err(UnknownCodec));
     }
 
-    /// Bytes that compress a little, a lot and not at all, over several blocks of every codec.
+    /// Returns bytes that compress a little, a lot and not at all, spanning several blocks of every codec.
     fn mixed_bytes(length: usize) -> Vec<u8> {
         let mut state = 0x2545_f491_4f6c_dd1d_u64;
         (0..length)

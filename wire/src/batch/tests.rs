@@ -1,4 +1,4 @@
-//! Batches against a model, against other implementations, and against whatever bytes there may be.
+//! Tests of batches against a model, other implementations, and arbitrary bytes.
 
 mod append_time;
 mod fixtures;

@@ -388,7 +388,7 @@ mod tests {
         assert_eq!(access::<Refusal>(frame.body).unwrap().message, "no");
     }
 
-    /// Bytes of the greeting as version 1 sends it. A test that fails here has made a body that nodes of before cannot read.
+    /// Pins the bytes of the version 1 greeting. A failure here means that older nodes can no longer read the body.
     #[test]
     fn the_greeting_is_for_ever() {
         let from = Introduction {

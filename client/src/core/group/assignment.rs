@@ -219,7 +219,7 @@ mod tests {
         }
     }
 
-    /// Who gets what, as text: `a0-2` for the first three partitions of `a`.
+    /// Returns each member's assignment as text: `a0-2` is the first three partitions of `a`.
     fn assigned(
         assignor: Assignor,
         members: &[JoinedGroupMember],

@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    /// `-` is no key.
+    /// Builds a line with the given key; `-` means no key.
     fn line(key: char) -> Line {
         Line {
             partition: ("orders".into(), PartitionIndex(0)),

@@ -336,7 +336,7 @@ mod tests {
             places.give(&partition(1), Offset(next));
             places.give(&partition(2), Offset(next));
         }
-        // The program says itself how far it is in one, and begins the other one again.
+        // The application reports its own position in one partition, and restarts the other.
         places.finish_upto(&partition(1), Offset(6));
         begin(&mut places, 2);
         places.give(&partition(2), Offset(7));

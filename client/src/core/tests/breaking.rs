@@ -1,4 +1,4 @@
-//! The circuit breaker, and a broker that has no room for connections.
+//! Tests of the circuit breaker, and of a broker at its connection limit.
 
 use core::time::Duration;
 
@@ -44,7 +44,7 @@ fn fail(world: &mut World, producer: ProducerKey, times: u32) {
     }
 }
 
-/// For how long records are refused yet.
+/// Returns how much longer records will be refused.
 fn refused_for(world: &mut World, producer: ProducerKey) -> Duration {
     match post(world, producer) {
         Err(AppendError::Refused(error @ ClientError::CircuitOpen { retry_in, .. })) => {

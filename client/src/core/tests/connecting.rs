@@ -1,4 +1,4 @@
-//! Connections, shard maps, metadata and questions.
+//! Tests of connections, shard maps, metadata and requests.
 
 use core::time::Duration;
 
@@ -24,7 +24,7 @@ fn a_refused_first_connection_is_reported_at_once_with_its_address() {
     let [Event::ConnectFailed(error)] = &world.events[..] else { panic!("{:?}", world.events) };
     assert!(error.to_string().contains("broker:7092"), "{error}");
     assert!(error.to_string().contains("ringmain serve"), "{error}");
-    // It goes on trying, and later losses are not reported that way.
+    // The client keeps retrying, and later connection losses are not reported that way.
     world.down = false;
     world.advance(Duration::from_secs(1));
     assert_eq!(world.events.pop(), Some(Event::Ready));
@@ -89,7 +89,7 @@ fn a_topic_has_as_many_replicas_as_asked_for_where_the_broker_tells_one_from_its
         }
         let answered = |event: &Event| matches!(event, Event::Answered { outcome: Ok(Answer::Topic(_)), .. });
         assert!(world.events.len() == 2 && world.events.iter().all(answered), "{:?}", world.events);
-        // It has refused the others, whose number it does not know.
+        // A broker of the first release refused the other requests, whose API number it does not know.
         let api = if is_first_release { Api::CreateTopic } else { Api::CreateTopicWithReplicas };
         let default = u16::from(is_first_release);
         assert_eq!(world.broker.created, [(api, 1), (api, default)]);

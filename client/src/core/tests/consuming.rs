@@ -1,4 +1,4 @@
-//! Fetching ahead, skipping within batches, surviving restarts, and telling failures.
+//! Tests of prefetching, skipping within batches, surviving restarts, and reporting failures.
 
 use core::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::error::{ClientError, Fault};
 const TOPIC: &str = "orders";
 const FIRST: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
 
-/// A topic with `records` in partition 0, ten a batch.
+/// Creates a topic with `records` records in partition 0, ten per batch.
 fn filled(records: u64, codec: Codec) -> World {
     let mut world = World::with_topic(2, TOPIC, 2);
     let producer = world.core.open_producer(ProducerConfig { codec, ..ProducerConfig::default() });
@@ -33,7 +33,7 @@ fn assign(world: &mut World, consumer: ConsumerKey, offset: i64) {
     world.core.assign(consumer, &topic, PartitionIndex(0), Offset(offset)).unwrap();
 }
 
-/// Everything that can be read now.
+/// Returns everything that can be read now.
 fn read(world: &mut World, consumer: ConsumerKey) -> Vec<(i64, String)> {
     let mut read = Vec::new();
     loop {
@@ -108,7 +108,7 @@ fn a_paused_partition_keeps_its_place_and_gives_nothing_that_was_fetched_ahead()
     world.core.set_paused(consumer, FIRST, true);
     assert_eq!(read(&mut world, consumer), []);
     world.core.set_paused(consumer, FIRST, false);
-    // A fetch that waits at the end has to come back first.
+    // A fetch that is waiting at the log end has to return first.
     world.advance(Duration::from_secs(1));
     assert_eq!(read(&mut world, consumer), expected(5, 30));
 }
@@ -119,7 +119,7 @@ fn a_fetch_from_before_a_seek_is_thrown_away() {
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     assign(&mut world, consumer, 30);
     world.settle();
-    // Parked at the end, and answered only after the seek.
+    // The fetch is parked at the log end, and gets its response only after the seek.
     assign(&mut world, consumer, 5);
     let producer = world.core.open_producer(ProducerConfig::default());
     world.append(producer, TOPIC, Some(0), None, "v30", 0).unwrap();
@@ -155,7 +155,7 @@ fn a_broker_that_knows_of_fewer_partitions_is_not_asked_without_a_pause() {
     let topic = world.core.topic(TOPIC).unwrap().unwrap();
     world.core.assign(consumer, &topic, PartitionIndex(1), Offset(0)).unwrap();
     world.settle();
-    // As another node that has not heard of the second one yet. Time passes only when nothing moves.
+    // Like another node that does not know the second partition yet. Time advances only when nothing else happens.
     world.broker.set_partitions(TOPIC, 1);
     world.core.refresh_topic(TOPIC);
     world.advance(Duration::from_secs(3));
@@ -226,7 +226,7 @@ fn records_taken_one_by_one_move_the_position_and_heed_a_seek_and_a_pause() {
     assert_eq!(world.core.poll_record(consumer), None, "paused");
     world.core.set_paused(consumer, FIRST, false);
     take(&mut world, 17..18);
-    // The rest of the batch is for whoever asks next.
+    // The next poll gets the rest of the batch.
     assert_eq!(read(&mut world, consumer), expected(18, 30));
     assign(&mut world, consumer, 0);
     take(&mut world, 0..1);
@@ -281,7 +281,7 @@ fn a_deleted_topic_ends_its_partitions_and_nothing_that_was_fetched_is_given() {
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     assign(&mut world, consumer, 0);
     world.settle();
-    // Not told yet, and no longer what matters.
+    // This failure has not been reported yet, and the topic's deletion supersedes it.
     world.broker.delete_records(FIRST, 100);
     world.advance(Duration::from_secs(1));
     world.broker.hides_topics = true;
@@ -330,7 +330,7 @@ fn partitions_added_to_a_topic_that_is_followed_are_read_from_their_first_record
     let all = |range: core::ops::Range<u32>| range.map(|tag| format!("v{tag}")).collect::<Vec<_>>();
     assert_eq!(values(read(&mut world, consumers[0])), all(0..30));
 
-    // Who comes late to them finds their first records gone.
+    // A consumer that arrives late finds the first records of the added partitions deleted.
     world.broker.delete_records(ADDED, 5);
     world.core.follow(world.now, consumers[1], &before);
     world.advance(Duration::from_secs(1));
@@ -340,7 +340,7 @@ fn partitions_added_to_a_topic_that_is_followed_are_read_from_their_first_record
     assert_eq!(world.core.position(consumers[1], ADDED), None, "not against the consumer's will");
 }
 
-/// Every answer is filled by the partition that is asked for first.
+/// Every response is filled by the partition that is requested first.
 #[test]
 fn no_partition_starves_while_the_others_have_more_than_fits_an_answer() {
     let mut world = World::with_topic(2, TOPIC, 4);
@@ -367,7 +367,7 @@ fn no_partition_starves_while_the_others_have_more_than_fits_an_answer() {
     assert!(seen.iter().all(|&batches| batches > 0), "{seen:?}");
 }
 
-/// The broker refuses requests with more.
+/// The broker refuses requests with too many partitions.
 #[test]
 fn very_many_partitions_of_a_shard_take_turns() {
     let partitions = 20_000;

@@ -1,4 +1,4 @@
-//! A node that stands still and keeps its connections.
+//! Tests of a node that hangs but keeps its connections open.
 
 use core::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::core::*;
 
 const MS: Duration = Duration::from_millis(1);
 
-/// A client with these addresses that knows the topic, and a producer.
+/// Creates a client with these addresses that knows the topic, and a producer.
 fn world(hosts: &[&str]) -> (World, ProducerKey) {
     let mut world = World::with_brokers(hosts, 2, 1, ClientConfig::default());
     world.broker.create_topic(TOPIC, 2);
@@ -44,7 +44,7 @@ fn a_node_that_hangs_is_left_for_the_next_within_a_second_and_nothing_comes_twic
     assert!(world.deliveries(producer).iter().all(|delivery| delivery.outcome.is_ok()));
     assert!(world.core.poll_fetched(consumer).is_some(), "who reads goes on, too");
 
-    // And back, when that one hangs.
+    // The client switches back when the second node hangs.
     world.hung = Some("two");
     world.append(producer, TOPIC, Some(0), None, "v", 4).unwrap();
     assert!(world.run(MS * 700, |world| world.broker.values(partition(0)).len() == 5));
@@ -53,7 +53,7 @@ fn a_node_that_hangs_is_left_for_the_next_within_a_second_and_nothing_comes_twic
 #[test]
 fn a_node_that_answers_late_is_not_left() {
     let (mut world, producer) = world(&["one", "two"]);
-    // Its log waits: produces are not answered, but the smallest question is.
+    // The node's log is stalled: produce requests get no response, but the smallest request does.
     world.broker.holds_produces = true;
     world.append(producer, TOPIC, Some(0), None, "v", 1).unwrap();
     let dialled = world.dialled.len();
@@ -79,7 +79,7 @@ fn a_reader_who_waits_for_records_leaves_nobody() {
 #[test]
 fn a_node_that_finds_no_leaders_is_left_after_a_while() {
     let (mut world, producer) = world(&["one", "two"]);
-    // Cut off from the others, it says so at once each time.
+    // The node is isolated from the others, and reports that immediately each time.
     world.broker.produce_errors.extend([Some(ErrorCode::NotLeader); 100]);
     world.append(producer, TOPIC, Some(0), None, "v", 1).unwrap();
     world.advance(MS * 2_900);
@@ -149,7 +149,7 @@ fn the_only_address_is_kept() {
     assert_eq!(world.core.metrics().connections_failed, 0);
 }
 
-/// Asks as a member of a group, who waits that long for the answer; the fake broker refuses at once.
+/// Sends a request as a group member, with the given timeout. The fake broker refuses it immediately.
 fn ask(world: &mut World, member: ConsumerKey, timeout: Duration) {
     let question = Asked { api: Api::JoinGroup, body: JoinGroupRequest::default() };
     world.core.ask_group(world.now, Some(member), Box::new(question), timeout);
@@ -175,7 +175,7 @@ fn who_waits_less_long_for_an_answer_does_not_leave_before_it_can_be_there() {
     let has_response = |world: &mut World| world.core.poll_group_response().is_some();
     ask(&mut world, member, MS * 3_000);
     assert!(world.run(MS * 10, has_response));
-    // A member without partitions has little to ask.
+    // A member without partitions sends few requests.
     world.advance(MS * 3_000);
     world.hung = Some("one");
     ask(&mut world, member, MS * 3_000);

@@ -1,4 +1,4 @@
-//! Producers that go on under another identity.
+//! Tests of producers that continue with a new identity.
 
 use core::time::Duration;
 
@@ -16,7 +16,7 @@ fn a_fresh_identity_begins_only_behind_the_last_batch_of_the_former_one() {
     for tag in 0..3 {
         world.append(producer, TOPIC, Some(0), None, &format!("v{tag}"), tag).unwrap();
     }
-    // v0 is refused for a while, v1 for good; v2 needs a fresh identity, and must not overtake v0.
+    // v0 is refused temporarily and v1 permanently. v2 needs a fresh identity, and must not overtake v0.
     let (passing, lasting) = (Some(ErrorCode::OverBudget), Some(ErrorCode::InvalidTimestamp));
     world.broker.produce_errors.extend([passing, lasting, None, passing]);
     world.advance(Duration::from_secs(3));
@@ -51,7 +51,7 @@ fn who_relies_on_one_copy_goes_on_behind_what_was_lost_with_it() {
     world.settle();
     world.append(producer, TOPIC, Some(0), None, "v0", 0).unwrap();
     world.settle();
-    // The leader is lost with the next records on their way to it, and another one lacks what it had acknowledged.
+    // The leader is lost while the next records are in flight to it, and its successor lacks what it had acknowledged.
     world.broker.frozen = true;
     for tag in 1..=3 {
         world.append(producer, TOPIC, Some(0), None, &format!("v{tag}"), tag).unwrap();
@@ -74,7 +74,7 @@ fn what_a_former_leader_may_have_given_to_others_takes_those_behind_it_along() {
     world.settle();
     world.append(producer, TOPIC, Some(0), None, "v0", 0).unwrap();
     world.settle();
-    // The next leader may have both, and takes the first no more: its topic's limits have changed.
+    // The next leader may have both batches, and no longer accepts the first because the topic's limits have changed.
     let (moved, lasting) = (Some(ErrorCode::NotLeader), Some(ErrorCode::MessageTooLarge));
     world.broker.produce_errors.extend([moved, moved, lasting]);
     for tag in 1..=2 {

@@ -1,4 +1,4 @@
-//! Nodes that lead partitions are asked themselves, and another one where they cannot be.
+//! Tests that requests go directly to partition leaders, and through another node if a leader is unreachable.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -15,7 +15,8 @@ use crate::core::*;
 const MS: Duration = Duration::from_millis(1);
 const NODES: &[&str] = &["one", "two", "three"];
 
-/// A client that was told the first node and has met the second, which leads everything, and a producer that has sent one record.
+/// Creates a client that bootstraps from the first node and has found the second, which leads everything, and a producer that has sent one
+/// record.
 fn world() -> (World, ProducerKey) {
     let mut world = World::clustered(NODES, 1, 1);
     world.broker.leader = 1;
@@ -40,12 +41,12 @@ fn send(world: &mut World, producer: ProducerKey, tags: Range<u64>) {
     }
 }
 
-/// The nodes at which batches have arrived since this was asked last.
+/// Returns the nodes at which batches have arrived since the last call.
 fn asked(world: &mut World) -> Vec<usize> {
     core::mem::take(&mut world.broker.attempts).iter().map(|attempt| attempt.node).collect()
 }
 
-/// Whether the partition holds the records up to `end`, each once and in order.
+/// Returns whether the partition holds the records up to `end`, each once and in order.
 fn holds(world: &World, end: u64) -> bool {
     let values = world.broker.values(partition(0));
     values.into_iter().map(|(_, value)| value).eq((0..end).map(|tag| tag.to_string().into_bytes()))
@@ -65,7 +66,7 @@ fn a_leader_is_written_to_and_read_from_without_a_detour() {
     world.advance(MS * 10);
     let read = core::iter::from_fn(|| world.core.poll_record(consumer)).count();
     assert_eq!(read, 9);
-    // What comes now is seen at once, through whichever node the last fetch waits.
+    // New records are seen immediately, whichever node the last fetch is waiting at.
     send(&mut world, producer, 9..10);
     world.settle();
     assert!(world.core.poll_record(consumer).is_some());
@@ -102,7 +103,7 @@ fn a_new_leader_is_found_without_waiting_and_nothing_is_lost_doubled_or_overtake
         send(&mut world, producer, sent..sent + 7);
         world.advance(MS);
         assert!(holds(&world, sent + 7), "{:?}", world.broker.values(partition(0)));
-        // The first one behind that finds the way.
+        // The next record finds the new leader.
         send(&mut world, producer, sent + 7..sent + 8);
         world.advance(MS * 200);
         asked(&mut world);
@@ -124,7 +125,7 @@ fn a_leader_that_has_not_heard_of_its_topic_yet_fails_no_record() {
     world.advance(MS * 100);
     assert!(asked(&mut world).starts_with(&[1]));
     assert!(holds(&world, 4));
-    // What was read goes another way by now than the first time.
+    // By now, fetches take a different route than the first time.
     world.advance(MS * 2_000);
     send(&mut world, producer, 4..5);
     world.advance(MS * 1_000);
@@ -226,7 +227,7 @@ fn a_client_that_was_told_one_address_outlives_the_node_there() {
     assert!(matches!(&world.events[..], [Event::Answered { outcome: Ok(_), .. }]), "{:?}", world.events);
 }
 
-/// What a node tells that knows of these others.
+/// Builds the response of a node that knows these other nodes.
 fn told(others: [u32; 2]) -> LeadersResponse {
     let node = |node| NodeEndpoints { node: NodeId(node), host: node.to_string(), ports: vec![7100] };
     LeadersResponse { nodes: others.map(node).to_vec(), ..LeadersResponse::default() }
@@ -253,7 +254,7 @@ fn leaders_that_are_none_are_avoided_until_there_is_news_of_them() {
     cluster.handle_metadata(epochs([5, 6]));
     assert_eq!(both.map(|partition| cluster.leader(MS, partition).is_some()), [false, true]);
     assert!(cluster.leader(MS * 2_000, both[0]).is_some());
-    // The one that leads is asked for what it has, and not as leader, where no other is to be asked.
+    // A client restricted to one node addresses it as an ordinary node, not as the leader, even if it leads.
     cluster.handle_greeting(
         &Endpoint { host: "2".to_owned(), port: 7100 },
         &HelloResponse { node: NodeId(2), ..HelloResponse::default() },

@@ -1,4 +1,4 @@
-//! Metrics by name, and what they show of connections.
+//! Tests of named metrics and of what they show about connections.
 
 use core::time::Duration;
 use std::collections::BTreeMap;

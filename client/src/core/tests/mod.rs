@@ -1,4 +1,4 @@
-//! The core against a fake broker, without sockets or clocks.
+//! Tests of the client core against a fake broker, without sockets or clocks.
 
 mod breaking;
 mod connecting;

@@ -15,7 +15,7 @@ use crate::error::{ClientError, Fault};
 pub(super) const TOPIC: &str = "orders";
 const ID: TopicId = TopicId([1; 16]);
 
-/// Each record a batch of its own.
+/// Returns a configuration that puts each record in its own batch.
 pub(super) fn one_by_one() -> ProducerConfig {
     ProducerConfig { batch_bytes: 1, ..ProducerConfig::default() }
 }
@@ -51,7 +51,7 @@ fn records_land_with_offsets_and_equal_keys_share_kafkas_partition() {
     assert!(world.dialled.contains(&7100), "straight to the owner: {:?}", world.dialled);
 }
 
-/// The broker refuses requests with more batches than it may have under way.
+/// The broker refuses requests with more batches than it allows in flight.
 #[test]
 fn batches_of_very_many_partitions_go_in_several_requests() {
     let mut world = World::with_topic(1, TOPIC, 1_000);
@@ -98,7 +98,7 @@ fn no_more_than_five_batches_are_in_flight() {
     world.append(producer, TOPIC, Some(0), None, "opens the way", 0).unwrap();
     world.settle();
     world.broker.attempts.clear();
-    // The fake broker serves what it has received only when it thaws: exactly what was in flight.
+    // The fake broker handles received requests only when it is unfrozen, which shows exactly what was in flight.
     world.broker.frozen = true;
     for tag in 0..9 {
         world.append(producer, TOPIC, Some(0), None, "v", tag).unwrap();
@@ -126,7 +126,7 @@ fn an_answer_that_was_lost_becomes_a_duplicate_at_its_offset() {
     }
     world.settle();
     world.broker.frozen = false;
-    // Stored, and the answers never leave the broker.
+    // The batches are stored, but the responses never leave the broker.
     world.broker.serve(world.now);
     assert_eq!(world.broker.values(partition(0)).len(), 4);
     world.cut_all();
@@ -154,7 +154,7 @@ fn a_refusal_that_passes_holds_up_those_behind_it_and_keeps_the_order() {
         let mut world = World::with_topic(1, TOPIC, 1);
         let producer = world.core.open_producer(one_by_one());
         world.settle();
-        // The very first batch: the broker knows nothing of the producer when the others arrive.
+        // The very first batch is refused, so the broker does not know the producer when the others arrive.
         world.broker.produce_errors.push_back(Some(code));
         for tag in 0..7 {
             world.append(producer, TOPIC, Some(0), None, &format!("v{tag}"), tag).unwrap();
@@ -183,7 +183,7 @@ fn nothing_is_sent_again_before_those_behind_the_refused_batch_have_come_back() 
     world.settle();
     world.broker.produce_errors.push_back(Some(ErrorCode::OverBudget));
     (world.broker.frozen, world.broker.freeze_after) = (false, Some(1));
-    // Longer than any back-off, with the first refused and the others unanswered.
+    // Longer than any back-off, while the first batch is refused and the others have no response.
     world.advance(Duration::from_secs(3));
     (world.broker.frozen, world.broker.freeze_after) = (false, None);
     world.advance(Duration::from_secs(3));
@@ -202,7 +202,7 @@ fn a_partition_that_moves_does_not_let_later_batches_overtake() {
         world.broker.owner_shift = 1 - world.broker.owner_shift;
     }
     assert_eq!(world.deliveries(producer).len(), 2);
-    // Owned by shard 0 again, while the client still asks shard 1.
+    // Shard 0 owns the partition again, while the client still sends to shard 1.
     world.broker.holds_produces = true;
     world.append(producer, TOPIC, Some(0), None, "v2", 2).unwrap();
     world.settle();
@@ -258,7 +258,7 @@ fn what_may_have_been_stored_before_its_refusal_takes_those_behind_it_along() {
     }
     world.settle();
     world.broker.frozen = false;
-    // All are stored and no answer leaves the broker, which then takes the first no more: its topic's limits have changed.
+    // All batches are stored but no response leaves the broker, which then refuses the first because the topic's limits have changed.
     world.broker.serve(world.now);
     world.cut_all();
     world.broker.produce_errors.push_back(Some(ErrorCode::MessageTooLarge));
@@ -334,7 +334,7 @@ fn keyless_records_stick_to_a_partition_until_its_batch_closes_then_move_on() {
     let producer =
         world.core.open_producer(ProducerConfig { batch_bytes: 1000, ..ProducerConfig::default() });
     world.settle();
-    // Ten records of about 164 bytes fill a batch with six, or fewer.
+    // Each record takes about 164 bytes, so a batch is full with six or fewer.
     for tag in 0..40 {
         world.append(producer, TOPIC, None, None, &"x".repeat(100), tag).unwrap();
     }
@@ -480,7 +480,7 @@ fn a_batch_that_the_broker_would_not_take_makes_way_at_once() {
     }
 }
 
-/// The fake broker panics at a larger frame than it takes.
+/// The fake broker panics on a frame above its limit.
 #[test]
 fn batches_that_fit_alone_and_not_together_go_in_several_requests() {
     let mut world = World::new(1, 1);
@@ -529,7 +529,7 @@ fn a_topic_that_is_gone_fails_its_records_and_is_named() {
     let refused = world.append(producer, TOPIC, Some(0), None, "v", 9);
     let Err(AppendError::Refused(error)) = refused else { panic!("{refused:?}") };
     assert!(error.to_string().contains("topic create"), "{error}");
-    // Created again, it is found without anything being restarted.
+    // Once recreated, the topic is found without any restart.
     world.broker.create_topic(TOPIC, 1);
     assert_eq!(world.append(producer, TOPIC, Some(0), None, "v", 9), Err(AppendError::AwaitingMetadata));
     world.settle();

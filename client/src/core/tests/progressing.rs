@@ -1,4 +1,4 @@
-//! What errors say of how far a record or a question had come, against what the broker has.
+//! Tests that errors report how far a record or request got, compared with what the broker has.
 
 use core::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Random cuts, restarts with other shard counts and passing refusals: every record once, in order, at its offset.
+//! Random disconnects, restarts with other shard counts, and transient refusals: every record must be stored once, in order, at its offset.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,7 +21,7 @@ fn partition(index: u32) -> PartitionId {
     PartitionId::new(TopicId([1; 16]), PartitionIndex(index))
 }
 
-/// Sends and reads under faults, then checks; returns how many records were answered as duplicates.
+/// Produces and consumes under faults, then checks the result. Returns how many records were acknowledged as duplicates.
 fn check(seed: u64, faults: Faults, config: ProducerConfig) -> u64 {
     let mut world =
         if faults.moves == 0 { World::new(3, seed) } else { World::clustered(&["a", "b", "c"], 2, seed) };
@@ -35,7 +35,7 @@ fn check(seed: u64, faults: Faults, config: ProducerConfig) -> u64 {
     let (mut next, mut duplicates, mut assigned) = (0, 0, false);
     let done = world.run(Duration::from_secs(100), |world| {
         if world.now > Duration::from_secs(30) {
-            // Long enough: without faults the rest has to come through.
+            // The faults have lasted long enough. Without them, the remaining records must get through.
             world.faults = Faults { pieces: faults.pieces, ..Faults::default() };
             world.broker.produce_errors.clear();
         }

@@ -1,4 +1,4 @@
-//! Partitions that are read up to an offset, and records that outlive their batch.
+//! Tests of partitions that are read up to an end offset, and of records that outlive their batch.
 
 use core::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::core::*;
 const TOPIC: &str = "orders";
 const FIRST: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
 
-/// A consumer of a range of 30 records in batches of ten.
+/// Creates a consumer that reads a range of a partition with 30 records in batches of ten.
 fn reading(start: i64, end: i64) -> (World, ConsumerKey) {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(ProducerConfig::default());

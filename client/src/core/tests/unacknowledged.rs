@@ -1,4 +1,4 @@
-//! Producers that ask for no acknowledgement.
+//! Tests of producers that request no acknowledgement.
 
 use core::time::Duration;
 
@@ -36,7 +36,7 @@ fn without_acks_nothing_is_sent_twice() {
         if is_cut {
             world.cut_all();
         }
-        // Otherwise the socket takes nothing, until the connection counts as dead.
+        // Otherwise the socket accepts nothing until the connection is considered dead.
         world.advance(Duration::from_secs(31));
         let deliveries = world.deliveries(producer);
         assert_eq!(deliveries.len(), 1);

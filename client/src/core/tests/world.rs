@@ -1,4 +1,4 @@
-//! One client, one fake broker, and a network between them that can be slow, cut in the middle of a frame, and refused.
+//! One client, one fake broker, and a network between them that can be slow, break in the middle of a frame, and refuse connections.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -14,11 +14,11 @@ pub(super) struct World {
     pub(super) core: ClientCore,
     pub(super) broker: FakeBroker,
     pub(super) now: Duration,
-    /// Nothing listens.
+    /// Whether all connections are refused.
     pub(super) down: bool,
-    /// Nothing moves between the client and this host, which accepts connections all the same.
+    /// A host that accepts connections but transfers no data.
     pub(super) hung: Option<&'static str>,
-    /// Nobody listens at this host, as far as the client can tell.
+    /// A host that the client cannot connect to.
     pub(super) unreachable: Option<&'static str>,
     pub(super) faults: Faults,
     pub(super) events: Vec<Event>,
@@ -28,14 +28,14 @@ pub(super) struct World {
     pipes: BTreeMap<ConnectionId, Pipe>,
 }
 
-/// How often, in steps of a thousand, things go wrong.
+/// Fault rates, per thousand steps.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Faults {
     pub(super) cut: u32,
     pub(super) restart: u32,
-    /// Another node leads.
+    /// The rate of leader changes.
     pub(super) moves: u32,
-    /// Bytes move in pieces of random length.
+    /// Whether bytes are transferred in chunks of random length.
     pub(super) pieces: bool,
 }
 
@@ -56,7 +56,7 @@ impl World {
         Self::with_brokers(&["broker"], shards, seed, config)
     }
 
-    /// The same broker at several hosts, as if they were nodes that send on what they are asked.
+    /// Creates one broker that is reachable at several hosts, like nodes that forward their requests.
     pub(super) fn with_brokers(hosts: &[&str], shards: u16, seed: u64, config: ClientConfig) -> Self {
         let endpoint = |host: &&str| Endpoint { host: (*host).to_owned(), port: BOOTSTRAP_PORT };
         Self {
@@ -74,14 +74,14 @@ impl World {
         }
     }
 
-    /// Nodes at all these hosts, of which the client is told the first ones.
+    /// Creates nodes at all these hosts. The client bootstraps from the first `told` of them.
     pub(super) fn clustered(nodes: &[&'static str], told: usize, seed: u64) -> Self {
         let mut world = Self::with_brokers(&nodes[..told], 2, seed, ClientConfig::default());
         world.broker.nodes = nodes.to_vec();
         world
     }
 
-    /// A host is gone.
+    /// Makes a host unreachable.
     pub(super) fn lose(&mut self, host: &'static str) {
         self.unreachable = Some(host);
         let lost = self.pipes.iter().filter(|(_, pipe)| pipe.host == host);
@@ -90,12 +90,12 @@ impl World {
         }
     }
 
-    /// Moves effects and bytes until nothing moves without time passing.
+    /// Processes effects and bytes until idle, without advancing time.
     pub(super) fn settle(&mut self) {
         while self.step() {}
     }
 
-    /// Lets things happen, time included, until `done` or `limit` has passed.
+    /// Runs and advances time until `done` returns true or `limit` has passed.
     pub(super) fn run(&mut self, limit: Duration, mut done: impl FnMut(&mut Self) -> bool) -> bool {
         let end = self.now + limit;
         loop {
@@ -126,7 +126,7 @@ impl World {
         assert_eq!(self.now, end);
     }
 
-    /// Cuts every connection; what was on its way is lost, in both directions.
+    /// Breaks every connection. Data in flight is lost in both directions.
     pub(super) fn cut_all(&mut self) {
         for connection in self.pipes.keys().copied().collect::<Vec<_>>() {
             self.cut(connection);
@@ -167,7 +167,7 @@ impl World {
         world
     }
 
-    /// Effects and some bytes; whether anything moved.
+    /// Processes effects and transfers some bytes. Returns whether anything happened.
     fn step(&mut self) -> bool {
         let mut moved = false;
         while let Some(effect) = self.core.poll_effect(self.now) {

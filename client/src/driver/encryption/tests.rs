@@ -27,7 +27,7 @@ async fn connect(address: &str, tls: &Tls) -> Result<Client, ClientError> {
     timeout(Duration::from_secs(10), connecting).await.unwrap()
 }
 
-/// Why no client gets through to a broker that shows `shown`.
+/// Returns why a client cannot connect to a broker that uses `acceptor`.
 async fn refused(acceptor: Option<TlsAcceptor>, tls: &Tls) -> TlsProblem {
     let served = Served::start_behind(1, acceptor).await;
     match connect(&served.address, tls).await.unwrap_err() {
@@ -70,7 +70,7 @@ async fn a_broker_that_cannot_be_trusted_is_refused_for_what_is_wrong() {
     let authority = Authority::new();
     let tls = trusting(&authority);
     let showing = |shown: &Issued| Some(Authority::acceptor(shown, None, &BOTH));
-    // It has the same name, and another key: so it is when somebody makes all certificates anew.
+    // This CA has the same name but another key, as when all certificates are regenerated.
     let anew = Authority::new().issue(HOST, NOW);
     assert_eq!(refused(showing(&anew), &tls).await, TlsProblem::Untrusted);
     let others = authority.issue(&["localhost", "10.0.0.1"], NOW);
@@ -107,7 +107,7 @@ async fn a_client_without_the_certificate_that_is_demanded_is_told_so() {
 async fn plain_and_encrypted_ports_are_told_apart() {
     let authority = Authority::new();
     let tls = trusting(&authority);
-    // A broker of Ringmain that has no TLS hangs up, as one does that is stopping.
+    // A Ringmain broker without TLS closes the connection, as does one that is shutting down.
     for (answer, expected, fault) in [
         ("", TlsProblem::HungUp, Fault::Retriable),
         ("HTTP/1.1 400 Bad Request\r\n\r\n", TlsProblem::NotSpoken, Fault::Caller),
@@ -116,7 +116,7 @@ async fn plain_and_encrypted_ports_are_told_apart() {
         let address = listener.local_addr().unwrap().to_string();
         tokio::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
-                // Who closes with something unread takes its answer back.
+                // Read first: closing with unread data resets the connection and discards the response.
                 let _ = stream.read(&mut [0; 4096]).await;
                 let _ = stream.write_all(answer.as_bytes()).await;
             }
@@ -138,7 +138,7 @@ async fn plain_and_encrypted_ports_are_told_apart() {
 async fn a_handshake_that_does_not_end_counts_as_no_connection() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    // Takes connections, and says nothing.
+    // This listener accepts connections and never responds.
     let silent = Arc::new(listener);
     let hasty = ClientConfig { connect_timeout: Duration::from_millis(100), ..ClientConfig::default() };
     let connecting = Client::connect_with(&address, hasty, trusting(&Authority::new()));

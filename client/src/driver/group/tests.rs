@@ -1,4 +1,4 @@
-//! What a program is given and told, by a member that nobody attends to.
+//! Tests of the records and errors that an application gets from a member that no background task drives.
 
 use std::time::Duration;
 
@@ -60,7 +60,7 @@ async fn records_that_come_after_others_were_lost_can_be_committed() {
     let has_lost = || client.shared().lock().members[&key].has_lost;
     let producer = client.producer(ProducerConfig::default());
     let lose = async {
-        // Its partitions are lost, and it has some again, while the program waits for records.
+        // The member loses its partitions and gets some again while the application waits for records.
         client.shared().lock().members.get_mut(&key).unwrap().has_lost = true;
         producer.post(TOPIC, &ProduceRecord::new("v").partition(FIRST)).await.unwrap();
     };
@@ -69,7 +69,7 @@ async fn records_that_come_after_others_were_lost_can_be_committed() {
     assert!(!has_lost(), "the program would take them for lost, and go on without them");
 }
 
-/// Who attends to a member.
+/// Returns the state of the task that drives a member.
 fn attending(client: &Client, member: &GroupConsumer) -> MemberDriver {
     MemberDriver {
         client: client.clone(),
@@ -91,7 +91,7 @@ async fn a_partition_that_is_found_late_is_read_when_the_member_knows_of_it_and_
         start_offsets::find(&attending(&client, &member), vec![(second.clone(), None)], true).await.unwrap();
     let key = member.consumer.key();
     let is_read = || member.consumer.position(TOPIC, second.1).is_some();
-    // The program may take records at any time: nobody would note that these are done.
+    // The application may take records at any time, and nothing would mark these as processed.
     assert!(!is_read() && !member.assignment().contains(&second));
     client.shared().command(|state, now| start_offsets::begin(state, now, key, Ok(found)));
     assert!(is_read() && member.assignment().contains(&second));

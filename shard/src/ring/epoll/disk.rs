@@ -167,13 +167,14 @@ mod tests {
     #[test]
     fn what_cannot_be_synced_is_not_reported_as_durable() {
         let disk = Disk::new();
-        // Takes plain writes, knows no flags of writes, and cannot be synced. It is given what it holds.
+        // This file accepts plain writes, supports no write flags and cannot be synced. The test writes back its current contents.
         let path = "/proc/self/oom_score_adj";
         let (held, file) = (std::fs::read(path).expect("mounted"), OpenOptions::new().write(true).open(path));
         let refused = disk.carry_out(&mut write(&file.expect("its owner may"), &held));
         assert_eq!(refused, Err(libc::EINVAL));
         assert!(!disk.has_durable_writes.load(Ordering::Relaxed), "remembered");
-        // The kernel may have told of a write that was under way when it told of that one. What begins later is not concerned.
+        // The kernel may have reported the error of another in-flight write along with that failure. Writes that start later are
+        // unaffected.
         let file = tempfile::tempfile().expect("writable");
         assert_eq!(disk.sync_written(file.as_raw_fd(), 0), Err(Errno::INVAL));
         assert_eq!(disk.carry_out(&mut write(&file, b"next")), Ok(4));

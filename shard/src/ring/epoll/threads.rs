@@ -170,7 +170,7 @@ mod tests {
         Job { id: OperationId { slot, generation: 0 }, token: FileToken(0), call }
     }
 
-    /// Sleeps as the loop does until something has ended.
+    /// Sleeps as the event loop does, until an operation completes.
     fn next(threads: &Threads) -> (u32, Result<usize, i32>) {
         loop {
             threads.prepare_sleep();
@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn no_write_waits_for_slow_work_of_another_kind() {
         let directory = tempfile::tempdir().expect("writable");
-        // Opening it takes until somebody opens its other end.
+        // Opening a FIFO blocks until its other end is opened.
         let slow = directory.path().join("slow");
         mknodat(CWD, &slow, FileType::Fifo, Mode::RWXU, 0).expect("writable");
         let path = CString::new(slow.to_str().expect("plain")).expect("no zero");

@@ -179,7 +179,7 @@ mod tests {
         Owner::Connection(ConnectionId { slot: 0, generation })
     }
 
-    /// Who need not wait any more, of what epoll tells now.
+    /// Returns the operations that epoll now reports as ready.
     fn ready(watched: &mut Watched) -> Vec<OperationId> {
         let mut events: Vec<Event> = Vec::with_capacity(8);
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
@@ -196,7 +196,7 @@ mod tests {
         assert_eq!(ready(&mut watched), []);
         watched.forget(operation(1), number);
 
-        // As when a program is being started meanwhile: the former connection is open elsewhere, and still registered.
+        // As when a process is being spawned: the previous connection is still open elsewhere, and therefore still registered.
         let elsewhere = socket.try_clone().expect("descriptors are left");
         let (next, mut next_peer) = UnixStream::pair().expect("descriptors are left");
         let mut socket = OwnedFd::from(socket);

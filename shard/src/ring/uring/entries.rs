@@ -142,12 +142,12 @@ fn call_bytes(length: usize) -> u32 {
 mod tests {
     use super::*;
 
-    /// Where `rw_flags` lies in an entry (`struct io_uring_sqe`, include/uapi/linux/io_uring.h).
+    /// Offset of `rw_flags` in an entry (`struct io_uring_sqe`, include/uapi/linux/io_uring.h).
     const FLAGS_PLACE: usize = 28;
 
     #[expect(unsafe_code, reason = "an entry keeps its flags to itself")]
     fn flags_of(entry: squeue::Entry) -> i32 {
-        // SAFETY: an entry is the kernel's 64 bytes of plain numbers.
+        // SAFETY: an entry is the kernel's 64-byte structure of plain integers.
         let bytes: [u8; 64] = unsafe { core::mem::transmute(entry) };
         i32::from_ne_bytes(bytes[FLAGS_PLACE..FLAGS_PLACE + 4].try_into().expect("four bytes"))
     }

@@ -1,4 +1,4 @@
-//! Interleaved readers against a linear model, and damage that must not get through.
+//! Tests of interleaved readers against a linear model, and of damage that must never be served.
 
 mod behaviour;
 mod disk;
@@ -17,7 +17,7 @@ use crate::store::Ticket;
 use disk::Disk;
 use segment::{Sample, Shape, next_offset};
 
-/// A reader that asks for one thing at a time, and what it waits for.
+/// A reader with at most one request in flight, and that request.
 #[derive(Debug)]
 struct Reader {
     sample: usize,
@@ -27,7 +27,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Asks for something: mostly for what follows what it got last.
+    /// Starts a request, usually for the data after the previous result.
     fn ask(&mut self, disk: &mut Disk, ticket: usize, sample: &Sample) {
         let (base, end) = (sample.extent.base, sample.extent.end);
         let mut anywhere = || Offset(base.0 + disk.below((end.0 - base.0) as usize) as i64);
@@ -92,7 +92,7 @@ fn config() -> impl Strategy<Value = ReadingConfig> {
     )
 }
 
-/// Reads on from the segment's beginning until its end, or an error.
+/// Reads from the start of the segment until its end or an error.
 fn read_through(disk: &mut Disk, sample: &Sample, bytes_max: usize) -> (Vec<u8>, Option<ReadError>) {
     let (mut served, mut offset) = (Vec::new(), sample.extent.base);
     while offset < sample.extent.end {
@@ -180,7 +180,7 @@ proptest! {
         if cut_short {
             file.truncate(place);
         } else {
-            // Nothing tells whether a leader epoch is sound.
+            // A corrupt leader epoch cannot be detected here.
             prop_assume!(!(12..16).contains(&(place - sample.position(victim))));
             file[place] ^= mask;
         }

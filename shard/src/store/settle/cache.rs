@@ -164,7 +164,7 @@ mod tests {
         for sequence in 1..=5 {
             marks.note_group(at(sequence), 60, &config);
         }
-        // Every second group fills a part; a window has ended at the third one since.
+        // Every second commit group fills a part. Since then, a flush cycle has ended at the third group.
         marks.note(at(3));
         assert_eq!(marks.marks, [(at(2), 120), (at(3), 0), (at(4), 120)]);
         let mut pop = |upto| marks.pop(at(upto)).map(|place| (place, marks.bytes));

@@ -1,4 +1,4 @@
-//! Runs of batches on their way into a file in memory.
+//! Tests of flushing runs of batches into an in-memory file.
 
 use ringmain_wal::block::{is_whole_blocks, round_up};
 use ringmain_wal::group::{Generation, Sequence};
@@ -38,7 +38,7 @@ fn concat(batches: &[TailBatch]) -> Vec<u8> {
     batches.iter().flat_map(|batch| batch.bytes.to_vec()).collect()
 }
 
-/// Carries out all steps on `file`; gives their names in order, writes that follow each other as one.
+/// Executes all steps on `file` and returns their names in order, with consecutive writes merged into one.
 fn run(job: &mut SegmentFlushJob, file: &mut Vec<u8>) -> Vec<&'static str> {
     run_in_pieces(job, file, usize::MAX)
 }
@@ -187,7 +187,7 @@ fn a_block_that_comes_back_short_is_never_written_again() {
     assert_eq!(job.handle(Ok(FileOutcome::Read(short))), Err(FileError::Short));
 }
 
-/// What a job does about a new segment that cannot be opened, once for each of `errors`, and how it ends.
+/// Fails the opening of a new segment once with each of `errors`. Returns what the job does about it and how it ends.
 fn clear(errors: &[i32]) -> (Vec<String>, Option<String>, bool) {
     let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, true, &batches(&[100], 7), NOW);
     let (mut tried, mut errors) = (Vec::new(), errors.iter());

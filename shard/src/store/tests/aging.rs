@@ -1,4 +1,4 @@
-//! Compacted partitions that get few records: these come into closed segments by age, and are compacted there.
+//! Tests of compacted partitions with few records: these are moved into closed segments by age, and compacted there.
 
 use ringmain_wire::batch::RecordReader;
 
@@ -9,7 +9,7 @@ fn id() -> PartitionId {
     partition_id(KEYED as u8, 0)
 }
 
-/// Records that readers get.
+/// Returns the number of records that readers get.
 fn records(node: &mut Node) -> usize {
     let read = node.read(id()).concat();
     let batches = Batches::new(&read).map(|batch| batch.unwrap().1);
@@ -47,7 +47,7 @@ fn few_records_are_compacted_once_they_are_old_enough() {
 #[test]
 fn starts_make_no_files_of_young_records_and_forget_no_age() {
     let mut node = Node::new(flush_config(), 52);
-    // Its records have the time of their arrival.
+    // This partition's records are stamped with their arrival time.
     let id = partition_id(KEYED as u8 - 1, 0);
     node.produce(id, 1, 10).unwrap();
     for loses_power in [true, false, true, false, true] {

@@ -1,4 +1,4 @@
-//! Three copies of a partition on stores with disks of their own: messages come late or never, nodes crash and lose power.
+//! Tests of three replicas of a partition, each on a store with its own disk. Messages are delayed or lost, and nodes crash and lose power.
 
 mod commits;
 mod deletions;
@@ -33,7 +33,7 @@ use crate::store::*;
 
 const NODES: usize = 3;
 const ID: PartitionId = PartitionId::new(TopicId([9; 16]), PartitionIndex(0));
-/// Of whoever deletes records.
+/// The ticket of requests that delete records.
 const DELETION: Ticket = Ticket(u64::MAX);
 
 fn peer(node: usize) -> Peer {
@@ -45,13 +45,13 @@ struct Member {
     store: Store,
     disk: Disk,
     replicas: Replicas,
-    /// Who leads, as its clients are told.
+    /// The leader that this node reports to its clients.
     told: Option<NodeId>,
     generation: Generation,
     served: Served,
-    /// Nobody hears it, and it hears nobody.
+    /// Whether the node is isolated in both directions.
     is_cut_off: bool,
-    /// Up to here its committed records were compared with those of others.
+    /// The offset up to which the node's committed records were compared with those of the others.
     compared: Offset,
 }
 
@@ -59,17 +59,17 @@ struct Cluster {
     members: Vec<Member>,
     now: Now,
     under_way: Vec<(usize, usize, Message)>,
-    /// Nothing that the first says reaches the second.
+    /// Broken links: no message from the first node reaches the second.
     cut: BTreeSet<(usize, usize)>,
     random: ChaCha8Rng,
-    /// Values of committed records by offset, as whoever committed them first had them.
+    /// Values of committed records by offset, as on the node that committed them first.
     committed: BTreeMap<Offset, u64>,
-    /// Values by ticket, and where they were acknowledged.
+    /// Sent values by ticket, with the offset at which each was acknowledged.
     sent: BTreeMap<u64, Option<Offset>>,
     failed: Vec<(u64, Reason)>,
-    /// Somebody was told that the records below are deleted.
+    /// The offset below which a deletion of records was acknowledged.
     deleted_upto: Offset,
-    /// What those were told who did not learn that.
+    /// The errors of deletions that were not acknowledged.
     not_deleted: Vec<Reason>,
     beaten: Mono,
     leaders_elected: usize,
@@ -84,7 +84,7 @@ fn value_of(batch: &[u8]) -> u64 {
 }
 
 impl Cluster {
-    /// With `founders` voters at first; the others learn before they vote.
+    /// Creates a cluster with `founders` initial voters. The other replicas start as learners.
     fn new(seed: u64, founders: usize) -> Self {
         let copies = (0..NODES).map(|node| ReplicaId { node: NodeId(node as u32), copy: 1 });
         let mut cluster = Self {
@@ -137,13 +137,13 @@ impl Cluster {
         Voters(self.members.iter().map(|member| member.copy).collect())
     }
 
-    /// The disk of a node is replaced by an empty one.
+    /// Replaces the disk of a node with an empty one.
     fn replace_disk(&mut self, node: usize) {
         self.empty_disk(node);
         self.want_members();
     }
 
-    /// The same before the metadata says so.
+    /// Replaces the disk of a node with an empty one, without updating the metadata yet.
     fn empty_disk(&mut self, node: usize) {
         let member = &mut self.members[node];
         member.disk = Disk::new();
@@ -152,7 +152,7 @@ impl Cluster {
         self.crash(node, true);
     }
 
-    /// The metadata names the copies on the disks that there are.
+    /// Updates the metadata to name the replicas on the current disks.
     fn want_members(&mut self) {
         let (now, wanted) = (self.now.mono, self.wanted());
         for member in &mut self.members {
@@ -160,7 +160,8 @@ impl Cluster {
         }
     }
 
-    /// Ends a turn of a node: what it wants done is begun, what it says is on its way, what it shows is what others show.
+    /// Finishes an iteration of a node: starts its operations, sends its messages, and compares its visible records with those of the
+    /// others.
     fn turn(&mut self, node: usize) {
         let now = self.now;
         let member = &mut self.members[node];
@@ -219,7 +220,7 @@ impl Cluster {
         }
     }
 
-    /// What a node shows is what every other shows, or will.
+    /// Checks that a node's visible records match what every other node exposes or will expose.
     fn compare(&mut self, node: usize) {
         let member = &mut self.members[node];
         let partition = member.store.partition(ID).unwrap();
@@ -269,7 +270,7 @@ impl Cluster {
         true
     }
 
-    /// One message arrives, any of those that are under way, or is lost.
+    /// Delivers or loses one random message in flight.
     fn deliver(&mut self, loses: bool) -> bool {
         if self.under_way.is_empty() {
             return false;
@@ -283,7 +284,7 @@ impl Cluster {
         true
     }
 
-    /// A message arrives.
+    /// Delivers a message.
     fn hear(&mut self, from: usize, to: usize, message: Message) {
         let mut effects: Effects<()> = Vec::new();
         let member = &mut self.members[to];
@@ -321,7 +322,7 @@ impl Cluster {
         self.start(node, found);
     }
 
-    /// Its process ends, and the next one finds this of its copy.
+    /// Kills a node's process and returns the replica that the next process recovers.
     fn recover(&mut self, node: usize, loses_power: bool) -> Partition {
         let member = &mut self.members[node];
         if loses_power {
@@ -338,7 +339,7 @@ impl Cluster {
         partition
     }
 
-    /// The log of a node is lost: a start finds nothing of its copy but rot.
+    /// Loses the log of a node: a restart finds only corruption in place of its replica.
     fn lose_log(&mut self, node: usize) {
         self.members[node].disk.kill();
         let mut rotten = Partition::new_replica(ID);
@@ -346,7 +347,7 @@ impl Cluster {
         self.start(node, vec![rotten]);
     }
 
-    /// A process begins with what was found on the disk of its node.
+    /// Starts a process with the partitions recovered from its node's disk.
     fn start(&mut self, node: usize, found: Vec<Partition>) {
         let member = &mut self.members[node];
         member.generation = Generation(member.generation.0 + 1);
@@ -354,7 +355,7 @@ impl Cluster {
         member.replicas =
             Replicas::new(NodeId(node as u32), u64::from(member.generation.0) << 8 | node as u64);
         member.compared = Offset::ZERO;
-        // Connections are gone, and what was under way on them.
+        // The node's connections are gone, along with their messages in flight.
         self.under_way.retain(|(from, to, _)| *from != node && *to != node);
         self.begin(node);
         for other in (0..NODES).filter(|&other| other != node) {
@@ -366,7 +367,7 @@ impl Cluster {
         }
     }
 
-    /// Lets everything take its course until all nodes show the same.
+    /// Ends all faults and runs until all nodes expose the same records.
     fn heal(&mut self) {
         self.members.iter_mut().for_each(|member| member.is_cut_off = false);
         self.cut.clear();
@@ -417,14 +418,14 @@ impl Cluster {
         panic!("never agree: {}", self.members.iter().map(state).collect::<Vec<_>>().join("\n"));
     }
 
-    /// A node is told to stop.
+    /// Asks a node to shut down.
     fn leave(&mut self, node: usize) {
         let member = &mut self.members[node];
         member.replicas.leave(self.now.mono, &mut member.store);
         self.turn(node);
     }
 
-    /// Lets disks and messages take their course, which takes no time.
+    /// Runs disk operations and delivers messages without advancing time.
     fn settle(&mut self) {
         for _ in 0..200 {
             for node in 0..NODES {
@@ -434,7 +435,7 @@ impl Cluster {
         }
     }
 
-    /// Whoever leads has deleted what somebody was told to be deleted.
+    /// Checks that every leader has deleted the records whose deletion was acknowledged.
     fn check_deleted(&self) {
         for member in self.members.iter().filter(|member| member.replicas.leads(ID)) {
             let log_start = member.store.partition(ID).unwrap().log_start();
@@ -454,8 +455,8 @@ impl Cluster {
     }
 }
 
-/// One run of everything that may go wrong; gives how many records were acknowledged and leaders elected, and whether deletions were
-/// acknowledged.
+/// Runs one simulation with all kinds of faults. Returns the numbers of acknowledged records and elected leaders, and whether any deletion
+/// was acknowledged.
 fn run(seed: u64, steps: usize) -> (usize, usize, bool) {
     let mut cluster = Cluster::new(seed, if seed.is_multiple_of(3) { 1 } else { NODES });
     for _ in 0..steps {
@@ -492,7 +493,7 @@ fn run(seed: u64, steps: usize) -> (usize, usize, bool) {
             994 => cluster.pass(700),
             995 => (0..7).for_each(|_| cluster.pass(100)),
             996 => {
-                // As if a reader or the scrub had met rot in what is stored.
+                // As if a reader or the scrub had found corruption in the stored data.
                 let member = &mut cluster.members[node];
                 member.replicas.handle_damage(ID);
                 cluster.turn(node);

@@ -1,4 +1,4 @@
-//! Compactions that stand still, meet removals, and end with the process: files are swapped whole or not at all.
+//! Tests of compactions that stall, race with removals, or end with the process: files are replaced atomically.
 
 use ringmain_wal::state::{PartitionState, ReplicationState, Voters};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader, stamp};
@@ -6,7 +6,7 @@ use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader, stamp
 use super::node::KEYED;
 use super::*;
 
-/// A key that is deleted and never comes again.
+/// A key that is deleted and never written again.
 const DELETED: &[u8] = b"deleted";
 
 fn id() -> PartitionId {
@@ -17,7 +17,7 @@ fn bytes(node: &Node) -> u64 {
     node.store.partition(id()).unwrap().segments().bytes()
 }
 
-/// The leader of a damaged copy lets it begin anew, and sends what there is.
+/// Resets a damaged replica and refills it, as its leader would.
 pub(super) fn fill_anew(node: &mut Node, id: PartitionId) {
     let (epoch, replication) = (LeaderEpoch(100), Some(ReplicationState::default()));
     let state = PartitionState { replication, ..PartitionState::default() };
@@ -166,7 +166,7 @@ fn a_damaged_copy_says_so_and_is_compacted_again_once_it_has_begun_anew() {
     assert!(node.store.counters().compactions > 0);
 }
 
-/// Whether the record is there that deletes the key.
+/// Returns whether the tombstone of the deleted key is present.
 fn has_deletion(node: &mut Node) -> bool {
     let read = node.read(id()).concat();
     let mut batches = Batches::new(&read).map(|batch| batch.unwrap().1);
@@ -196,7 +196,7 @@ fn a_deletion_stays_when_a_copy_begins_anew_while_it_is_being_forgotten() {
         assert!(node.store.partition(id()).unwrap().segments().compacted_upto() > Offset::ZERO);
         assert!(has_deletion(&mut node), "its time begins when it is first met");
 
-        // Its time is over when the next compaction begins, and all copies have it.
+        // The tombstone has expired by the time the next compaction starts, and all replicas have it.
         node.store.set_limits(id(), PartitionLimits { compaction: None, ..compacted });
         fill_partition(&mut node, id(), 60);
         node.rest(1);

@@ -1,4 +1,4 @@
-//! A disk in memory that carries out file operations one at a time, and forgets what was not synced when power is lost.
+//! An in-memory disk that executes file operations one at a time, and loses unsynced data on power loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,11 +10,11 @@ use crate::effect::{FileId, FileOperation, FileToken, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 use crate::store::LOG_DIRECTORY;
 
-/// What the operating system says of a missing file, and of a name that is taken.
+/// The operating system's errors for a missing file and for a name that already exists.
 const MISSING: FileError = FileError::Failed(2);
 const TAKEN: FileError = FileError::Failed(17);
 
-/// Files, directories, and what is under way on them.
+/// Files, directories, and the operations in flight on them.
 #[derive(Clone, Debug)]
 pub(super) struct Disk {
     names: Names,
@@ -22,13 +22,13 @@ pub(super) struct Disk {
     inodes: Vec<Inode>,
     open: BTreeMap<FileId, usize>,
     under_way: Vec<(FileToken, FileOperation)>,
-    /// Bytes of files beyond which there is no room.
+    /// The capacity of the disk, in bytes of file contents.
     pub(super) bytes_max: usize,
-    /// A bit was ever flipped.
+    /// Whether a bit was ever flipped.
     pub(super) has_rotted: bool,
-    /// Log files that were made, not used again.
+    /// Number of log files that were created rather than reused.
     pub(super) log_files_made: usize,
-    /// Whether it tells how many names a file has, and not always one.
+    /// Whether the disk reports real link counts instead of always one.
     pub(super) counts_names: bool,
 }
 
@@ -61,8 +61,8 @@ impl Disk {
         }
     }
 
-    /// Takes an operation; it is carried out when it is [completed](Self::complete). A number is free again as soon as its
-    /// file is being closed.
+    /// Queues an operation, which is executed when it is [completed](Self::complete). A file id can be reused as soon as its file is being
+    /// closed.
     pub(super) fn start(&mut self, token: FileToken, operation: FileOperation) {
         match &operation {
             FileOperation::Close { file } => {
@@ -99,18 +99,18 @@ impl Disk {
         self.under_way.push((token, operation));
     }
 
-    /// What is under way, in the order in which it was started.
+    /// Returns the operations in flight, in the order in which they were started.
     pub(super) fn under_way(&self) -> &[(FileToken, FileOperation)] {
         &self.under_way
     }
 
-    /// Carries out the operation in this place.
+    /// Executes the operation at index `place`.
     pub(super) fn complete(&mut self, place: usize) -> (FileToken, Result<FileOutcome, FileError>) {
         let (token, operation) = self.under_way.remove(place);
         (token, self.carry_out(operation))
     }
 
-    /// Ends the operation in this place as a failing device does.
+    /// Fails the operation at index `place` with a device error.
     pub(super) fn fail(
         &mut self,
         place: usize,
@@ -119,13 +119,13 @@ impl Disk {
         (self.under_way.remove(place).0, Err(error))
     }
 
-    /// The process is gone: nothing is open or under way any more.
+    /// Simulates the death of the process: closes all files and drops all operations in flight.
     pub(super) fn kill(&mut self) {
         self.open.clear();
         self.under_way.clear();
     }
 
-    /// Everything is forgotten that was not synced.
+    /// Simulates a power loss: discards everything that was not synced.
     pub(super) fn lose_power(&mut self) {
         self.kill();
         self.names = self.names_synced.clone();
@@ -142,18 +142,18 @@ impl Disk {
         self.names.files.get(path).map(|&inode| self.inodes[inode].bytes.as_slice())
     }
 
-    /// A person puts an empty file there.
+    /// Creates an empty file, as an operator might.
     pub(super) fn put(&mut self, path: &str) {
         self.inodes.push(Inode::default());
         self.names.files.insert(path.to_owned(), self.inodes.len() - 1);
     }
 
-    /// Somebody else gives a file a further name.
+    /// Adds a hard link to a file, from outside the store.
     pub(super) fn link(&mut self, path: &str, further: &str) {
         self.names.files.insert(further.to_owned(), self.names.files[path]);
     }
 
-    /// A person removes a directory with all that is in it, for certain.
+    /// Durably removes a directory and its contents, as an operator might.
     pub(super) fn lose_directory(&mut self, path: &str) {
         let within = format!("{path}/");
         self.names.files.retain(|name, _| !name.starts_with(&within));
@@ -161,12 +161,12 @@ impl Disk {
         self.names_synced = self.names.clone();
     }
 
-    /// Whether there is a directory of that name.
+    /// Returns whether the directory exists.
     pub(super) fn has_directory(&self, path: &str) -> bool {
         self.names.directories.contains(path)
     }
 
-    /// Flips the lowest bit of a byte of a file, which has lain there for long.
+    /// Flips the lowest bit of a byte in a file, as corruption of long-stored data would.
     pub(super) fn flip(&mut self, path: &str, position: usize) {
         let inode = &mut self.inodes[self.names.files[path]];
         inode.bytes[position] ^= 1;
@@ -174,7 +174,7 @@ impl Disk {
         self.has_rotted = true;
     }
 
-    /// A start makes durable what it found in logs.
+    /// Makes the log files durable, as a restart does.
     pub(super) fn sync_logs(&mut self) {
         for (_, &inode) in self.names.files.iter().filter(|(path, _)| path.starts_with(LOG_DIRECTORY)) {
             let inode = &mut self.inodes[inode];
@@ -182,7 +182,7 @@ impl Disk {
         }
     }
 
-    /// Removes every file for which `is_kept` does not hold, for certain.
+    /// Durably removes every file for which `is_kept` returns false.
     pub(super) fn retain(&mut self, is_kept: impl Fn(&str) -> bool) {
         self.names.files.retain(|path, _| is_kept(path));
         self.names_synced = self.names.clone();

@@ -1,4 +1,4 @@
-//! Records that count once they are written: shown and acknowledged then, synced later.
+//! Tests of records with relaxed durability: they are visible and acknowledged once written, and synced later.
 
 use ringmain_wal::state::Voters;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
@@ -15,7 +15,7 @@ fn is_sync(operation: &FileOperation) -> bool {
     matches!(operation, FileOperation::Sync { .. })
 }
 
-/// Ends everything under way but syncs.
+/// Completes all operations in flight except syncs.
 fn write_out(node: &mut Node) {
     while let Some(place) = node.disk.under_way().iter().position(|(_, operation)| !is_sync(operation)) {
         node.complete(place);

@@ -1,4 +1,4 @@
-//! What a store was asked to do, and which partitions that makes.
+//! The history of operations on a store, and the partitions that should result.
 
 use std::collections::BTreeMap;
 
@@ -17,14 +17,14 @@ use crate::recovery::Recovered;
 /// Partitions by id.
 pub(super) type Model = BTreeMap<PartitionId, Expected>;
 
-/// One partition as it ought to be.
+/// The expected state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Expected {
     pub(super) log_start: Offset,
     pub(super) end: Offset,
-    /// As they lie in the log, those below the log start too.
+    /// The batches as stored in the log, including those below the log start.
     pub(super) batches: Vec<Bytes>,
-    /// Of these, the ones behind the last cut.
+    /// How many of the batches were appended after the last truncation.
     since_cut: usize,
 }
 
@@ -34,9 +34,9 @@ pub(super) struct History {
     states: Vec<Model>,
     /// Operations known to be durable.
     durable: usize,
-    /// Operations known to be written, if not more.
+    /// Operations known to be at least written.
     written: usize,
-    /// Batches that count once written: by operation their records, and whether they were acknowledged.
+    /// Batches with relaxed durability, by operation: their record count, and whether they were acknowledged.
     relaxed: BTreeMap<usize, (u32, bool)>,
 }
 
@@ -67,7 +67,7 @@ impl Expected {
         self.since_cut = 0;
     }
 
-    /// Where the batch begins that holds `offset`, or the end.
+    /// Returns the base offset of the batch that contains `offset`, or the end offset.
     pub(super) fn batch_start(&self, offset: Offset) -> Offset {
         let headers = self.batches.iter().map(header);
         headers
@@ -77,12 +77,12 @@ impl Expected {
             .unwrap_or(self.end)
     }
 
-    /// Batches that readers get.
+    /// Returns the batches that readers get.
     pub(super) fn shown(&self) -> impl Iterator<Item = &Bytes> {
         self.batches.iter().filter(|batch| header(batch).next_offset() > self.log_start)
     }
 
-    /// The newest batches, as many as are certainly remembered of their producer.
+    /// Returns the producer's newest batches, as many as are guaranteed to be remembered.
     pub(super) fn remembered(&self, producer: ProducerId) -> impl Iterator<Item = BatchHeader> {
         let headers = self.batches.iter().rev().take(self.since_cut.min(5)).map(header);
         headers.take_while(move |header| header.producer == producer)
@@ -94,17 +94,17 @@ fn header(batch: impl AsRef<[u8]>) -> BatchHeader {
 }
 
 impl History {
-    /// Begins with what a start has found.
+    /// Starts a history from the state that a restart recovered.
     pub(super) fn beginning(found: Model) -> Self {
         Self { states: vec![found], ..Self::default() }
     }
 
-    /// The model after everything that was asked for.
+    /// Returns the model after all requested operations.
     pub(super) fn newest(&self) -> &Model {
         &self.states[self.states.len() - 1]
     }
 
-    /// Takes note of an operation and gives its number.
+    /// Records an operation and returns its number.
     pub(super) fn push(&mut self, change: impl FnOnce(&mut Model)) -> usize {
         let mut model = self.newest().clone();
         change(&mut model);
@@ -112,12 +112,12 @@ impl History {
         self.states.len() - 1
     }
 
-    /// The number that the next operation gets.
+    /// Returns the number of the next operation.
     pub(super) fn next(&self) -> usize {
         self.states.len()
     }
 
-    /// The operation appends records that count once written.
+    /// Notes that `operation` appends records with relaxed durability.
     pub(super) fn note_relaxed(&mut self, operation: usize, records: u32) {
         self.relaxed.insert(operation, (records, false));
     }
@@ -130,7 +130,7 @@ impl History {
         }
     }
 
-    /// Acknowledged records behind that operation.
+    /// Returns the number of acknowledged records after `operation`.
     fn acknowledged_behind(&self, operation: usize) -> u64 {
         let behind = self.relaxed.range(operation + 1..);
         behind
@@ -139,8 +139,9 @@ impl History {
             .sum()
     }
 
-    /// The model that `recovered` agrees with: some beginning of what was asked for, with all that was acknowledged but,
-    /// if power was lost, a few records that count once written. Partitions that were removed are not looked at: whoever removes one has made sure that it never comes back.
+    /// Returns the model that `recovered` matches: a prefix of the requested operations that includes everything acknowledged, except for a
+    /// few records with relaxed durability after a power loss. Removed partitions are ignored, because the caller that removes one ensures
+    /// that it never comes back.
     pub(super) fn agreed(
         &self,
         disk: &Disk,
@@ -184,8 +185,8 @@ fn records<'a>(batches: impl Iterator<Item = &'a [u8]>) -> Vec<Seen> {
 }
 
 impl Expected {
-    /// How the batches that somebody gets differ from those that are shown. Of a compacted partition every key has its last
-    /// record, and nothing that was not there.
+    /// Returns how the batches in `found` differ from the expected visible ones. In a compacted partition, every key must have its last
+    /// record, and no unknown record may appear.
     pub(super) fn difference_shown(&self, id: PartitionId, found: &[u8]) -> Option<String> {
         let found: Vec<_> = Batches::new(found).map(Result::unwrap).collect();
         let offsets = |batches: &[BatchHeader]| -> Vec<_> {
@@ -214,7 +215,7 @@ impl Expected {
         lost.or(new).map(|record| format!("{record:?} is lost, or was never there"))
     }
 
-    /// How a partition that was found differs.
+    /// Returns how a recovered partition differs from the expected one.
     pub(super) fn difference(&self, disk: &Disk, partition: &Partition) -> Option<String> {
         if partition.is_damaged() {
             return Some("is damaged".to_owned());

@@ -1,9 +1,9 @@
-//! Files and directories of one partition that vanish, or cannot be used: it is read-only then, and all others go on.
+//! Tests of a partition whose files or directories vanish or become unusable: it becomes read-only, and all others continue.
 
 use super::*;
 
 const EACCES: FileError = FileError::Failed(13);
-/// What is said of a directory that another filesystem is mounted on.
+/// The error for a directory that another filesystem is mounted on.
 const EBUSY: FileError = FileError::Failed(16);
 
 /// Appends to a partition until it is refused as damaged.
@@ -21,7 +21,7 @@ fn produce_until_damaged(node: &mut Node, id: PartitionId) {
     panic!("nobody notices that its directory is gone: {:?}", node.store.counters());
 }
 
-/// The node goes on, and another partition's records are all there.
+/// Checks that the node keeps running and that the partition `kept` has all its records.
 fn check_others(node: &mut Node, kept: PartitionId) {
     let recycled = node.store.counters().log_files_recycled;
     fill_partition(node, kept, 100);
@@ -68,7 +68,7 @@ fn a_partition_whose_directory_is_closed_to_the_broker_stops_nothing() {
                 if path.starts_with(&segment_file_name(closed, Offset(0))))
         };
         if let Some(place) = under_way.position(|(_, operation)| is_its(operation)) {
-            // Neither can the file be opened, nor can it be put aside.
+            // The file can neither be opened nor moved aside.
             node.fail(place, EACCES);
             opened += 1;
         } else {
@@ -93,7 +93,7 @@ fn what_cannot_be_removed_of_a_partition_is_told_and_left() {
     check_left(46, EBUSY, is_directory);
 }
 
-/// A partition is deleted, and the first removal that `fails` ends with `error`.
+/// Deletes a partition and fails the first removal that matches `fails` with `error`.
 fn check_left(seed: u64, error: FileError, fails: impl Fn(&FileOperation) -> bool) {
     let mut node = Node::new(flush_config(), seed);
     let (deleted, kept) = (partition_id(0, 0), partition_id(2, 0));
@@ -124,7 +124,7 @@ fn a_segment_that_readers_miss_is_counted_until_it_is_not_wanted_any_more() {
     let id = partition_id(0, 0);
     fill_partition(&mut node, id, 200);
     node.rest(1);
-    // From now on only files have what was settled.
+    // From now on, the flushed records exist only in files.
     node.crash(false);
     node.rest(1);
     let first = node.store.partition(id).unwrap().segments().extents()[0];

@@ -1,4 +1,4 @@
-//! A store against a model of its partitions: through windows, crashes, full disks, and failing ones.
+//! Tests of a store against a model of its partitions, across flush cycles, crashes, full disks and failing disks.
 
 mod aging;
 mod cluster;
@@ -63,7 +63,7 @@ enum Operation {
     Crash {
         loses_power: bool,
     },
-    /// Or room again.
+    /// Fills the disk, or frees space again.
     Fill {
         is_full: bool,
     },
@@ -86,7 +86,7 @@ fn operation() -> impl Strategy<Value = Operation> {
     ]
 }
 
-/// The partition that takes this number's place; a topic that was deleted never comes back under its id.
+/// Returns the id of partition `number` in the given incarnation. A deleted topic never comes back with the same id.
 fn partition_id(number: u8, incarnation: u8) -> PartitionId {
     PartitionId::new(TopicId([incarnation + 1; 16]), PartitionIndex(number.into()))
 }
@@ -169,12 +169,12 @@ fn perform(node: &mut Node, operation: Operation, incarnations: &mut [u8; 5]) {
     }
 }
 
-/// Appends until `batches` more are in, as fast as the store takes them.
+/// Appends `batches` more batches, as fast as the store accepts them.
 fn fill(node: &mut Node, batches: usize) {
     fill_partition(node, partition_id(0, 0), batches);
 }
 
-/// The same, into another partition.
+/// Appends `batches` more batches to partition `id`, as fast as the store accepts them.
 fn fill_partition(node: &mut Node, id: PartitionId, batches: usize) {
     for _ in 0..batches {
         while node.produce(id, 2, 1_000).is_err() {
@@ -288,7 +288,7 @@ fn a_full_disk_holds_settling_up_and_loses_nothing() {
     node.check_at_rest();
 }
 
-/// Appends until there is no room on the disk for more, whatever is settled.
+/// Appends until the disk is full, regardless of what is flushed.
 fn fill_disk(node: &mut Node, id: PartitionId) {
     let is_full = (0..1_000).any(|_| {
         let is_refused = |node: &mut Node| node.produce(id, 2, 1_000) == Err(Reason::DiskFull);
@@ -342,7 +342,7 @@ fn changes_of_metadata_leave_room_in_the_log_of_a_full_disk() {
 
 type IsWanted = dyn Fn(FileToken, &FileOperation) -> bool;
 
-/// Lets the next operation that `is_wanted` find no descriptor, while records are appended. Gives the settled bytes of then.
+/// Appends records and fails the next operation that matches `is_wanted` for lack of descriptors. Returns the flushed bytes at that point.
 fn exhaust(node: &mut Node, is_wanted: &IsWanted) -> u64 {
     for _ in 0..2_000 {
         let mut under_way = node.disk.under_way().iter();
@@ -419,7 +419,7 @@ fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
     }
     node.rest(1);
     node.crash(false);
-    // The first window of a start carries them all, behind a state that knows where they will start.
+    // The first flush cycle after a restart relogs all batches, after a state that records where they will start.
     node.move_log_start(id, Offset(13));
     node.rest(1);
     assert!(node.store.counters().carried > 0, "{:?}", node.store.counters());
@@ -439,7 +439,7 @@ fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
     node.check_at_rest();
 }
 
-/// Ends the first operation that `is_wanted` with EIO, while records are appended; gives why the store stopped.
+/// Appends records and fails the first operation that matches `is_wanted` with EIO. Returns why the store stopped.
 fn fail_first(is_wanted: impl Fn(&FileOperation) -> bool) -> String {
     let mut node = Node::new(flush_config(), 3);
     loop {

@@ -1,4 +1,4 @@
-//! A store on its disk: operations end in an order of the seed's choosing, and it can crash at any time.
+//! A store on a simulated disk. The seed determines the order in which operations complete, and the store can crash at any time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ use crate::event::{FileError, FileOutcome};
 use crate::inspection::{Inspected, Inspection, InspectionKind, Unsound};
 use crate::store::*;
 
-/// A store with its disk and what it was asked to do.
+/// A store with its disk and its operation history.
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) store: Store,
@@ -33,18 +33,18 @@ pub(super) struct Node {
     pub(super) stopped: Option<StopReason>,
     inspections: BTreeMap<InspectionKind, Inspection>,
     compaction: Option<Compaction>,
-    /// No operation of a compaction ends.
+    /// Whether compaction operations are kept from completing.
     pub(super) holds_compactions: bool,
-    /// No operation of an inspection ends.
+    /// Whether inspection operations are kept from completing.
     pub(super) holds_inspections: bool,
-    /// From the next start on.
+    /// Whether the scrub is enabled. Takes effect at the next restart.
     pub(super) scrubs: bool,
-    /// There is no executor for inspections.
+    /// Simulates the absence of an executor for inspections.
     pub(super) refuses_inspections: bool,
     pub(super) inspections_cancelled: usize,
-    /// What people were told.
+    /// The faults reported to operators.
     pub(super) faults: Vec<StorageFault>,
-    /// Who was answered before it was known what became of their batches.
+    /// Number of requests that timed out before the outcome of their batches was known.
     pub(super) timed_out: usize,
     generation: Generation,
     served: Served,
@@ -57,15 +57,15 @@ pub(super) struct Node {
 /// How far producers' clocks are behind that of the store, in milliseconds.
 pub(super) const PRODUCERS_BEHIND_MS: i64 = 3_600_000;
 
-/// The time that a batch appended now is given: partitions of odd number have their records' time from the store.
+/// Returns the append time for a batch appended now. Only odd-numbered partitions use the store's time for their records.
 fn append_time_in(id: PartitionId, now: Now) -> Option<TimestampMs> {
     (id.index.get() % 2 == 1).then_some(now.wall)
 }
 
-/// Partitions of this number and the one before are compacted; of this one the records have keys, a few different ones.
+/// Partitions with this number and the previous one are compacted. In this one, records have keys from a small set.
 pub(super) const KEYED: u32 = 4;
 
-/// What partitions of number 2 let wait for a sync.
+/// How much unsynced data partitions with number 2 allow.
 pub(super) const RELAXED: FlushBound = FlushBound { records: 9, within_ns: 20_000_000 };
 
 fn limits_of(id: PartitionId) -> PartitionLimits {
@@ -76,7 +76,7 @@ fn limits_of(id: PartitionId) -> PartitionLimits {
     PartitionLimits { segment_bytes: 30_000, segment_ms: 60_000, flush, compaction, ..defaults }
 }
 
-/// Small enough for a few dozen batches to go through several windows and log files.
+/// Returns limits small enough that a few dozen batches span several flush cycles and log files.
 pub(super) fn flush_config() -> SegmentFlushConfig {
     SegmentFlushConfig {
         start_bytes: 40 << 10,
@@ -144,7 +144,7 @@ impl Node {
         }
     }
 
-    /// Appends a batch of its producer's next records. Gives the refusal if there was one.
+    /// Appends a batch with the producer's next records. Returns the error if it is refused.
     pub(super) fn produce(
         &mut self,
         id: PartitionId,
@@ -163,14 +163,14 @@ impl Node {
         self.append(id, batch, (records, value_bytes))
     }
 
-    /// Appends the first batch of a new producer. Gives the refusal if there was one.
+    /// Appends the first batch of a new producer. Returns the error if it is refused.
     pub(super) fn produce_as_new(&mut self, id: PartitionId) -> Result<(), Reason> {
         let batch = self.first_batch(id, 1, 1);
         self.append(id, batch, (1, 1))
     }
 
-    /// Appends this batch of so many records with values of so many bytes, or the first one of a new producer where that has to be.
-    /// Gives the refusal if there was one.
+    /// Appends a batch with the given record count and value size or, if necessary, the first batch of a new producer instead. Returns the
+    /// error if it is refused.
     pub(super) fn append(
         &mut self,
         id: PartitionId,
@@ -189,7 +189,7 @@ impl Node {
             match self.store.produce(id, &header, &batch, append_time, Some(ticket)) {
                 ProduceOutcome::Waiting => break,
                 ProduceOutcome::Duplicate(appended) => panic!("{header:?} was there: {appended:?}"),
-                // A cut may take everything that was remembered.
+                // A truncation may remove all remembered producer state.
                 ProduceOutcome::Refused(Reason::UnknownProducer) => {
                     batch = self.first_batch(id, records, value_bytes);
                 }
@@ -208,7 +208,7 @@ impl Node {
         Ok(())
     }
 
-    /// Cuts a partition where the batch begins that holds `offset`, or at the log start if that lies above.
+    /// Truncates a partition at the start of the batch that contains `offset`, or at the log start if that is higher.
     pub(super) fn truncate(&mut self, id: PartitionId, offset: Offset) {
         let Some(partition) = self.store.partition(id) else { return };
         let expected = self.history.newest().get(&id);
@@ -216,7 +216,7 @@ impl Node {
             expected.map_or(Offset::ZERO, |expected| expected.batch_start(offset)).max(partition.log_start());
         let is_compacted = |extent: &SegmentExtent| extent.revision > 0 && extent.end > within;
         if id.index.get() == KEYED && partition.segments().extents().iter().any(is_compacted) {
-            // Where a batch begins there is looked for before: it may be one that took the place of others.
+            // The batch boundary would have to be looked up first, because a compacted batch may have replaced several others.
             return;
         }
         let cut = if offset <= partition.log_start() { partition.log_start() } else { within };
@@ -231,7 +231,7 @@ impl Node {
         self.turn();
     }
 
-    /// Moves the log start of a partition to `offset` if that is shown.
+    /// Moves the log start of a partition to `offset`, if that offset is visible.
     pub(super) fn move_log_start(&mut self, id: PartitionId, offset: Offset) {
         let ticket = Ticket(self.history.next() as u64);
         if self.store.move_log_start(id, offset, Some(ticket)).is_ok() {
@@ -243,7 +243,7 @@ impl Node {
         self.turn();
     }
 
-    /// The same, and nobody waits for it.
+    /// Moves the log start of a partition to `offset`, without waiting for a response.
     pub(super) fn let_go(&mut self, id: PartitionId, offset: Offset) {
         self.store.move_log_start(id, offset, None).unwrap();
         self.history.push(|model| {
@@ -263,7 +263,7 @@ impl Node {
         self.turn();
     }
 
-    /// Ends any one operation. False if there is none.
+    /// Completes a random operation. Returns false if there is none.
     pub(super) fn step(&mut self) -> bool {
         let is_held = |token| {
             self.holds_inspections && kind_of(token).is_some()
@@ -279,19 +279,19 @@ impl Node {
         !free.is_empty()
     }
 
-    /// Ends the operation in this place.
+    /// Completes the operation at index `place`.
     pub(super) fn complete(&mut self, place: usize) {
         let (token, result) = self.disk.complete(place);
         self.end(token, result);
     }
 
-    /// Ends the operation in this place as a failing device does.
+    /// Fails the operation at index `place` with a device error.
     pub(super) fn fail(&mut self, place: usize, error: FileError) {
         let (token, result) = self.disk.fail(place, error);
         self.end(token, result);
     }
 
-    /// Goes on until nothing is left to be done, or to be waited for, before `seconds` have passed.
+    /// Runs until no work or timer is left within the next `seconds`.
     pub(super) fn rest(&mut self, seconds: u64) {
         let until = Mono(self.now.mono.0 + seconds * 1_000_000_000);
         for _ in 0..5_000 {
@@ -307,19 +307,19 @@ impl Node {
         panic!("never rests: {:?}, {needed:?}", self.store.counters());
     }
 
-    /// Lets milliseconds pass.
+    /// Advances time by `milliseconds`.
     pub(super) fn pass(&mut self, milliseconds: u64) {
         self.now.mono = Mono(self.now.mono.0 + milliseconds * 1_000_000);
         self.now.wall = TimestampMs(self.now.wall.get() + milliseconds as i64);
         self.turn();
     }
 
-    /// Somebody sets the wall clock by so many milliseconds.
+    /// Shifts the wall clock by `milliseconds`.
     pub(super) fn set_clock(&mut self, milliseconds: i64) {
         self.now.wall = TimestampMs(self.now.wall.get() + milliseconds);
     }
 
-    /// What a start would find now if power were lost is what was acknowledged, and more of what was asked for at most.
+    /// Checks that a restart after a power loss now would recover everything acknowledged, and beyond that only requested operations.
     pub(super) fn check_crash(&self) {
         let mut disk = self.disk.clone();
         disk.lose_power();
@@ -327,7 +327,7 @@ impl Node {
         let _ = self.history.agreed(&disk, &recovered, self.generation, End::PowerLost);
     }
 
-    /// Crashes and starts anew on what is found.
+    /// Crashes and restarts from the recovered state.
     pub(super) fn crash(&mut self, loses_power: bool) {
         let end = if loses_power { End::PowerLost } else { End::Killed };
         match end {
@@ -361,7 +361,7 @@ impl Node {
         self.turn();
     }
 
-    /// Everything that was asked for is there, for readers and for the next start, and people were told of nothing.
+    /// Checks that all requested operations are visible to readers and to the next restart, and that no fault was reported.
     pub(super) fn check_at_rest(&mut self) {
         assert_eq!(self.faults, []);
         self.check_crash();
@@ -376,7 +376,7 @@ impl Node {
         }
     }
 
-    /// Everything readers get of a partition.
+    /// Returns everything that readers get from a partition.
     pub(super) fn read(&mut self, id: PartitionId) -> Vec<Bytes> {
         let mut found = Vec::new();
         let partition = self.store.partition(id).unwrap();
@@ -396,7 +396,7 @@ impl Node {
         found
     }
 
-    /// The first record that is not older than `timestamp`, and its time.
+    /// Returns the first record that is not older than `timestamp`, and its timestamp.
     pub(super) fn find_time(
         &mut self,
         id: PartitionId,
@@ -421,12 +421,12 @@ impl Node {
         }
     }
 
-    /// The time it is.
+    /// Returns the current simulated time.
     pub(super) fn now(&self) -> Now {
         self.now
     }
 
-    /// Log files of the generation that serves.
+    /// Returns the log files of the current generation.
     pub(super) fn log_files(&self) -> Vec<u32> {
         let names = self.disk.paths().filter_map(parse_log_file_name);
         names.filter(|(generation, ..)| *generation == self.generation).map(|(.., number)| number).collect()
@@ -444,20 +444,20 @@ impl Node {
         }
     }
 
-    /// What comes of a read from a segment.
+    /// Reads from a segment and returns the result.
     pub(super) fn find_in_segment(&mut self, id: PartitionId, offset: Offset) -> Result<Found, Reason> {
         self.ask_segment(id, offset);
         self.read_done().result
     }
 
-    /// Begins a read from a segment.
+    /// Starts a read from a segment.
     pub(super) fn ask_segment(&mut self, id: PartitionId, offset: Offset) {
         let mut effects: Effects<()> = Vec::new();
         self.store.read_segment(Ticket(0), id, offset, 5_000, &mut effects).unwrap();
         self.carry(effects);
     }
 
-    /// The end of a read.
+    /// Runs until a read completes, and returns its completion.
     pub(super) fn read_done(&mut self) -> ReadCompletion {
         loop {
             if let Some(done) = self.store.poll_read() {
@@ -483,7 +483,7 @@ impl Node {
         let mut builder = BatchBuilder::new(Codec::None);
         for _ in 0..records {
             let value = vec![self.random.next_u64() as u8; value_bytes];
-            // Of a clock that is an hour behind.
+            // The producer's clock is an hour behind.
             let sent_at = TimestampMs(self.now.wall.get() - PRODUCERS_BEHIND_MS);
             let key = (id.index.get() == KEYED).then(|| [self.below(9) as u8]);
             builder.append(sent_at, key.as_ref().map(|key| &key[..]), Some(&value), &[]);
@@ -507,7 +507,7 @@ impl Node {
         self.turn();
     }
 
-    /// The next step of an inspection, or its end.
+    /// Starts the next step of an inspection, or finishes it.
     fn inspect_on(&mut self, kind: InspectionKind) {
         let inspection = self.inspections.get_mut(&kind).expect("it was begun");
         if let Some(operation) = inspection.poll() {
@@ -520,7 +520,7 @@ impl Node {
         }
     }
 
-    /// What a compaction has to tell, and its next step.
+    /// Passes on a compaction's results and starts its next step.
     fn compact_on(&mut self) {
         let compaction = self.compaction.as_mut().expect("it was begun");
         let operation = compaction.poll();
@@ -551,7 +551,7 @@ impl Node {
             }
         }
         let faults = core::iter::from_fn(|| self.store.poll_fault());
-        // An index file may be written in part, and is made again.
+        // An index file may be partially written; it is then rebuilt.
         self.faults.extend(faults.filter(|fault| !fault.path.ends_with(".index")));
         let served_from = self.generation;
         if !self.store.needs_previous_logs() {

@@ -1,4 +1,4 @@
-//! What a store does beside its log while large batches come with long pauses.
+//! Tests of a store's background IO while large batches arrive with long pauses.
 
 use ringmain_wal::commit::GroupCommitConfig;
 
@@ -30,7 +30,7 @@ fn produce(node: &mut Node) {
     node.produce(partition_id(0, 0), 1, VALUE_BYTES).unwrap();
 }
 
-/// The bytes of each write under way of zeroes, and of settled batches.
+/// Returns the sizes of the writes in flight: those of zeroes, and those of flushed batches.
 fn beside_log(node: &Node) -> [Vec<usize>; 2] {
     let mut found = [Vec::new(), Vec::new()];
     for (token, operation) in node.disk.under_way() {
@@ -44,13 +44,13 @@ fn beside_log(node: &Node) -> [Vec<usize>; 2] {
     found
 }
 
-/// Of zeroes, and of settled batches: how many writes began with a large batch, and the largest one of all.
-/// A batch is written in 1 ms, and the next one comes after the pause.
+/// Returns, for zeroes and for flushed batches, how many writes started together with a large batch, and the size of the largest write.
+/// Each batch is written in 1 ms, and the next one arrives after the pause.
 fn writes_beside_batches(pause_ms: u64) -> [(usize, usize); 2] {
     let (mut node, mut found) = (node(), [(0, 0); 2]);
     for batch in 0..40 {
         if batch == 5 {
-            // Pauses are known by now.
+            // The store has detected the pauses by now.
             found = [(0, 0); 2];
         }
         node.pass(pause_ms);

@@ -1,4 +1,4 @@
-//! A partition that keeps all records, and in which very many transactions are aborted.
+//! Tests of a partition that retains all records and has very many aborted transactions.
 
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, CoordinatorPosition, Marker};
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence};

@@ -1,4 +1,4 @@
-//! What a start would find on the disk of a store.
+//! Replays a store's disk as a restart would.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::recovery::{Recovered, Recovery};
 pub(super) const LOG: LogId = LogId(0);
 pub(super) const SALT: LogSalt = LogSalt(7);
 
-/// Where each log ends that a start has served.
+/// The end of each log from which a run has already served.
 pub(super) type Served = BTreeMap<Generation, Sequence>;
 
-/// All logs on `disk`, replayed. Where each of them ends is put into `served`.
+/// Replays all logs on `disk`, and records the end of each in `served`.
 pub(super) fn replay(disk: &Disk, served: &mut Served) -> Recovered {
     let mut files: BTreeMap<Generation, BTreeSet<u32>> = BTreeMap::new();
     for (generation, _, number) in disk.paths().filter_map(parse_log_file_name) {
@@ -51,7 +51,7 @@ pub(super) fn replay(disk: &Disk, served: &mut Served) -> Recovered {
     recovery.finish()
 }
 
-/// All batches of a partition that was found on `disk`.
+/// Returns all batches of a partition recovered from `disk`.
 pub(super) fn batches(disk: &Disk, partition: &Partition) -> Vec<Bytes> {
     let mut found = Vec::new();
     for extent in partition.segments().extents() {

@@ -1,4 +1,4 @@
-//! The scrub: what rots in a segment that nobody reads is told all the same.
+//! Tests of the scrub: corruption is reported even in segments that no client reads.
 
 use ringmain_wal::names::index_file_name;
 use ringmain_wire::batch::HEADER_BYTES;
@@ -6,12 +6,12 @@ use ringmain_wire::batch::HEADER_BYTES;
 use super::compaction::fill_anew;
 use super::*;
 
-/// Longer than the scrub takes to begin anew.
+/// Longer than the interval between two scrub passes.
 const A_PASS_MS: u64 = 100_001_000;
-/// Where a batch names its leader epoch, which no checksum of its own covers.
+/// Position of the leader epoch in a batch. The batch's checksum does not cover it.
 const LEADER_EPOCH: usize = 12;
 
-/// Segments that are known to be damaged, and those that readers miss.
+/// Returns the numbers of segments known to be corrupt and of segments that readers cannot get.
 fn damaged_now(node: &Node) -> (usize, usize) {
     (node.store.segments_corrupt(), node.store.segments_unserved())
 }
@@ -25,7 +25,7 @@ fn a_bit_that_rots_in_a_cold_segment_is_told_by_the_next_pass() {
     node.crash(true);
     node.rest(1);
     assert_eq!(node.faults, []);
-    // Nobody has read anything since the start: all that is known of it comes from the scrub.
+    // Nothing has been read since the restart, so all findings come from the scrub.
     let extents = node.store.partition(id).unwrap().segments().extents();
     assert!(extents.len() > 10, "{extents:?}");
     let (path, index_path) = (segment_file_name(id, extents[4].base), index_file_name(id, extents[4].base));
@@ -92,7 +92,7 @@ fn damage_is_over_when_the_partition_is_deleted_or_begins_anew() {
         node.pass(A_PASS_MS);
         node.rest(1);
         assert_eq!(damaged_now(&node), (1, 1));
-        // From now on nothing can prove a segment sound.
+        // From now on, no inspection can prove a segment intact.
         node.refuses_inspections = true;
         if is_deleted {
             node.remove(id);

@@ -1,4 +1,4 @@
-//! Log files that stay as segments: through crashes, filesystems without links, retention, and partitions that leave.
+//! Tests of log files kept as linked segments: crashes, filesystems without hard links, retention, and removed partitions.
 
 use core::time::Duration;
 
@@ -8,9 +8,9 @@ use ringmain_wal::state::SegmentExtent;
 
 use super::*;
 
-/// That of `store_config`.
+/// The log file size of `store_config`.
 const FILE_BYTES: usize = 32 << 10;
-/// With these a batch fills a group of one block, or nearly.
+/// With values of this size, a batch (nearly) fills a one-block commit group.
 const VALUE_BYTES: usize = 3_800;
 
 fn config(percent_min: u64, batch_bytes_min: usize) -> SegmentFlushConfig {
@@ -25,7 +25,7 @@ fn config(percent_min: u64, batch_bytes_min: usize) -> SegmentFlushConfig {
     SegmentFlushConfig { sharing: Some(sharing), ..flush_config() }
 }
 
-/// Of the eight blocks of a file, states take up to four.
+/// Creates a node with a threshold of 40%, because states take up to four of a file's eight blocks.
 fn node() -> Node {
     node_with(40)
 }
@@ -37,7 +37,7 @@ fn node_with(percent_min: u64) -> Node {
     node
 }
 
-/// A large batch for each of these partitions, so many times, each waited for.
+/// Appends one large batch to each of `partitions`, `rounds` times, and waits for each.
 fn load(node: &mut Node, partitions: &[PartitionId], rounds: usize) {
     for &id in partitions.iter().cycle().take(rounds * partitions.len()) {
         node.produce(id, 1, VALUE_BYTES).unwrap();

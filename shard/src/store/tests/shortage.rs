@@ -1,10 +1,10 @@
-//! Full disks where it hurts: on the way out, and where even removing takes room.
+//! Tests of full disks at the worst moments: during shutdown, and where even a removal needs space.
 
 use super::*;
 use crate::effect::WriteSync;
 use crate::partition::testing::{batch, header};
 
-/// Ends the first operation that `is_wanted` for want of room, while records are appended.
+/// Appends records and fails the first operation that matches `is_wanted` for lack of space.
 fn refuse_room(node: &mut Node, is_wanted: impl Fn(FileToken, &FileOperation) -> bool) {
     for _ in 0..2_000 {
         let mut under_way = node.disk.under_way().iter();
@@ -99,7 +99,7 @@ fn a_disk_counts_as_full_no_longer_when_what_it_had_no_room_for_is_deleted() {
     assert!(!node.store.is_disk_full());
 }
 
-/// Only log groups are written so.
+/// Returns whether the operation writes a commit group. Only those use durable writes.
 fn is_group(operation: &FileOperation) -> bool {
     matches!(operation, FileOperation::Write { sync: WriteSync::Durable, .. })
 }
@@ -206,7 +206,7 @@ fn a_store_that_closes_without_room_for_a_group_leaves_it_to_the_next_start() {
     node.check_at_rest();
 }
 
-/// A store on a full disk whose log takes nothing more, with an entry that nobody waits for.
+/// Creates a store on a full disk whose log accepts nothing more, with a pending entry that no request waits for.
 fn wedged() -> Node {
     let mut node = Node::new(flush_config(), 33);
     fill(&mut node, 3);
@@ -289,7 +289,7 @@ fn states_of_many_producers_never_take_the_room_that_lets_the_log_go() {
         }
     }
     node.rest(5);
-    // Some have come since the last window, and are forgotten with the next one.
+    // Some producers have arrived since the last flush cycle, and are evicted in the next one.
     let states_bytes: usize = node.store.partitions().map(Partition::state_bytes_max).sum();
     assert!(states_bytes as u64 <= node.store.log_bytes_max() / 4, "{states_bytes}");
     node.check_at_rest();

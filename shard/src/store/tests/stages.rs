@@ -1,4 +1,4 @@
-//! Latencies of batches on their way to stable storage.
+//! Tests of the latency stages of batches on their way to stable storage.
 
 use super::*;
 use crate::latencies::Latencies;

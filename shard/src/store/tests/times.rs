@@ -1,4 +1,4 @@
-//! Whose clock gives records their time, and what follows from it.
+//! Tests of which clock timestamps the records, and of the consequences.
 
 use ringmain_wal::names::index_file_name;
 use ringmain_wal::segment::Index;
@@ -9,12 +9,12 @@ use super::node::{Node, PRODUCERS_BEHIND_MS, flush_config};
 use super::{fill_partition, partition_id};
 use crate::store::*;
 
-/// Its batches have the time of their append.
+/// Returns a partition whose batches get their append time.
 fn appended() -> PartitionId {
     partition_id(1, 0)
 }
 
-/// Its batches keep the time that their producer gave them.
+/// Returns a partition whose batches keep the producer's timestamps.
 fn created() -> PartitionId {
     partition_id(0, 0)
 }
@@ -59,7 +59,7 @@ fn a_batch_sent_again_later_keeps_the_time_of_its_first_append() {
     node.produce(appended(), 2, 10).unwrap();
     node.rest(1);
     node.pass(1_000);
-    // As its producer sent it; only the header decides.
+    // Resend the batch as its producer sent it; only the header matters.
     let stored = node.read(appended()).concat();
     let header = BatchHeader::parse(&stored).unwrap();
     let outcome = node.store.produce(appended(), &header, &stored, Some(node.now().wall), None);
@@ -87,12 +87,12 @@ fn records_age_from_their_append_on() {
     assert_eq!(log_start(&node, appended()), Offset(2));
 }
 
-/// Keeps records of the partition for ten minutes, and says where they begin after so many milliseconds.
+/// Sets the partition's retention to ten minutes, and returns its log start after `milliseconds`.
 fn log_start_after(node: &mut Node, id: PartitionId, milliseconds: u64) -> Offset {
     let limits = PartitionLimits { retention_ms: Some(600_000), ..PartitionLimits::default() };
     node.store.set_limits(id, limits);
     node.pass(milliseconds);
-    // What retention decided on leaves with the next turn.
+    // Retention's decision is written in the next iteration.
     node.pass(0);
     node.rest(0);
     node.store.partition(id).unwrap().log_start()
@@ -135,8 +135,8 @@ fn what_a_clock_set_ahead_would_take_stays_for_an_hour_and_is_told() {
     assert_eq!(node.store.held_back(), None);
 }
 
-/// Appends a batch of two records of now whose header leaves their time open: so some producers send them, and so they were stored
-/// before brokers corrected that.
+/// Appends a batch of two current records whose header has no timestamp. Some producers send such batches, and brokers stored them
+/// unchanged before they began to correct the header.
 fn append_open(node: &mut Node, id: PartitionId) {
     let mut builder = BatchBuilder::new(Codec::None);
     for _ in 0..2 {
@@ -152,7 +152,7 @@ fn append_open(node: &mut Node, id: PartitionId) {
     node.step();
 }
 
-/// Puts index files in the place of those that there are, as versions wrote them that took times from headers.
+/// Replaces the index files with those that older versions wrote, which took timestamps from batch headers.
 fn forget_times_of_records(node: &mut Node, id: PartitionId) {
     for extent in node.store.partition(id).unwrap().segments().extents().to_vec() {
         let path = index_file_name(id, extent.name());
@@ -168,7 +168,7 @@ fn forget_times_of_records(node: &mut Node, id: PartitionId) {
 fn records_whose_headers_leave_their_time_open_are_found_and_stay_while_they_are_young() {
     let mut node = Node::new(flush_config(), 10);
     node.holds_inspections = true;
-    // An hour old, so that segments seem to be that.
+    // These records are an hour old, so the segments appear to be as well.
     fill_partition(&mut node, created(), 30);
     (0..30).for_each(|_| append_open(&mut node, created()));
     node.pass(500_000);

@@ -1,17 +1,17 @@
-//! Tokens of what inspections and compactions do on the disk of a [`Node`](super::node::Node).
+//! File tokens for the operations of inspections and compactions on the disk of a [`Node`](super::node::Node).
 
 use crate::effect::FileToken;
 use crate::inspection::InspectionKind;
 
-/// Files of inspections have these bits.
+/// The bits set in the file ids of inspections.
 pub(super) const INSPECTED_FILES: u32 = 7 << 28;
 
-/// Under which an inspection's steps are done.
+/// Returns the token for the steps of an inspection.
 pub(super) fn token_of(kind: InspectionKind) -> FileToken {
     FileToken(14 << 60 | kind as u64)
 }
 
-/// The same of a compaction's.
+/// The token for the steps of a compaction.
 pub(super) const COMPACTION: FileToken = FileToken(14 << 60 | 2);
 
 pub(super) fn kind_of(token: FileToken) -> Option<InspectionKind> {

@@ -1,4 +1,4 @@
-//! Batches that no majority has: they leave room in log and memory for everything else.
+//! Tests that uncommitted batches leave enough log space and memory for everything else.
 
 use ringmain_wal::state::{Vote, Voters};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, stamp};
@@ -15,19 +15,19 @@ fn batch_of(value_bytes: usize) -> (BatchHeader, Vec<u8>) {
     (BatchHeader::parse(&batch).unwrap(), batch)
 }
 
-/// Leads a partition that no other copy follows.
+/// Makes the node the leader of a partition that no other replica follows.
 fn lead(node: &mut Node, id: PartitionId) {
     node.store.create_replica(id);
     node.store.begin_epoch(id, LeaderEpoch(1), Voters::default(), true).unwrap();
 }
 
-/// Ends the store's turn, which whoever calls the store itself has to do, and lets everything be written and settled.
+/// Finishes the store's iteration, as direct callers of the store must, and runs until everything is written and flushed.
 fn go_to_rest(node: &mut Node) {
     node.pass(1);
     node.rest(1);
 }
 
-/// Appends until nothing more is taken, whatever has been settled. Gives the bytes that were.
+/// Appends until the store accepts nothing more, regardless of what is flushed. Returns the bytes accepted.
 fn fill_uncommitted(node: &mut Node, id: PartitionId) -> usize {
     let (header, batch) = batch_of(1_000);
     let mut bytes = 0;
@@ -47,7 +47,7 @@ fn fill_uncommitted(node: &mut Node, id: PartitionId) -> usize {
     panic!("there is no end to it");
 }
 
-/// Another partition takes several times as much as the log holds.
+/// Appends several times the log's capacity to another partition.
 fn go_on(node: &mut Node) {
     for batch in 0..400 {
         let is_taken = (0..20).any(|_| {
@@ -126,7 +126,7 @@ fn partitions_whose_copies_answer_go_on_beside_very_many_whose_copies_do_not() {
     assert!((5..40).contains(&refused), "{refused} of those whose copies do not answer have found no room");
 }
 
-/// A node whose start finds so many batches in its log that no majority has.
+/// Returns a node that restarted with `batches` uncommitted batches in its log.
 fn start_with_uncommitted(batches: i64) -> Node {
     let (header, batch) = batch_of(1_000);
     let place = |sequence| LogPlace { generation: Generation(1), sequence: Sequence(sequence) };
@@ -149,7 +149,7 @@ fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed
     node.rest(5);
     assert!(!node.store.needs_previous_logs(), "{:?}", node.store.counters());
     assert!(node.store.log_bytes() > node.store.log_bytes_max());
-    // Others stand until one of them has led long enough to commit it.
+    // Other replicas hold elections until one of them has led long enough to commit the batches.
     for epoch in 2..40 {
         node.store.vote(WAITS, Vote { epoch: LeaderEpoch(epoch), candidate: None }).unwrap();
         node.pass(1);
@@ -181,7 +181,7 @@ fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_tha
 
 #[test]
 fn other_partitions_go_on_however_many_uncommitted_batches_a_start_finds() {
-    // From a part of one log file to several times what log and memory hold.
+    // From a fraction of one log file to several times the capacity of log and memory.
     for batches in [5, 20, 100, 170, 250, 400, 1_000] {
         let mut node = start_with_uncommitted(batches);
         go_on(&mut node);
@@ -234,7 +234,7 @@ fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_commit
 #[test]
 fn a_copy_is_taken_where_producers_are_refused() {
     let mut node = Node::new(flush_config(), 43);
-    // Nothing is settled, so log and memory fill up.
+    // Nothing is flushed, so log and memory fill up.
     let is_logs = |(token, _): &(FileToken, FileOperation)| {
         matches!(StoreToken::decode(*token), StoreToken::Group(_) | StoreToken::Prepare | StoreToken::Tidy)
     };

@@ -1,8 +1,8 @@
-//! Inspections that stand still, are refused, or meet removals: nothing waits for them, and none is forgotten.
+//! Tests of inspections that stall, are refused, or race with removals: nothing waits for them, and none is forgotten.
 
 use super::*;
 
-/// Appends for as long as that takes for `batches` to be in, but gives up where the store takes no more.
+/// Appends `batches` batches however long that takes, but stops if the store accepts no more.
 fn fill_if_possible(node: &mut Node, batches: usize) {
     for _ in 0..batches {
         if node.produce(partition_id(0, 0), 2, 1_000).is_err() {

@@ -1,4 +1,4 @@
-//! What a host and a client see of each other.
+//! Tests of what a host and a client observe through the TLS layer.
 
 use core::time::Duration;
 use std::io::{Read, Write};
@@ -11,13 +11,13 @@ use crate::event::Listener;
 use crate::host::Host;
 use crate::tls::handshakes::TLS_HANDSHAKE_TIMEOUT;
 
-/// A client that speaks through a ring.
+/// A client that communicates through a simulated event loop.
 pub(super) struct Client {
     pub(super) tls: Connection,
     heard: Vec<u8>,
-    /// The host has said that it will say no more.
+    /// Whether the host has signalled the end of its stream.
     heard_end: bool,
-    /// The host has ended it with an error.
+    /// The error with which the host ended the connection, if any.
     refused: Option<Error>,
 }
 
@@ -30,7 +30,7 @@ impl Client {
         Self { tls, heard: Vec::new(), heard_end: false, refused: None }
     }
 
-    /// Exchanges with the ring what there is. False if there is nothing.
+    /// Exchanges pending bytes with the event loop. Returns false if there are none.
     fn turn(&mut self, ring: &mut Ring) -> bool {
         let mut out = Vec::new();
         while self.tls.wants_write() {
@@ -57,7 +57,7 @@ impl Client {
         has_worked
     }
 
-    /// Until nothing happens any more.
+    /// Runs the client and the event loop until both are idle.
     pub(super) fn settle(&mut self, ring: &mut Ring) {
         while self.turn(ring) | ring.turn() {}
     }
@@ -68,7 +68,7 @@ impl Client {
     }
 }
 
-/// Some frames, the largest of up to `max` bytes.
+/// Builds some frames of up to `max` bytes each.
 fn frames(dice: &mut Dice, max: usize) -> Vec<u8> {
     let mut frames = Vec::new();
     for _ in 0..1 + dice.below(8) {
@@ -90,7 +90,7 @@ fn a_client_is_answered_whatever_the_pieces_and_also_after_it_has_said_its_last(
             let frames = frames(&mut ring.dice, 300_000);
             client.say(&frames);
             said.extend(frames);
-            // Until the handshake is over, nobody can say a last word that counts.
+            // A clean close is only possible once the handshake is complete.
             if client.tls.is_handshaking() || ring.dice.below(2) == 0 {
                 client.settle(&mut ring);
                 assert_eq!(client.heard.len(), said.len(), "{seed}: all is answered");
@@ -164,7 +164,7 @@ fn an_end_or_nonsense_at_any_moment_ends_one_connection_and_gives_all_memory_bac
                 let nonsense: Vec<u8> = (0..100).map(|_| ring.dice.below(256) as u8).collect();
                 let rest = ring.to_host.split_off(place);
                 ring.to_host.extend(nonsense.iter().chain(&rest));
-                // What is a part of a record may wait for the rest of it.
+                // An incomplete TLS record may wait for its remainder.
                 ring.has_ended = true;
             }
         }
@@ -214,7 +214,7 @@ mod dialling {
         TlsHost::new(Frames::default(), TlsConfig { nodes, ..certificates.layer() })
     }
 
-    /// The ring has been asked for a connection, and has it.
+    /// Returns an event loop that was asked to dial, and the event of the established connection.
     fn dialled(host: TlsHost<Frames>, generation: u32) -> (Ring, Event<'static, ()>) {
         let mut ring = Ring::with(host, 0);
         ring.id.generation = generation;
@@ -225,7 +225,7 @@ mod dialling {
         (ring, event)
     }
 
-    /// A host has dialled, and somebody has answered the telephone.
+    /// Returns an event loop whose host has dialled a peer that accepted the connection.
     fn connected(certificates: &Certificates, allows_plaintext: bool) -> Ring {
         let (mut ring, event) = dialled(host(certificates, allows_plaintext), 0);
         ring.tell(event);

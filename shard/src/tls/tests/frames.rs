@@ -1,4 +1,4 @@
-//! A host that answers each frame with itself. A frame is its length in four bytes, and as many bytes.
+//! A host that echoes each frame. A frame is a four-byte length followed by that many bytes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -10,7 +10,7 @@ use crate::event::{ConnectionId, DialError, Encryption, Event, Listener, Receive
 use crate::host::Host;
 use crate::time::{Mono, Now};
 
-/// From here on a frame is received into a buffer of its own.
+/// Frames of at least this size are received into their own buffer.
 const LARGE_BYTES: usize = 1000;
 
 /// Largest frame.
@@ -19,18 +19,18 @@ const LENGTH_MAX: usize = 1 << 20;
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     pub(super) connections: BTreeMap<ConnectionId, Client>,
-    /// What it was told of those that came, and of those that are gone with what was not sent.
+    /// The accepted connections, and the closed ones with their unsent amounts, as reported to the host.
     pub(super) accepted: Vec<(Listener, Option<Encryption>)>,
     pub(super) closed: Vec<(ConnectionId, usize)>,
     pub(super) has_begun: bool,
-    /// Of its dials.
+    /// The errors of failed dials.
     pub(super) failed: Vec<DialError>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Client {
     received: BytesMut,
-    /// Of a buffer that was given away.
+    /// The length of the receive buffer when it was handed to the event loop.
     before: usize,
     answers: VecDeque<Vec<Bytes>>,
     sending: Option<Vec<Bytes>>,
@@ -38,14 +38,14 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Takes frames out, answers the first of them, and asks for more.
+    /// Extracts complete frames, sends the first response, and requests more bytes.
     fn poll(&mut self, connection: ConnectionId, receives: bool, effects: &mut Effects<()>) {
-        // Who announces more speaks something else.
+        // A client that announces a longer frame is using another protocol.
         self.has_ended |= self.length().is_some_and(|length| length > LENGTH_MAX);
         while let Some(length) = self.length().filter(|&length| length <= self.received.len()) {
             let frame = self.received.split_to(length).freeze();
             let middle = length / 2;
-            // In pieces, as records lie in memory.
+            // Send in several slices, as records are laid out in memory.
             let segments = [frame.slice(..4), frame.slice(4..middle.max(4)), frame.slice(middle.max(4)..)];
             self.answers.push_back(segments.into_iter().filter(|segment| !segment.is_empty()).collect());
         }
@@ -97,7 +97,7 @@ impl Host for Frames {
                 self.connections.insert(connection, Client::default());
                 effects.push(Effect::Receive { connection, into: None });
             }
-            // A test wants it to dial.
+            // Tests use the shutdown event to make the host dial.
             Event::Shutdown => {
                 let address = "[::1]:33092".to_owned();
                 effects.push(Effect::Connect { dial: DialToken(7), address, within: Duration::from_secs(1) });

@@ -1,5 +1,5 @@
-//! The layer between a ring that follows the rules, a host that answers frames, and a client of rustls: everything in memory, and each
-//! run follows from its seed.
+//! Tests of the TLS layer between a well-behaved event loop, a host that echoes frames, and a rustls client. Everything is in memory, and
+//! each run is determined by its seed.
 
 mod behaviour;
 mod frames;
@@ -19,7 +19,7 @@ use rustls::{
 
 use super::{TlsConfig, TlsCounters};
 
-/// What both ends trust and show.
+/// The certificates that both ends trust and present.
 pub(super) struct Certificates {
     shown: CertifiedKey<KeyPair>,
 }
@@ -40,7 +40,7 @@ impl Certificates {
         roots
     }
 
-    /// For who accepts.
+    /// Returns the configuration for the accepting side.
     pub(super) fn accepting(&self) -> Arc<ServerConfig> {
         let versions = ServerConfig::builder_with_provider(provider());
         let builder = versions.with_safe_default_protocol_versions().expect("both");
@@ -50,7 +50,7 @@ impl Certificates {
         )
     }
 
-    /// The same, for who takes only those with a certificate.
+    /// Returns a configuration for the accepting side that requires a client certificate.
     pub(super) fn demanding(&self) -> Arc<ServerConfig> {
         let versions = ServerConfig::builder_with_provider(provider());
         let builder = versions.with_safe_default_protocol_versions().expect("both");
@@ -60,17 +60,17 @@ impl Certificates {
         Arc::new(builder.with_single_cert(chain, self.key()).expect("they belong together"))
     }
 
-    /// For who dials, and speaks this version alone.
+    /// Returns the configuration for the dialling side, restricted to `version`.
     pub(super) fn dialling(&self, version: &'static SupportedProtocolVersion) -> Arc<ClientConfig> {
         let versions = ClientConfig::builder_with_provider(provider());
         let builder = versions.with_protocol_versions(&[version]).expect("the provider has it");
         let mut config = builder.with_root_certificates(self.roots()).with_no_client_auth();
-        // So that a test can say what rustls does not.
+        // Allows a test to send records that rustls would not.
         config.enable_secret_extraction = true;
         Arc::new(config)
     }
 
-    /// A client of that.
+    /// Returns a client connection restricted to `version`.
     pub(super) fn client(&self, version: &'static SupportedProtocolVersion) -> ClientConnection {
         let name = "localhost".try_into().expect("a name");
         ClientConnection::new(self.dialling(version), name).expect("a good configuration")
@@ -82,12 +82,12 @@ impl Certificates {
     }
 }
 
-/// Versions in turns.
+/// Alternates between TLS 1.3 and TLS 1.2 by seed.
 pub(super) fn version(seed: u64) -> &'static SupportedProtocolVersion {
     if seed.is_multiple_of(2) { &TLS13 } else { &TLS12 }
 }
 
-/// Numbers that follow from a seed.
+/// A seeded random number generator.
 pub(super) struct Dice(u64);
 
 impl Dice {
@@ -103,7 +103,7 @@ impl Dice {
         usize::try_from(self.0 >> 16).expect("64 bits") % end
     }
 
-    /// Mostly small lengths, and some of up to `max`.
+    /// Returns a length of up to `max`, usually a small one.
     pub(super) fn length(&mut self, max: usize) -> usize {
         let max = [16, 300, 20_000, max][self.below(4)].min(max);
         1 + self.below(max)

@@ -1,4 +1,4 @@
-//! A ring with one connection, which holds the host to the rules of its effects.
+//! A simulated event loop with one connection, which checks that the host's effects follow the rules.
 
 use std::collections::VecDeque;
 
@@ -18,27 +18,27 @@ pub(super) struct Ring {
     pub(super) id: ConnectionId,
     pub(super) now: Now,
     pub(super) dice: Dice,
-    /// With the buffer of the host, if it gave one.
+    /// The pending receive, with the host's buffer if it supplied one.
     receives: Option<Option<BytesMut>>,
     sending: Option<Vec<Bytes>>,
-    /// Bytes of it that the other end has.
+    /// Bytes of the pending send that the other end has received.
     sent: usize,
     pub(super) closes: bool,
     pub(super) is_closed: bool,
-    /// On its way to the host, and to the other end.
+    /// Bytes in transit to the host and to the other end.
     pub(super) to_host: VecDeque<u8>,
     pub(super) to_client: Vec<u8>,
-    /// The other end sends no more.
+    /// Whether the other end has stopped sending.
     pub(super) has_ended: bool,
     told_end: bool,
-    /// Everything that was sent, in sends.
+    /// The size of the largest send.
     pub(super) largest_send: usize,
-    /// Effects that are none of a connection.
+    /// Effects that do not belong to a connection.
     pub(super) others: Vec<Effect<()>>,
 }
 
 impl Ring {
-    /// One to which somebody has just connected.
+    /// Creates an event loop that has just accepted a connection.
     pub(super) fn accept(certificates: &Certificates, listener: Listener, seed: u64) -> Self {
         let mut ring = Self::with(TlsHost::new(Frames::default(), certificates.layer()), seed);
         let event = Event::Accepted { connection: ring.id, listener, ends: None, encryption: None };
@@ -103,7 +103,7 @@ impl Ring {
         }
     }
 
-    /// Does some of what there is to do. False if there is nothing.
+    /// Does part of the pending work. Returns false if there is none.
     pub(super) fn turn(&mut self) -> bool {
         let mut has_worked = false;
         if !self.closes
@@ -146,14 +146,14 @@ impl Ring {
         has_worked || is_due
     }
 
-    /// The connection is gone, whatever was under way.
+    /// Closes the connection, regardless of operations in flight.
     pub(super) fn close(&mut self) {
         (self.is_closed, self.receives) = (true, None);
         let unsent = self.sending.take().unwrap_or_default();
         self.tell(Event::Closed { connection: self.id, unsent });
     }
 
-    /// What the host has been told.
+    /// Returns the inner host, with the events it has received.
     pub(super) fn inner(&self) -> &Frames {
         &self.host.inner
     }

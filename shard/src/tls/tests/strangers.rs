@@ -1,4 +1,4 @@
-//! What connections may take of a shard that are not known yet, or hold back the end of what they say.
+//! Tests of the shard resources that connections may use while they are unidentified or withhold the end of a message.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ const fn id(slot: usize) -> ConnectionId {
     ConnectionId { slot: slot as u32, generation: 0 }
 }
 
-/// Lets so many connect, and forgets what follows from it but for who is closed.
+/// Accepts `count` connections, and returns the connections closed as a result. Other effects are discarded.
 fn accept(host: &mut TlsHost<Frames>, count: usize) -> Vec<ConnectionId> {
     let mut effects = Effects::new();
     for slot in 0..count {
@@ -95,7 +95,7 @@ fn a_message_of_many_records_is_not_gathered_once_the_handshake_is_over() {
         panic!("another cipher")
     };
     let mut encrypter = suite.aead_alg.encrypter(key, iv);
-    // A certificate of 60,000 bytes, which never ends.
+    // A 60,000-byte certificate message that is never completed.
     let mut said = vec![0; 16_000];
     said[..4].copy_from_slice(&[11, 0, 0xea, 0x60]);
     for number in 0..2 {

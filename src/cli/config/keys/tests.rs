@@ -1,4 +1,4 @@
-//! Defaults can be read, the manual has every setting, and values are read as people write them.
+//! Tests that defaults parse, that the manual lists every setting, and that values parse as users write them.
 
 use ringmain_commands::suggest::nearest;
 

@@ -11,7 +11,8 @@ const SALT: LogSalt = LogSalt(0x5a17);
 const NAME: &str = "0000000007-0003-000000.log";
 const FILE_BYTES: usize = 65_536;
 
-/// A log file of three groups: a batch, a batch and a floor, and the one that closes the log; and where each begins.
+/// Builds a log file of three commit groups: a batch, a batch with a truncation point, and the group that closes the log. Also returns the
+/// position of each.
 fn log_file() -> (Vec<u8>, Vec<usize>) {
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(7), LogId(3), SALT));
     let prepared = commit.poll_prepare().unwrap();
@@ -44,7 +45,7 @@ fn append(commit: &mut GroupCommit, offset: i64, records: u32) {
     commit.append_batch(partition, LeaderEpoch(5), Offset(offset), records, &batch).unwrap();
 }
 
-/// A data directory with a superblock and that file; and the file's path.
+/// Creates a data directory with a superblock and the given log file. Also returns the file's path.
 fn data_directory(bytes: &[u8]) -> (TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let superblock = Superblock {
@@ -63,7 +64,7 @@ fn data_directory(bytes: &[u8]) -> (TempDir, PathBuf) {
     (directory, path)
 }
 
-/// What is printed of such a file, and its damage.
+/// Returns the lines printed for a log file with these bytes, and any damage found.
 fn printed(bytes: &[u8], format: Format) -> (Vec<String>, Option<Damage>) {
     let (_directory, path) = data_directory(bytes);
     let (generation, log, number) = parse_name(&path).unwrap();

@@ -58,7 +58,7 @@ impl Encoding {
 mod tests {
     use super::*;
 
-    /// Whether something is said of each of these lines of a file.
+    /// Returns, for each of these lines of a file, whether it triggers a warning.
     fn said(encoding: &mut Encoding, lines: &[&[u8]]) -> Vec<bool> {
         encoding.begin_file();
         lines.iter().map(|line| encoding.look(line).unwrap().is_some()).collect()
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn byte_order_mark_and_carriage_returns_are_reported_once() {
         let mut encoding = Encoding::new(false);
-        // Bytes that are no text have a carriage return somewhere.
+        // Binary data is bound to contain a carriage return somewhere.
         assert_eq!(said(&mut encoding, &[b"a", b"\xef\xbb\xbfb", b"c\r"]), [false; 3]);
         assert_eq!(said(&mut encoding, &[b"\xef\xbb\xbfa", b"b\r"]), [true, false]);
         assert_eq!(said(&mut encoding, &[b"a\r", b"b\r"]), [true, false]);

@@ -161,13 +161,13 @@ mod tests {
         assert_eq!(outstanding.take(), Some((Ok(2), 4)));
         assert_eq!(outstanding.take(), None);
         assert_eq!(outstanding.len(), 2);
-        // Numbers go on behind what was taken.
+        // Numbering continues after the entries already taken.
         let (sender, receiver) = oneshot::channel();
         outstanding.push(receiver, 9);
         assert_eq!(outstanding.take(), None);
         assert_eq!(sender.send(7), Ok(()));
         assert_eq!(outstanding.take(), Some((Ok(7), 9)));
-        // Sender 1 gone: an outcome, too.
+        // Dropping sender 1 also counts as an outcome.
         drop(senders.pop_front());
         assert!(matches!(outstanding.take(), Some((Err(_), 1))));
         assert_eq!(outstanding.len(), 1);

@@ -111,7 +111,7 @@ mod tests {
         assert_eq!(splitter.next(), Err(TooLong));
     }
 
-    /// Every text of up to six letters, cut into three pieces in every way.
+    /// Checks every text of up to six letters, split into three chunks in every possible way.
     #[test]
     fn chunk_boundaries_make_no_difference() {
         for length in 0..=6 {
@@ -125,7 +125,7 @@ mod tests {
                         let pieces = [&text[..first], &text[first..second], &text[second..]];
                         assert_eq!(split(delimiter, &pieces), whole, "{text:?} at {first} and {second}");
                     }
-                    // What was cut can be put together again, but for a last delimiter.
+                    // Joining the records restores the input, except for a trailing delimiter.
                     let joined = whole.join(delimiter);
                     let ended = [&joined[..], delimiter].concat();
                     assert!(text == joined || text == ended, "{text:?} cut into {whole:?}");

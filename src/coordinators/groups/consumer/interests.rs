@@ -363,7 +363,7 @@ mod tests {
             }
             interests.handle_topic(&name.into());
         }
-        // Each of three topics for each of two interests, and no other one.
+        // The scan covers three topics for each of two interests, and no others.
         assert!(interests.look(&there, &mut Allowance::new(7)) && interests.take_difference());
         assert_eq!(read(&interests, ids[1]), [("bills".to_owned(), 4), ("gone".to_owned(), 3)]);
         assert_eq!((interests.reads(ids[0]).len(), interests.topics().count()), (499, 501));

@@ -339,7 +339,7 @@ mod tests {
         }
     }
 
-    /// By the schemas of Kafka: lengths are one more than they are, and each structure ends with the number of its tags.
+    /// Follows Kafka's schemas: lengths are encoded plus one, and each structure ends with its number of tagged fields.
     #[test]
     fn records_are_written_in_kafkas_form() {
         let written = |place: usize| records()[place].encode("g");
@@ -348,7 +348,7 @@ mod tests {
         assert_eq!(key, b"\0\x05\0\x01g\0\x03m-1");
         let expected = b"\0\0\x02i\0\x02c\x0b/127.0.0.1\x03\x02a\x02b\0\0\x04\x93\xe0\x06range\0";
         assert_eq!(value.as_deref(), Some(&expected[..]));
-        // Versions that do not know the tag pass over it.
+        // Versions that do not know the tag skip it.
         let tagged = b"\x01\0\x11\x01\0\0\x17\x70\x02\x06range\x03\0\x01\0\0";
         let classic = [&expected[..expected.len() - 1], tagged].concat();
         assert_eq!(written(9).1, Some(classic));

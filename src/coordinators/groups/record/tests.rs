@@ -1,4 +1,4 @@
-//! Records against bytes that the classes of Kafka 4.3.1 wrote, and against arbitrary ones.
+//! Tests of record encoding against bytes written by Kafka 4.3.1's classes, and against arbitrary bytes.
 
 use proptest::prelude::*;
 

@@ -1,4 +1,4 @@
-//! A consumer of the protocol in which the coordinator assigns, as clients are built.
+//! A model of a client of the consumer protocol, in which the coordinator assigns partitions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::consumers::{HEARTBEAT_EVERY, SESSION, beat};
 use super::world::{GROUP, TOPIC, World};
 use crate::groups::{Answer, Caller, ConsumerHeard, ConsumerHeartbeat, GroupError, Request, Ticket};
 
-/// It heartbeats, gives back, goes on.
+/// A consumer that sends heartbeats, releases revoked partitions and keeps reading.
 #[derive(Debug, Default)]
 pub(super) struct AssignedClient {
     number: usize,
@@ -19,16 +19,16 @@ pub(super) struct AssignedClient {
     pub(super) is_running: bool,
     pub(super) epoch: i32,
     has: BTreeSet<PartitionId>,
-    /// Says all of itself again.
+    /// Whether the next heartbeat carries the member's full state.
     is_full: bool,
     beating: Option<(Ticket, Mono)>,
     beat_at: Mono,
-    /// When the last heartbeat was sent that was answered.
+    /// When the last heartbeat that got a response was sent.
     heard: Mono,
 }
 
 impl AssignedClient {
-    /// The last two have ids that they keep.
+    /// Creates client `number`. The last two clients are static members.
     pub(super) fn new(number: usize) -> Self {
         let instance = (number >= 3).then(|| format!("i{number}"));
         Self { number, instance, ..Self::default() }
@@ -38,7 +38,7 @@ impl AssignedClient {
         format!("{}-{}", self.number, self.starts)
     }
 
-    /// How it speaks while it is in the group.
+    /// Returns the identity that the client sends while it is in the group.
     pub(super) fn caller(&self) -> Option<Caller> {
         let Self { epoch, instance, .. } = self;
         let caller =
@@ -58,7 +58,7 @@ impl AssignedClient {
         self.has.clear();
     }
 
-    /// What it reads, unless it has been without an answer for so long that others may.
+    /// Returns the partitions that the client reads: none once it has had no response for so long that others may own them.
     pub(super) fn reads(&self, now: Mono) -> impl Iterator<Item = PartitionId> + '_ {
         let is_in = self.is_running && now < self.heard + SESSION;
         self.has.iter().copied().filter(move |_| is_in)

@@ -1,4 +1,4 @@
-//! How the members of the tests share partitions: what consumers say of each other, and what their leader makes of it.
+//! Partition assignment for test members: the subscriptions that consumers send, and the assignment that their leader computes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -10,7 +10,7 @@ use ringmain_wire::ids::PartitionIndex;
 use super::world::TOPIC;
 use crate::groups::{JoinedMember, Name};
 
-/// What a consumer of these topics says about itself.
+/// Encodes the subscription of a consumer of these topics.
 pub(super) fn subscription(topics: &[&str]) -> Bytes {
     let mut metadata = vec![0, 0];
     metadata.extend((topics.len() as i32).to_be_bytes());
@@ -22,13 +22,13 @@ pub(super) fn subscription(topics: &[&str]) -> Bytes {
     metadata.into()
 }
 
-/// What a consumer of the topic says that has these partitions and reads on while it joins.
+/// Encodes the subscription of a cooperative consumer of the topic that owns the partitions `has`.
 pub(super) fn subscription_with(has: impl IntoIterator<Item = u32>) -> Bytes {
     let has = encode(has);
     [&[0, 1][..], &subscription(&[TOPIC])[2..], &has[2..has.len() - 4]].concat().into()
 }
 
-/// What a leader gives to each: the range assignor's result, but for what another one says that it has.
+/// Computes the leader's assignment: the range assignor's result, minus partitions that another member claims to own.
 pub(super) fn assign(members: &[JoinedMember], partitions: u32) -> Vec<(String, Bytes)> {
     let has = |member: &JoinedMember| {
         let has = decode_owned(&member.metadata).unwrap().into_values().flatten();
@@ -44,7 +44,7 @@ pub(super) fn assign(members: &[JoinedMember], partitions: u32) -> Vec<(String, 
     shares.collect()
 }
 
-/// Neighbouring partitions for each, the first ones get one more: as Kafka's range assignor does it.
+/// Assigns adjacent partitions to each member, with one extra for the first members, like Kafka's range assignor.
 fn range(members: &[JoinedMember], partitions: u32) -> BTreeMap<Name, Range<u32>> {
     let mut members: Vec<_> = members.iter().collect();
     members.sort_by_key(|member| (member.instance.clone().unwrap_or_default(), member.id.clone()));
@@ -57,13 +57,13 @@ fn range(members: &[JoinedMember], partitions: u32) -> BTreeMap<Name, Range<u32>
         .collect()
 }
 
-/// An assignment of the topic's partitions.
+/// Encodes an assignment of the topic's partitions.
 pub(super) fn encode(partitions: impl IntoIterator<Item = u32>) -> Bytes {
     let indexes: Vec<PartitionIndex> = partitions.into_iter().map(PartitionIndex).collect();
     encode_assignment([(TOPIC, &indexes[..])].into_iter()).into()
 }
 
-/// The inverse.
+/// Decodes an assignment into partition indexes.
 pub(super) fn decode(assignment: &[u8]) -> BTreeSet<u32> {
     let shares = decode_assignment(assignment).unwrap();
     shares.into_values().flatten().map(PartitionIndex::get).collect()

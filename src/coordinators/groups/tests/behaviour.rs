@@ -1,4 +1,4 @@
-//! The classic protocol, case by case.
+//! Tests of the classic protocol, case by case.
 
 use std::time::Duration;
 

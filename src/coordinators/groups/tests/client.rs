@@ -1,4 +1,4 @@
-//! A consumer as clients are built: joins, syncs, reads what it was assigned, and starts over when it is told to.
+//! A model of a classic consumer: it joins, syncs, reads its assignment, and rejoins when the coordinator requires it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::groups::{
     Answer, Caller, GroupError, JoinGroup, Joined, LeaveGroup, Leaving, Protocol, Request, SyncGroup, Ticket,
 };
 
-/// Partitions of the topic.
+/// Number of partitions of the topic.
 pub(super) const PARTITIONS: u32 = 10;
 
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(3);
@@ -31,19 +31,19 @@ pub(super) struct Client {
     join: JoinGroup,
     state: State,
     is_running: bool,
-    /// It gives back only what others are to have, and that after it has joined.
+    /// Whether the client revokes only the partitions that move to other members, and only after it has joined.
     is_cooperative: bool,
     has: BTreeSet<u32>,
-    /// What it said that it has when it joined.
+    /// The partitions that the client reported as owned when it joined.
     had: BTreeSet<u32>,
-    /// When it asked for something last,
+    /// When the client sent its last request.
     asked: Mono,
-    /// and when it did so the last time that this was answered.
+    /// When the client sent the last request that got a response.
     heard: Mono,
     heartbeat: Option<Ticket>,
     heartbeat_at: Mono,
     commit: Option<(Ticket, u32, i64)>,
-    /// Commits that were acknowledged since this was looked at.
+    /// Commits acknowledged since the test last checked.
     pub(super) acknowledged: Vec<(u32, i64)>,
 }
 
@@ -65,7 +65,7 @@ impl Client {
         }
     }
 
-    /// The same, but it reads on while it joins.
+    /// Creates a cooperative consumer, which keeps reading while it joins.
     pub(super) fn cooperative(name: &str) -> Self {
         Self { is_cooperative: true, ..Self::new(name, None) }
     }
@@ -78,7 +78,7 @@ impl Client {
         self.is_running = true;
     }
 
-    /// Ends without a word. What it had asked is answered to nobody.
+    /// Stops without notifying the coordinator. Responses to pending requests are dropped.
     pub(super) fn crash(&mut self) {
         self.is_running = false;
         self.state = State::Outside;
@@ -87,7 +87,7 @@ impl Client {
         (self.heartbeat, self.commit) = (None, None);
     }
 
-    /// Ends as it should. Static members only stop: that is what their id is for.
+    /// Shuts down cleanly. Static members do not leave the group: that is the purpose of their instance id.
     pub(super) fn stop(&mut self, world: &mut World) {
         if self.join.instance.is_none() && !self.join.member.is_empty() {
             let members = vec![Leaving { member: self.join.member.clone(), instance: None }];
@@ -96,7 +96,7 @@ impl Client {
         self.crash();
     }
 
-    /// The generation that it reads in, and what.
+    /// Returns the generation in which the client reads, and its partitions.
     pub(super) fn reads(&self) -> Option<(i32, BTreeSet<u32>)> {
         match &self.state {
             State::Reading(joined) if self.is_running => Some((joined.generation, self.has.clone())),
@@ -104,13 +104,14 @@ impl Client {
         }
     }
 
-    /// What it reads, also between generations; nothing once it has been without an answer for so long that others may.
+    /// Returns the partitions that the client reads, even between generations: none once it has had no response for so long that others may
+    /// own them.
     pub(super) fn holds(&self, now: Mono) -> impl Iterator<Item = u32> + '_ {
         let is_in = self.is_running && now < self.heard + self.join.session_timeout;
         self.has.iter().copied().filter(move |_| is_in)
     }
 
-    /// Looks at answers and does what is next. Asks nothing more while it waits.
+    /// Handles responses and takes the next step. Sends no further request while one is pending.
     pub(super) fn turn(&mut self, world: &mut World) {
         if !self.is_running {
             return;
@@ -128,7 +129,7 @@ impl Client {
                 Some(Answer::Sync(Ok(synced))) => {
                     (self.heard, self.heartbeat_at) = (self.asked, world.now.mono + HEARTBEAT_EVERY);
                     self.has = decode(&synced.assignment);
-                    // Others get what it has given back when it has joined without that.
+                    // Other members get the revoked partitions once this one has rejoined without them.
                     if self.had.is_subset(&self.has) { State::Reading(joined) } else { State::Outside }
                 }
                 Some(Answer::Sync(Err(error))) => self.start_over(&error),
@@ -138,7 +139,7 @@ impl Client {
         };
     }
 
-    /// Commits an offset of the `place`th partition that it reads, unless a commit is under way. Gives the partition.
+    /// Commits an offset for the `place`th partition that the client reads, unless a commit is in flight. Returns the partition.
     pub(super) fn commit(&mut self, world: &mut World, place: u32, offset: i64) -> Option<u32> {
         let (_, partitions) = self.reads()?;
         let partition = *partitions.iter().nth(place as usize % partitions.len().max(1))?;
@@ -150,7 +151,7 @@ impl Client {
         Some(partition)
     }
 
-    /// How it speaks while it reads.
+    /// Returns the identity that the client sends while it reads.
     pub(super) fn caller(&self) -> Option<Caller> {
         let State::Reading(joined) = &self.state else { return None };
         Some(Caller { instance: self.join.instance.clone(), ..caller(joined) })

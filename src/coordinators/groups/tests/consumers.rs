@@ -1,4 +1,4 @@
-//! Groups whose members are told what to read: step by step, and whatever members, log and coordinator go through.
+//! Tests of the consumer protocol, in which the coordinator assigns: step by step, and under random member, log and coordinator failures.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl World {
         }
     }
 
-    /// Epoch, and how many partitions, if it is told of any.
+    /// Sends a heartbeat. Returns the member epoch and, if the response has an assignment, its partition count.
     pub(super) fn told(&mut self, beat: ConsumerHeartbeat) -> (i32, Option<usize>) {
         let heard = self.beat(beat).unwrap();
         (heard.epoch, heard.assignment.map(|assignment| assignment.len()))
@@ -203,7 +203,7 @@ fn offsets_stay_for_a_week_after_the_last_member_also_under_the_other_protocol()
     world.commit(from, 0, 5).unwrap();
     world.wait(8 * DAY);
     world.told(beat("a", -1));
-    // It asks for an id, and dies.
+    // A classic member requests an id and then dies.
     world.ask(Request::Join(consumer("old")));
     world.wait(DAY);
     world.restart();
@@ -237,7 +237,7 @@ fn member_that_narrows_its_subscription_after_a_coordinator_move_releases_the_re
     assert_eq!(world.told(ConsumerHeartbeat { partitions: keeps, ..beat("a", 1) }), (2, None));
     assert_eq!((world.told(beat("b", 2)), world.state()), ((2, Some(2)), GroupState::Stable));
     world.restart();
-    // Of the two topics it has the second one.
+    // Of the two topics, the member is assigned the second.
     let less = ConsumerHeartbeat { topics: Some(vec![TOPIC.into()]), ..beat("a", 2) };
     assert_eq!((world.told(less), world.state()), ((2, Some(0)), GroupState::Reconciling));
 }
@@ -280,7 +280,7 @@ fn members_of_a_group_that_reads_very_many_partitions_can_commit_and_others_can_
 fn heartbeat_response_waits_until_the_state_it_depends_on_is_durable() {
     let mut world = world(&[(TOPIC, 2)]);
     world.is_slow = true;
-    // The client asks again, as over a lost connection; what it joined with stands in the first batch alone.
+    // The client retries, as after a lost connection. Only the first batch contains the data it joined with.
     let tickets = [(); 2].map(|()| world.ask(Request::ConsumerHeartbeat(join("a"))));
     world.write(Err(GroupError::Unavailable));
     world.write(Ok(()));
@@ -361,7 +361,7 @@ fn offsets_do_not_expire_before_patterns_are_resolved() {
     let retention = Some(Duration::from_secs(590));
     world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets: vec![offset], retention }));
     world.wait(Duration::from_secs(595));
-    // Groups have no time for anything but requests.
+    // The coordinator has no time for anything but requests.
     world.steps = 0;
     world.ask(Request::ConsumerHeartbeat(ConsumerHeartbeat {
         topics: None,
@@ -427,15 +427,15 @@ enum Step {
     Start(usize),
     Stop(usize),
     Crash(usize),
-    /// All clients act, then so much time passes, in ms.
+    /// Number of rounds in which all clients act, and the time that passes after each, in ms.
     Turns(u8, u16),
-    /// The log is done with so many batches, and refuses the next one.
+    /// The log completes this many batches, and optionally rejects the next one.
     Write(u8, bool),
-    /// Whether the log takes its time from now on.
+    /// Sets whether log writes are delayed.
     Slow(bool),
     /// The coordinator moves.
     Restart,
-    /// The topic has one partition more.
+    /// The topic gains a partition.
     Grow,
 }
 
@@ -493,7 +493,7 @@ impl Run {
         }
     }
 
-    /// How many partitions are read.
+    /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
         let mut readers: BTreeMap<PartitionId, usize> = BTreeMap::new();
         for (place, client) in self.clients.iter().enumerate() {
@@ -505,7 +505,7 @@ impl Run {
         readers.len()
     }
 
-    /// All is well again: everything is read soon, and what the log holds is what the coordinator knows.
+    /// Ends all faults, then checks that every partition is soon read and that the log matches the coordinator's state.
     fn heal(&mut self) {
         self.world.is_slow = false;
         self.world.steps = usize::MAX;
@@ -549,7 +549,7 @@ proptest! {
     #[test]
     fn no_partition_has_two_readers_each_has_one_in_the_end_and_epochs_only_rise(
         steps in prop::collection::vec(step(), 1..100),
-        // Done at once of what takes long.
+        // Steps of long-running work done at a time.
         pace in prop_oneof![Just(usize::MAX), 1..60_usize],
     ) {
         let clients = (0..CLIENTS).map(AssignedClient::new).collect();

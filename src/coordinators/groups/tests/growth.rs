@@ -1,4 +1,4 @@
-//! Topics that grow while a static member leads.
+//! Tests of topics that gain partitions while a static member is the group leader.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::groups::{Answer, GroupError, JoinGroup, Joined, Request, SyncGroup, T
 
 const ID: TopicId = TopicId([7; 16]);
 
-/// The topic has so many partitions from now on.
+/// Sets the topic's partition count.
 fn grow(world: &mut World, partitions: u32) {
     let before = world.topics.0.insert(TOPIC.into(), TopicShape { id: ID, partitions });
     if let Some(before) = before {
@@ -22,7 +22,7 @@ fn grow(world: &mut World, partitions: u32) {
     }
 }
 
-/// The member joins, and has so many partitions assigned if it is to assign.
+/// Joins the member and, if it has to compute the assignment, assigns `partitions` partitions.
 fn start(world: &mut World, join: JoinGroup, partitions: u32) -> Joined {
     let ticket = world.ask(Request::Join(join));
     let joined = world.joined(ticket).unwrap();

@@ -1,4 +1,4 @@
-//! Offsets that somebody reads on from without being a member of the group.
+//! Tests of offsets used by consumers that are not members of the group.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use crate::groups::{FetchOffsets, Request};
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A consumer that chose this partition asks from where to go on.
+/// Fetches the committed offset, as a consumer does that assigned itself this partition.
 fn go_on(world: &mut World, partition: u32) {
     let topics = Some(vec![(TOPIC.to_owned(), vec![PartitionIndex(partition)])]);
     world.answer(Request::FetchOffsets(FetchOffsets {
@@ -41,7 +41,7 @@ fn offset_is_kept_as_long_as_a_consumer_resumes_from_it() {
 #[test]
 fn offset_without_a_topic_id_is_kept() {
     let mut world = World::quick();
-    // As earlier versions wrote all of them.
+    // Earlier versions wrote all offsets this way.
     world.coordinator.set_may_lack_topics(true);
     world.commit(nobody(), 0, 7).unwrap();
     world.coordinator.set_may_lack_topics(false);

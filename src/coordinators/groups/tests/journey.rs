@@ -1,4 +1,4 @@
-//! 10 partitions over 3 consumers, and a fourth joins.
+//! Scenario test: 3 consumers share 10 partitions, and a fourth joins.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::world::World;
 
 const TURN: Duration = Duration::from_millis(100);
 
-/// Lets everybody act until all that run read, in one generation. Gives how long that took, and what each has.
+/// Runs all clients until the running ones read in the same generation. Returns how long that took and each one's partition count.
 fn settle(world: &mut World, clients: &mut [Client]) -> (Duration, Vec<usize>) {
     let began = world.now.mono;
     loop {

@@ -1,4 +1,4 @@
-//! Committed offsets: what is kept, what is forgotten, and what begins by itself.
+//! Tests of committed offsets: which are retained, which expire, and which are initialized automatically.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn deleted(at: Option<TimestampMs>) -> TopicChange {
     TopicChange::Deleted { topic: TOPIC.into(), id: Some(ID), at }
 }
 
-/// There is another topic of that name from now on.
+/// Replaces the topic with a new one of the same name.
 fn replace_topic(world: &mut World) {
     world.topics.0.insert(TOPIC.into(), TopicShape { id: TopicId([8; 16]), partitions: 5 });
 }
@@ -33,7 +33,7 @@ fn delete(world: &mut World) -> Answer {
     world.answer(Request::Delete(GROUP.to_owned()))
 }
 
-/// What a coordinator would know that reads the log now.
+/// Returns the number of groups that a coordinator would load from the log now.
 fn groups_in_log(world: &mut World) -> usize {
     world.reload().groups()
 }
@@ -45,7 +45,7 @@ fn commit_is_acknowledged_and_visible_once_durable() {
     let first = world.ask(commit(nobody(), 0, 7));
     let second = world.ask(commit(nobody(), 0, 8));
     assert_eq!((world.take(first), world.committed(0)), (None, None));
-    // The log is done with the later one first.
+    // The log completes the later commit first.
     let later = world.writing.pop_back().unwrap();
     world.log.push(later.batch);
     world.coordinator.handle_appended(world.now, later.number, Ok(()));
@@ -64,7 +64,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
     world.commit(nobody(), 0, 5).unwrap();
     world.is_slow = true;
     for ticket in [0, 1, 2].map(|partition| world.ask(commit(nobody(), partition, 9))) {
-        // As where the disk is full for a while.
+        // As when the disk is full for a while.
         let late = world.writing.pop_front().unwrap();
         world.log.push(late.batch);
         world.coordinator.handle_timed_out(world.now, late.number);
@@ -73,7 +73,7 @@ fn a_commit_that_has_failed_does_not_come_back_though_the_log_has_it() {
     }
     let committed = |world: &mut World| [0, 1, 2].map(|partition| world.committed(partition));
     assert_eq!(committed(&mut world), [Some(5), None, None]);
-    // Another one is on its way when that is written down.
+    // Another commit is in flight when that is written to the log.
     world.ask(commit(nobody(), 2, 7));
     world.wait(Duration::from_secs(10));
     world.set_slow(false);
@@ -167,7 +167,7 @@ fn offsets_are_forgotten_a_week_after_the_last_member_and_the_group_with_them() 
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
     world.wait(6 * DAY);
-    // The member was gone after 45 s.
+    // The member's session expired after 45 s.
     assert_eq!(world.committed(0), Some(7));
     world.wait(DAY + Duration::from_secs(11 * 60));
     assert_eq!((world.committed(0), world.coordinator.groups()), (None, 0));
@@ -299,11 +299,11 @@ fn offsets_belong_to_their_topic_regardless_of_clock_skew() {
     let hour_ms = 3_600_000;
     let [earlier, later] = [-hour_ms, hour_ms].map(|ms| TimestampMs(world.now.wall.get() + ms));
     world.commit(nobody(), 0, 7).unwrap();
-    // The coordinator's clock is an hour ahead of that of whoever deletes the topic,
+    // The coordinator's clock is an hour ahead of the clock of the node that deletes the topic.
     world.coordinator.handle_topic(world.now, deleted(Some(earlier)));
     world.poll();
     assert_eq!(world.committed(0), None);
-    // or an hour behind, and the next coordinator finds what was committed since.
+    // Now it is an hour behind, and the next coordinator finds the offsets committed since the deletion.
     replace_topic(&mut world);
     world.commit(nobody(), 0, 3).unwrap();
     world.restart();
@@ -311,7 +311,7 @@ fn offsets_belong_to_their_topic_regardless_of_clock_skew() {
     world.coordinator.forget_deleted_topics(world.now, &deletions);
     world.poll();
     assert_eq!(world.committed(0), Some(3));
-    // That one was deleted, too, and the next one after it.
+    // That topic was deleted too, and so was its successor.
     deletions.insert(TOPIC.into(), (vec![ID, world.topics.0[TOPIC].id, TopicId([9; 16])], earlier));
     world.coordinator.forget_deleted_topics(world.now, &deletions);
     world.poll();
@@ -329,7 +329,7 @@ fn recreated_topic_starts_without_offsets_even_if_the_log_was_full() {
     world.is_slow = false;
     world.poll();
     world.wait(Duration::from_millis(500));
-    // The next topic of that name is read already.
+    // The recreated topic is already being read.
     replace_topic(&mut world);
     world.commit(nobody(), 1, 3).unwrap();
     world.wait(Duration::from_millis(500));
@@ -341,7 +341,7 @@ fn offset_fetch_reflects_topic_changes_however_busy_the_coordinator_is() {
     let mut world = World::quick();
     let joined = world.flush_alone(consumer("a"));
     world.commit(caller(&joined), 0, 7).unwrap();
-    // Groups have no time for anything but requests.
+    // The coordinator has no time for anything but requests.
     world.steps = 0;
     let grown = TopicChange::Grown { topic: TOPIC.into(), id: ID, partitions: 1..2 };
     world.coordinator.handle_topic(world.now, grown);
@@ -368,7 +368,7 @@ fn late_deletion_notice_keeps_the_offsets_of_the_recreated_topic() {
     world.commit(nobody(), 0, 7).unwrap();
     world.commit(nobody(), 2, 7).unwrap();
     let at = Some(world.now.wall);
-    // It hears no controller, and cannot tell one from the other.
+    // The coordinator has no contact with a controller and cannot distinguish the two topics.
     world.coordinator.set_may_lack_topics(true);
     world.wait(Duration::from_secs(30));
     world.commit(nobody(), 1, 3).unwrap();
@@ -401,7 +401,7 @@ fn subscribed_groups_read_a_new_partition_from_its_first_record() {
     }));
     assert_eq!(all, Answer::FetchOffsets(Ok(Vec::new())));
 
-    // Told twice, it does not begin again.
+    // A repeated notification does not reset the offset.
     world.wait(Duration::from_secs(45));
     world.commit(nobody(), 2, 9).unwrap();
     world.join(consumer("a"));
@@ -506,7 +506,7 @@ fn metadata_is_measured_in_characters() {
     };
     assert_eq!(commit("\u{e9}".repeat(4_096)), [Ok(())]);
     assert_eq!(commit("\u{e9}".repeat(4_097)), [Err(GroupError::MetadataTooLarge)]);
-    // Two each, for Java.
+    // Java counts each of these as two characters.
     assert_eq!(commit("\u{1f600}".repeat(2_048)), [Ok(())]);
     assert_eq!(commit("\u{1f600}".repeat(2_049)), [Err(GroupError::MetadataTooLarge)]);
 }

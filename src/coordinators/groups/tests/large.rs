@@ -1,4 +1,4 @@
-//! Groups that have committed very much.
+//! Tests of groups with very many committed offsets.
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 
@@ -23,7 +23,7 @@ fn each_offset_of_a_commit_has_its_own_result() {
     assert_eq!(answer, Answer::Commit(Ok(expected.to_vec())));
 }
 
-/// A commit of more offsets than are looked at in one go.
+/// Builds a commit with more offsets than are processed in one step.
 fn commit_many(offset_of_all: i64) -> Request {
     let offsets = (0..1_000)
         .map(|partition| CommitOffset { offset: Offset(offset_of_all), ..offset(TOPIC, partition) });

@@ -1,4 +1,4 @@
-//! Programs that go over to the other protocol while they read, in one group, whatever they, the log and the coordinator go through.
+//! Tests of applications that switch protocols while reading in one group, under random application, log and coordinator failures.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,17 +17,17 @@ const PROGRAMS: usize = 5;
 
 #[derive(Clone, Debug)]
 enum Step {
-    /// Starts with the consumer protocol, or else the classic one; ends before, if it runs.
+    /// Starts an application with the consumer protocol (`true`) or the classic one, stopping it first if it is running.
     Start(usize, bool),
     Stop(usize),
     Crash(usize),
-    /// All programs act, then so much time passes, in ms.
+    /// Number of rounds in which all applications act, and the time that passes after each, in ms.
     Turns(u8, u16),
-    /// A program commits an offset of one of the partitions that it reads.
+    /// An application commits an offset for one of the partitions that it reads.
     Commit(usize, usize),
-    /// The log is done with so many batches, and refuses the next one.
+    /// The log completes this many batches, and optionally rejects the next one.
     Write(u8, bool),
-    /// Whether the log takes its time from now on.
+    /// Sets whether log writes are delayed.
     Slow(bool),
     /// The coordinator moves.
     Restart,
@@ -47,7 +47,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// It speaks one of the protocols at a time.
+/// An application that uses one of the two protocols at a time.
 #[derive(Debug)]
 struct Program {
     classic: Client,
@@ -55,7 +55,8 @@ struct Program {
 }
 
 impl Program {
-    /// With the classic protocol the first two read on while they join. The last two have ids that they keep, with either protocol.
+    /// Creates application `number`. With the classic protocol, the first two are cooperative. The last two are static members with either
+    /// protocol.
     fn new(number: usize) -> Self {
         let classic = match number {
             0 | 1 => Client::cooperative("app"),
@@ -106,7 +107,7 @@ impl Program {
 struct Run {
     world: World,
     programs: Vec<Program>,
-    /// Offsets only grow, over all partitions: each is known by its number.
+    /// Offsets increase across all partitions, so each value identifies its commit.
     offset: i64,
     commits: Vec<(Ticket, u32, i64)>,
     acknowledged: BTreeMap<u32, i64>,
@@ -161,7 +162,7 @@ impl Run {
         self.commits.push((ticket, partition, self.offset));
     }
 
-    /// How many partitions are read.
+    /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
         let mut readers: BTreeMap<u32, usize> = BTreeMap::new();
         for (place, program) in self.programs.iter().enumerate() {
@@ -190,7 +191,7 @@ impl Run {
         }
     }
 
-    /// Nothing happens for so many seconds but what programs do by themselves: then everything is read.
+    /// Runs the applications undisturbed for `seconds`, then checks that every partition is being read.
     fn rest(&mut self, seconds: usize) {
         for _ in 0..seconds {
             self.turn();
@@ -202,13 +203,13 @@ impl Run {
 }
 
 proptest! {
-    // The same steps each time; PROPTEST_RNG_SEED makes others.
+    // A fixed seed gives the same steps on every run. Set PROPTEST_RNG_SEED for others.
     #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(848), ..ProptestConfig::with_cases(400) })]
 
     #[test]
     fn no_partition_has_two_readers_and_each_has_one_in_the_end_whichever_protocol_they_speak(
         steps in prop::collection::vec(step(), 1..80),
-        // Done at once of what takes long.
+        // Steps of long-running work done at a time.
         pace in prop_oneof![Just(usize::MAX), 1..60_usize],
     ) {
         let mut run = Run::new();
@@ -221,7 +222,7 @@ proptest! {
             run.programs[0].start(&mut run.world, false);
         }
         run.rest(300);
-        // What the log holds is what the coordinator knows.
+        // The log matches the coordinator's state.
         run.world.restart();
         run.rest(60);
     }

@@ -1,4 +1,4 @@
-//! Coordinators beside members that join, leave and crash, and before a log that fails.
+//! Tests of coordinators with members that join, leave and crash, and with a log that fails.
 
 mod assigned_client;
 mod assignment;
@@ -20,13 +20,13 @@ use super::partition_of;
 
 #[test]
 fn groups_map_to_the_same_partitions_as_in_kafka() {
-    // `Utils.abs(groupId.hashCode()) % partitions` of Kafka's own classes.
+    // Expected values are `Utils.abs(groupId.hashCode()) % partitions`, computed with Kafka's own classes.
     for (group, partition) in GROUPS {
         assert_eq!(partition_of(group, 50), *partition, "{group}");
     }
 }
 
-/// The fourth has the one hash without a positive counterpart.
+/// Group ids and their partitions. The fourth id has the only hash without a positive counterpart.
 const GROUPS: &[(&str, u32)] = &[
     ("readers", 28),
     ("orders-app", 5),

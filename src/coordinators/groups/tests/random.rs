@@ -1,4 +1,4 @@
-//! Whatever members, log and coordinator go through: nobody reads what another one reads, and no offset is lost.
+//! Property tests: under any member, log and coordinator failures, no partition has two readers and no offset is lost.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,12 +17,12 @@ enum Step {
     Start(usize),
     Stop(usize),
     Crash(usize),
-    /// All clients act, then so much time passes, in ms.
+    /// Number of rounds in which all clients act, and the time that passes after each, in ms.
     Turns(u8, u16),
     Commit(usize, u32),
-    /// The log is done with so many batches, and refuses the next one.
+    /// The log completes this many batches, and optionally rejects the next one.
     Write(u8, bool),
-    /// Whether the log takes its time from now on.
+    /// Sets whether log writes are delayed.
     Slow(bool),
     /// The coordinator moves.
     Restart,
@@ -42,7 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Offsets of one partition: they only grow, so that each is known by its number.
+/// The offsets of one partition. They only increase, so each value identifies its commit.
 #[derive(Debug, Default)]
 struct Offsets {
     next: i64,
@@ -59,7 +59,7 @@ impl Run {
     fn new() -> Self {
         let settings =
             GroupSettings { initial_rebalance_delay: Duration::from_secs(1), ..GroupSettings::default() };
-        // The last two have ids that they keep.
+        // The last two clients are static members.
         let client = |place: usize| Client::new("app", (place >= 3).then(|| format!("i{place}")).as_deref());
         Self {
             world: World::new(settings),
@@ -121,7 +121,7 @@ impl Run {
         }
     }
 
-    /// All is well again: whoever runs reads its share soon, and what the log holds is what the coordinator knows.
+    /// Ends all faults, then checks that every running client soon reads its assignment and that the log matches the coordinator's state.
     fn heal(&mut self) {
         self.world.is_slow = false;
         self.world.poll();
@@ -148,7 +148,7 @@ impl Run {
 #[test]
 fn recreated_group_takes_no_assignments_from_its_predecessor() {
     let mut run = Run::new();
-    // The log has not taken the assignments of the first member yet when that leaves, and the group goes with it.
+    // The first member leaves before the log has stored its assignments, and the group is removed with it.
     let join = [Step::Slow(true), Step::Start(1), Step::Turns(2, 1), Step::Turns(2, 1_000)];
     let follow = [Step::Start(0), Step::Stop(1), Step::Turns(2, 1), Step::Turns(2, 1_000)];
     join.iter().chain(&follow).for_each(|step| run.take(step));

@@ -1,4 +1,4 @@
-//! Members of both protocols in one group, as while its consumers are restarted one after the other with the other protocol.
+//! Tests of groups with members of both protocols, as during a rolling restart that switches the protocol.
 
 use std::time::Duration;
 
@@ -12,20 +12,20 @@ use crate::groups::{
 
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(5);
 
-/// A consumer that has these partitions, and keeps those that need not move.
+/// Builds the join request of a cooperative consumer that owns the partitions `has`.
 fn cooperative(has: &[u32]) -> JoinGroup {
     let metadata = subscription_with(has.iter().copied());
     let protocols = vec![Protocol { name: "range".to_owned(), metadata }];
     JoinGroup { protocols, ..consumer("old") }
 }
 
-/// These ways of assigning.
+/// Builds the protocol list for these assignors.
 fn by(names: &[&str]) -> Vec<Protocol> {
     let metadata = subscription(&[TOPIC]);
     names.iter().map(|&name| Protocol { name: name.to_owned(), metadata: metadata.clone() }).collect()
 }
 
-/// A member that leads gives itself these partitions.
+/// Has the group leader assign these partitions to itself.
 fn lead(world: &mut World, joined: &Joined, has: &[u32]) {
     let assignments = vec![(joined.member.to_string(), encode(has.iter().copied()))];
     let sync = SyncGroup { from: caller(joined), assignments, ..SyncGroup::default() };
@@ -33,7 +33,7 @@ fn lead(world: &mut World, joined: &Joined, has: &[u32]) {
     world.synced(ticket).unwrap();
 }
 
-/// A classic group of one member.
+/// Creates a stable classic group with one member.
 fn settle(world: &mut World, join: JoinGroup, has: &[u32]) -> Joined {
     let ticket = world.join(join);
     let joined = world.joined(ticket).unwrap();
@@ -41,7 +41,7 @@ fn settle(world: &mut World, join: JoinGroup, has: &[u32]) -> Joined {
     joined
 }
 
-/// A member of the classic protocol joins, for the first time or again, and is told by the coordinator what it has.
+/// Joins or rejoins a classic member, and returns the assignment that the coordinator gives it.
 fn take_part(world: &mut World, member: &str, join: JoinGroup) -> (Joined, Vec<u32>) {
     let ticket = world.join(JoinGroup { member: member.to_owned(), ..join });
     let joined = world.joined(ticket).unwrap();
@@ -287,7 +287,7 @@ fn a_static_member_may_come_back_with_another_assignor() {
     let joined = world.joined(ticket).unwrap();
     assert_eq!((joined.generation, joined.protocol.as_deref()), (2, Some("roundrobin")));
     lead(&mut world, &joined, &[0, 1, 2, 3]);
-    // The same where the coordinator assigns.
+    // Repeat in a group where the coordinator assigns.
     world.told(join("a"));
     let (joined, _) = take_part(&mut world, "", back("range"));
     assert_eq!(joined.protocol.as_deref(), Some("range"));

@@ -1,4 +1,4 @@
-//! How often members of the consumer protocol are to say that they live, and for how long they may be silent.
+//! Tests of heartbeat intervals and session timeouts in the consumer protocol.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use ringmain_wire::ids::TopicId;
 use super::world::{GROUP, TOPIC, World};
 use crate::groups::{Answer, ConsumerHeartbeat, Request, TopicShape};
 
-/// A member says that it lives; at first, that it joins. How soon it is to do so again.
+/// Sends a heartbeat (the first one joins) and returns the heartbeat interval.
 fn beat(world: &mut World, epoch: i32) -> Duration {
     let beat = ConsumerHeartbeat {
         group: GROUP.into(),
@@ -26,7 +26,7 @@ fn beat(world: &mut World, epoch: i32) -> Duration {
     }
 }
 
-/// The session timeouts of all members.
+/// Returns the session timeouts of all members.
 fn described(world: &mut World) -> Vec<Duration> {
     match world.answer(Request::Describe(GROUP.into())) {
         Answer::Describe(Ok(group)) => group.members.iter().map(|member| member.session_timeout).collect(),

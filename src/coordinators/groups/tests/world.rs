@@ -1,4 +1,4 @@
-//! A coordinator, its log, and the clock.
+//! Test harness: a coordinator, its log and a clock.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub(super) const TOPIC: &str = "orders";
 
 const BEGINNING_MS: i64 = 1_700_000_000_000;
 
-/// The topics that there are; where none is named, all that anybody may mean, but for one. And what the group has set for itself.
+/// The existing topics and the group's own timeouts. If no topic is listed, every name but one counts as existing.
 #[derive(Default)]
 pub(super) struct Shapes(pub(super) BTreeMap<String, TopicShape>, pub(super) OwnTimes);
 
@@ -52,21 +52,21 @@ impl Topics for Shapes {
     }
 }
 
-/// One coordinator and all around it. Batches are durable as soon as they are handed out, unless `is_slow`.
+/// A coordinator and its environment. Batches become durable as soon as they are emitted, unless `is_slow` is set.
 pub(super) struct World {
     pub(super) now: Now,
-    /// By how much somebody has set the wall clock ahead.
+    /// How far the wall clock has been set ahead.
     pub(super) clock_ahead: Duration,
     pub(super) coordinator: Coordinator,
     pub(super) settings: GroupSettings,
     pub(super) topics: Shapes,
-    /// What is durable.
+    /// The durable batches.
     pub(super) log: Vec<Bytes>,
-    /// What is being written.
+    /// The appends in flight.
     pub(super) writing: VecDeque<Append>,
     pub(super) is_slow: bool,
     pub(super) answers: BTreeMap<Ticket, Answer>,
-    /// Steps of what takes long that are done at once, before something else happens.
+    /// Steps of long-running work done at a time, before any other event.
     pub(super) steps: usize,
     pub(super) asked: u64,
     answered: u64,
@@ -93,7 +93,7 @@ impl World {
         }
     }
 
-    /// With a first generation that begins at once.
+    /// Creates a world without an initial rebalance delay.
     pub(super) fn quick() -> Self {
         Self::new(GroupSettings { initial_rebalance_delay: Duration::ZERO, ..GroupSettings::default() })
     }
@@ -106,7 +106,7 @@ impl World {
         ticket
     }
 
-    /// Asks what is answered at once, as long as the log is quick.
+    /// Sends a request and returns its response, which must be immediate as long as the log is not slow.
     pub(super) fn answer(&mut self, request: Request) -> Answer {
         let ticket = self.ask(request);
         self.take(ticket).expect("an answer")
@@ -116,7 +116,7 @@ impl World {
         self.answers.remove(&ticket)
     }
 
-    /// Lets time pass, with everything that expires on its way.
+    /// Advances time, firing every timer that expires on the way.
     pub(super) fn wait(&mut self, span: Duration) {
         let end = self.now.mono + span;
         while self.coordinator.has_work() {
@@ -139,7 +139,7 @@ impl World {
         self.now = Now { mono, wall };
     }
 
-    /// Carries out what the coordinator wants.
+    /// Runs the coordinator's pending work and carries out its effects.
     pub(super) fn poll(&mut self) {
         self.coordinator.work(self.now, &self.topics, &mut Allowance::new(self.steps));
         self.poll_log();
@@ -148,7 +148,7 @@ impl World {
         }
     }
 
-    /// The same without what takes long.
+    /// Carries out the coordinator's effects without running its long-running work.
     pub(super) fn poll_log(&mut self) {
         loop {
             while let Some(append) = self.coordinator.poll_append() {
@@ -163,7 +163,7 @@ impl World {
         }
     }
 
-    /// The log is done with so many batches, and refuses the next one if it `fails`.
+    /// Completes `batches` appends, and rejects the next one if `fails` is set.
     pub(super) fn write_some(&mut self, batches: u8, fails: bool) {
         for _ in 0..batches {
             self.write(Ok(()));
@@ -174,13 +174,13 @@ impl World {
         self.poll();
     }
 
-    /// Whether the log takes its time from now on.
+    /// Sets whether log writes are delayed.
     pub(super) fn set_slow(&mut self, is_slow: bool) {
         self.is_slow = is_slow;
         self.poll();
     }
 
-    /// The log is done with its oldest batch. Whether there was one.
+    /// Completes the oldest append with `result`. Returns whether there was one.
     pub(super) fn write(&mut self, result: Result<(), GroupError>) -> bool {
         let Some(Append { number, batch, .. }) = self.writing.pop_front() else { return false };
         if result.is_ok() {
@@ -195,7 +195,7 @@ impl World {
         assert!(self.answers.insert(ticket, answer).is_none(), "{ticket:?} was answered twice");
     }
 
-    /// The groups as the log has them.
+    /// Returns a coordinator loaded from the log.
     pub(super) fn reload(&mut self) -> Coordinator {
         let mut loading = Loading::default();
         for batch in &self.log {
@@ -206,7 +206,7 @@ impl World {
         loading.finish(self.now, self.settings.clone(), self.starts, &self.topics)
     }
 
-    /// Compaction leaves the last record of each key, and in the end nothing of what was deleted.
+    /// Compacts the log: keeps the last record of each key, and drops deleted keys entirely.
     pub(super) fn compact(&mut self) {
         let mut records: Vec<(Vec<u8>, Option<Vec<u8>>)> = Vec::new();
         for batch in &self.log {
@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    /// The coordinator moves: what is being written may be lost. Whoever waited is told.
+    /// Moves the coordinator. Appends in flight may be lost, and waiting requests get a response.
     pub(super) fn restart(&mut self) {
         let next = self.reload();
         self.writing.clear();
@@ -241,7 +241,7 @@ impl World {
         self.poll();
     }
 
-    /// Joins with the id that the coordinator wants it to have. Gives the ticket of the request that counts.
+    /// Joins with the member id that the coordinator assigns. Returns the ticket of the final request.
     pub(super) fn join(&mut self, join: JoinGroup) -> Ticket {
         let ticket = self.ask(Request::Join(join.clone()));
         match self.answers.get(&ticket) {
@@ -261,7 +261,7 @@ impl World {
         }
     }
 
-    /// Asks for an assignment; as a leader with one for everybody.
+    /// Sends a sync request. A leader passes the assignments of all members.
     pub(super) fn sync(&mut self, joined: &Joined, assignments: &[(&str, &'static [u8])]) -> Ticket {
         let assignments =
             assignments.iter().map(|&(id, assignment)| (id.to_owned(), Bytes::from_static(assignment)));
@@ -279,7 +279,7 @@ impl World {
         }
     }
 
-    /// One member, alone in a stable group.
+    /// Creates a stable group with a single member.
     pub(super) fn flush_alone(&mut self, join: JoinGroup) -> Joined {
         let ticket = self.join(join);
         let joined = self.joined(ticket).unwrap();
@@ -297,7 +297,7 @@ impl World {
     }
 
     pub(super) fn committed(&mut self, partition: u32) -> Option<i64> {
-        // As tools do: who names partitions uses them.
+        // Fetch all offsets, as tools do: naming partitions would mark their offsets as in use.
         let fetch = FetchOffsets { group: GROUP.to_owned(), topics: None, member: None, wants_stable: false };
         match self.answer(Request::FetchOffsets(fetch)) {
             Answer::FetchOffsets(Ok(topics)) => {
@@ -321,18 +321,18 @@ pub(super) fn commit(from: Caller, partition: u32, offset: i64) -> Request {
     Request::Commit(CommitOffsets { from, offsets: vec![offset], ..CommitOffsets::default() })
 }
 
-/// How a member speaks once it has joined.
+/// Returns the identity that a member sends once it has joined.
 pub(super) fn caller(joined: &Joined) -> Caller {
     let Joined { member, generation, .. } = joined;
     Caller { group: GROUP.to_owned(), member: member.to_string(), generation: *generation, instance: None }
 }
 
-/// Who is no member, such as a tool.
+/// Returns the identity of a non-member, such as a tool.
 pub(super) fn nobody() -> Caller {
     Caller { group: GROUP.to_owned(), generation: -1, ..Caller::default() }
 }
 
-/// A consumer of the topic, as clients join by default.
+/// Builds the default join request of a consumer of the topic.
 pub(super) fn consumer(client_id: &str) -> JoinGroup {
     JoinGroup {
         group: GROUP.to_owned(),
@@ -348,7 +348,7 @@ pub(super) fn consumer(client_id: &str) -> JoinGroup {
     }
 }
 
-/// The same with an id that it keeps over restarts.
+/// Builds the join request of a static member, whose instance id survives restarts.
 pub(super) fn static_consumer(instance: &str) -> JoinGroup {
     JoinGroup { instance: Some(instance.to_owned()), ..consumer("static") }
 }

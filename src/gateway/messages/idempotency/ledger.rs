@@ -353,7 +353,7 @@ mod tests {
         }
         assert_eq!(ledger.claim(now + HOUR_MS, &key("a"), 7), Claim::New);
 
-        // They may as well be old, as after a start, and keep no new ones out.
+        // The keys may also be old, as after a restart, and must not block new ones.
         let one = bytes_of(&key("000"));
         let mut ledger = Ledger::of(16 * one);
         for number in 0..16 {
@@ -421,7 +421,7 @@ mod tests {
             let key = key(&format!("{number:03}"));
             assert_eq!(ledger.claim(number, &key, 7), Claim::New);
             ledger.learn(number, key.clone(), begun(number), None);
-            // However often it is tried again.
+            // This holds for any number of retries.
             (0..9).for_each(|_| ledger.release(&key, None));
         }
         assert_eq!((ledger.entries.len(), ledger.ages.len(), ledger.bytes), (15, 15, 15 * one));
@@ -429,7 +429,7 @@ mod tests {
         assert_eq!(ledger.claim(20, &key("new"), 7), Claim::Full(retry_in));
         assert_eq!(ledger.claim(20, &key("003"), 7), Claim::Again(begun(3)), "it is known all the same");
 
-        // Others have begun more before they heard of it. What finds no room must not be taken for new later.
+        // Other nodes started more requests before they learned of this. A key that does not fit must not be treated as new later.
         ledger.learn(30, key("by"), begun(30), None);
         ledger.learn(40, key("one"), begun(40), None);
         assert_eq!(ledger.entries.len(), 16);

@@ -345,18 +345,18 @@ mod tests {
             let client = stand.app.node.broker.client().await.unwrap();
             let topic = client.topic(TOPIC).await.unwrap();
             let key = Key { topic: topic.id, name: "key".into() };
-            // Another node begins with the key,
+            // Another node starts a request with the key.
             let there = Journal::open(client).await.unwrap();
             let identity = client.producer(producers::config()).identity().await.unwrap();
             let begun = Begun { fingerprint: 7, at_ms: now_ms(), identity, partitions: 1 };
             there.write(&key, &begun, None).await.unwrap();
-            // this one reads that,
+            // This node reads that journal entry.
             let here = Once::default();
             let journal = here.journal(client).await.unwrap();
             assert_eq!(here.ledger().claim(now_ms(), &key, 7), Claim::Again(begun));
             let state = here.begin(client, &journal, &key, &topic, (7, false)).await.unwrap();
             assert!(matches!(state, KeyState::Begun(_)), "{state:?}");
-            // and the other one finishes, and uses the producer id again.
+            // The other node finishes and reuses the producer id.
             there.write(&key, &begun, Some(&[(0, Some(5))])).await.unwrap();
             let later = client.resume_producer(producers::config(), identity.next().unwrap());
             later.send(TOPIC, &ProduceRecord::new("of another key")).await.unwrap().await.unwrap();

@@ -10,7 +10,7 @@ use crate::cluster::testing::grant_lease;
 use crate::host::testing::TestNode;
 use crate::peer::Introduction;
 
-/// A node that hears no other, and has for so long when a client asks it for that.
+/// Creates an isolated node, and sends it `request` once it has been isolated for `after`.
 fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {
     let this = Introduction { node: NodeId(1), ..Introduction::default() };
     let mut node = TestNode::new(1, |host| {
@@ -43,7 +43,7 @@ fn node_long_without_a_controller_does_not_make_clients_wait_for_one() {
     assert_eq!(answer(&mut node, connection), Some(ErrorCode::NotLeader));
 }
 
-/// What a client is told whose request the controller has got, which is lost then.
+/// Returns the error that a client gets when the controller is lost after receiving its request.
 fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     let (mut node, connection) = ask(Duration::ZERO, api, request);
     let to = Peer { node: NodeId(2), shard: ShardId(0) };
@@ -53,7 +53,7 @@ fn told<T: Body>(api: Api, request: &T) -> Option<ErrorCode> {
     let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
     cluster.remote.insert(1, to, due, sent);
     host.abandon_peer_requests(now, to, &mut Vec::new());
-    // Another turn.
+    // Triggers another iteration.
     node.connect(0, Listener::Native);
     answer(&mut node, connection)
 }

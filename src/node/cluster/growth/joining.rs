@@ -242,7 +242,7 @@ mod tests {
     use crate::host::testing::config;
     use crate::peer::{Introduction, Kind, Proof, encode};
 
-    /// Whether a node that has started alone on a new directory stops when it is claimed `after` its start.
+    /// Returns whether a node that started standalone on a new directory stops when a cluster claims it `after` its start.
     fn stops(has_topic: bool, after: Duration) -> bool {
         let of = |node| Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() };
         let host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(of(1), Vec::new()));

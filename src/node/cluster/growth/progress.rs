@@ -157,7 +157,7 @@ impl ShardState {
 mod tests {
     use super::*;
 
-    /// A leader tells once a second what is left.
+    /// Returns the progress after a leader has reported the remaining amounts `left`, one per second.
     fn heard(left: impl Iterator<Item = u64>) -> Progress {
         let mut progress = Progress::default();
         for (second, left) in (1..).zip(left) {

@@ -35,7 +35,7 @@ impl io::Write for ThreadLog {
     }
 }
 
-/// A node that logs changes and permits everything.
+/// Creates a node that audits changes and allows everything.
 pub(crate) fn node(shards: u16) -> TestNode {
     static CAPTURE: Once = Once::new();
     CAPTURE.call_once(|| {
@@ -49,7 +49,7 @@ pub(crate) fn node(shards: u16) -> TestNode {
     TestNode::new(shards, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])))
 }
 
-/// Makes the node a member of a cluster of two, with the topic `shared`, of which each node has one partition.
+/// Makes the node a member of a two-node cluster with the topic `shared`, which has one partition on each node.
 pub(crate) fn add_second_node(node: &mut TestNode) {
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
     node.apply(&Change::Members { cluster: CLUSTER, founder: NodeId(1), members });

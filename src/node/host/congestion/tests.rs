@@ -27,14 +27,14 @@ fn peer(node: u32) -> Peer {
     Peer { node: NodeId(node), shard: ShardId(0) }
 }
 
-/// A batch that another node has sent on waits.
+/// Queues a batch that another node has forwarded.
 fn hold(congestion: &mut Congestion, node: u32, request: u64, bytes: usize) {
     let (partition, acks, batch) = (PartitionId::METADATA, Acks::All, Bytes::from(vec![0; bytes]));
     let sent_on = ForwardedProduce::Peer { peer: peer(node), request, partition, acks, batch };
     congestion.hold(NOW, sent_on, demand(bytes));
 }
 
-/// The connection that may go on, or the request of another node.
+/// Admits the next waiter and returns its connection slot, or its request number if another node forwarded it.
 fn admit(congestion: &mut Congestion, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<u32> {
     congestion.admit(now, fits).map(number)
 }
@@ -150,7 +150,7 @@ fn forwarded_batches_wait_until_the_senders_own_connection_closes() {
     host.handle(now, Event::Received { connection: theirs, data: Received::Lent(&hello) }, &mut effects);
     hold(&mut host.data.congestion, 2, 7, 10);
 
-    // It is silent for a while, and this node's connection to it is lost. It still waits for answers.
+    // The peer is silent for a while, and this node's connection to it is lost. The peer still waits for responses.
     host.abandon_peer_requests(now.mono, peer(2), &mut effects);
     let lost = LinkEvent::Lost { peer: peer(2), loss: Loss::Closed };
     host.handle_link_event(now.mono, lost, &mut effects);
@@ -182,7 +182,7 @@ fn batch_that_needs_no_capacity_keeps_its_partition_order() {
     let now = Now { mono: NOW, wall: TimestampMs(0) };
     let other = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
     for (partition, waiting) in [(other, 1), (PartitionId::METADATA, 3)] {
-        // An empty batch takes as little of the store as one whose partition another node leads.
+        // An empty batch needs as little store capacity as a batch whose partition another node leads.
         let batches = vec![ForwardedBatch {
             place: 0,
             partition,
@@ -203,7 +203,7 @@ fn batch_that_needs_no_capacity_keeps_its_partition_order() {
 fn request_waiting_locally_and_for_another_shard_is_queued_once() {
     let mut node = TestNode::new(2, |host| host);
     let client = node.greet(0);
-    // Of two partitions in a row each shard has one.
+    // Two consecutive partitions are on different shards.
     let part = |index| ProducePart { topic: TopicId([1; 16]), partition: PartitionIndex(index), length: 1 };
     let parts = vec![part(0), part(1)];
     let produce = request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts }, &[0; 2]);
@@ -244,7 +244,7 @@ fn all_waiting_work_is_reported_and_bounded() {
             arrived: NOW,
         };
         let batches = vec![batch(0), batch(1)];
-        // Another node leads one of the partitions: the store needs no room for that.
+        // Another node leads one of the partitions, so the store needs no capacity for it.
         host.hold(
             now,
             ForwardedProduce::Shard { shard: ShardId(1), request, acks: Acks::All, batches },

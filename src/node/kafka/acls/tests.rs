@@ -19,7 +19,7 @@ fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> Acl
     }
 }
 
-/// What is wrong with each; nothing where that has no words.
+/// Creates ACLs and returns the error and message of each. A missing message is returned as an empty string.
 fn create(client: &mut Client, creations: Vec<AclCreation<'_>>) -> Vec<(KafkaError, String)> {
     let answer = client.ask(&CreateAclsRequest { creations });
     let response: CreateAclsResponse<'_> = answer.read();
@@ -39,7 +39,7 @@ fn any<'a>() -> DeleteAclsFilter<'a> {
     }
 }
 
-/// Names of things with the operations that are permitted there.
+/// Returns the matching resource names with the operations allowed on each.
 fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, Vec<i8>)> {
     let answer = client.ask(&DescribeAclsRequest {
         resource_type_filter: filter.resource_type_filter,
@@ -115,7 +115,7 @@ fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
             AclCreation { principal: "ann", ..good() },
             "Could not parse principal from `ann` (no colon is present separating the principal type from the principal name)",
         ),
-        // Kafka takes it, and it never matches.
+        // Kafka accepts this ACL, but it never matches.
         (
             AclCreation { host: "localhost", ..good() },
             "\"localhost\" is not an IP address; host names and networks are not supported, * matches all",
@@ -185,7 +185,7 @@ fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
     let operations = [Operation::Create, Operation::Write, Operation::Read];
     let mut client = Client::permitted(2, &operations.map(|operation| (operation, orders)));
     client.create("orders", 2);
-    // Less than the fetch waits for, on both shards.
+    // Produce to both shards, but less than the fetch waits for.
     (0..2).for_each(|index| client.produce("orders", index, &batch(5, &["before"])));
     let part = |partition| FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() };
     let topic = FetchTopic { topic: "orders", partitions: vec![part(0), part(1)], ..Default::default() };

@@ -218,7 +218,7 @@ fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
         response.groups[0].error_code
     };
     assert_eq!(fetch(&mut client), KafkaError::NotCoordinator);
-    // It is in one, and groups may have begun there while it was away.
+    // The node is in a cluster, where groups may have been created while it was away.
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
     client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
     assert_eq!(fetch(&mut client), KafkaError::NotCoordinator);

@@ -18,7 +18,7 @@ use ringmain_wire::kafka::offset_commit::{
 
 use crate::kafka::testing::Client;
 
-/// More than are asked about at a time, and than one shard tells at once.
+/// More groups than are queried at a time, and more than one shard reports at once.
 const GROUPS: usize = 2_000;
 const VERSION: i16 = 1;
 
@@ -30,7 +30,8 @@ fn frame<'a>(request: &impl Request<'a>) -> BytesMut {
     BytesMut::from(&request.encode(7, "test", VERSION).into_bytes()[..])
 }
 
-/// A node with so many shards and groups, where turns are long for other reasons: little is done in each of what can wait.
+/// Creates a node with the given number of shards and `GROUPS` groups. Its iterations are slow for other reasons, so each does little
+/// deferrable work.
 fn node(shards: u16) -> Client {
     let mut client = Client::new(shards);
     client.create("orders", 1);
@@ -48,7 +49,7 @@ fn node(shards: u16) -> Client {
     client
 }
 
-/// How many turns it takes until there is an answer.
+/// Returns the number of iterations until a response arrives.
 fn turns_until_answer(client: &mut Client, connection: ConnectionId) -> usize {
     let has_response = |client: &mut Client| !client.node.take_sent(connection).is_empty();
     (0..)

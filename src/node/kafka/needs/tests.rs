@@ -23,7 +23,7 @@ struct Node {
 
 impl Broker for Node {
     fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
-        // What is refused to somebody in a trial is done all the same.
+        // In trial mode, denied requests are carried out anyway.
         let trial = AlterAcls { trial: Some(is_admin), ..AlterAcls::default() };
         self.node.apply(&Change::AlterAcls(trial));
         self.node.send(self.connection, request);

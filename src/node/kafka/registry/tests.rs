@@ -25,7 +25,7 @@ fn only_what_the_codec_reads_is_served_and_each_once() {
     }
 }
 
-/// A node whose clients connect to its second shard, so that the controller's decision takes more than one turn.
+/// A node whose clients connect to its second shard, so that the controller's decision takes more than one iteration.
 struct AuditedNode {
     client: Client,
     tried: BTreeSet<Api>,

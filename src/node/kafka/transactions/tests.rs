@@ -1,4 +1,4 @@
-//! Transactions as Kafka's clients see them, in both protocols, on a node of several shards.
+//! Tests of transactions as Kafka clients see them, in both protocols, on a multi-shard node.
 
 use core::time::Duration;
 
@@ -39,7 +39,7 @@ const TOPIC: &str = "orders";
 const GROUP: &str = "billing";
 const FINE: KafkaError = KafkaError::None;
 
-/// A producer, of the newer protocol or of the older one.
+/// A transactional producer that uses either the newer or the older protocol.
 struct Producer {
     client: Client,
     is_new: bool,
@@ -104,7 +104,7 @@ impl Producer {
         builder.finish().unwrap()
     }
 
-    /// Sends a batch, whether or not its partition is enrolled.
+    /// Sends a batch, whether or not its partition was added to the transaction.
     fn send(&mut self, version: i16, index: i32, sequence: i32) -> KafkaError {
         let batch = self.batch(sequence);
         let answer = self.ask(version, &produce(index, &batch));
@@ -155,7 +155,7 @@ impl Producer {
         response.error_code
     }
 
-    /// What a reader of committed records gets: the last stable offset, how many batches, and where aborted transactions begin.
+    /// Fetches with `read_committed`. Returns the last stable offset, the batch count and the first offsets of aborted transactions.
     fn read(&mut self, partition: i32) -> (i64, usize, Vec<i64>) {
         let partitions =
             vec![FetchPartition { partition, partition_max_bytes: 1 << 20, ..Default::default() }];

@@ -22,7 +22,7 @@ use super::*;
 use crate::host::audit::testing::{CLUSTER, add_second_node, lines_after_hanging_up, node};
 use crate::host::testing::{TestNode, request};
 
-/// A node whose clients connect to its second shard, so that the controller's decision takes more than one turn.
+/// A node whose clients connect to its second shard, so that the controller's decision takes more than one iteration.
 struct Audited {
     node: TestNode,
     tried: BTreeSet<Api>,

@@ -1,5 +1,4 @@
-//! What a disk has lost of logs, superblock and checkpoint: what that costs, and that no start forgets it before it is written
-//! down.
+//! Tests of lost logs, superblocks and checkpoints: what data is affected, and that no restart forgets the loss before it is recorded.
 
 use ringmain_wal::commit::PartitionChange;
 
@@ -10,7 +9,7 @@ fn file_of_shard_1(number: u32) -> String {
     log_file_name(Generation(1), LogId(1), number)
 }
 
-/// Two starts one after the other, of which the first has logged nothing: both find partition 1 damaged.
+/// Boots twice, with nothing logged in between, and checks that both boots find partition 1 damaged.
 fn check_damage_stays(mut memory: Memory) {
     for start in 1..=2 {
         let booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
@@ -56,7 +55,7 @@ fn contents_of_a_missing_log_file_count_once_it_is_restored() {
         file_bytes: 8 * BLOCK_BYTES as u64,
         ..GroupCommitConfig::new(Generation(1), LogId(1), SALT)
     });
-    // The first group fills file 0, the others stand in file 1. Nothing is in file 2.
+    // The first commit group fills file 0, the others are in file 1, and file 2 is empty.
     for offset in 1..=3 {
         let bytes = batch(offset, 1, b"in the log of shard 1");
         commit.append_batch(partition(1), EPOCH, Offset(offset), 1, &bytes).unwrap();
@@ -90,7 +89,7 @@ fn corruption_after_the_last_intact_group_is_detected_again() {
             commit.file_ready(file.number, file.bytes);
         }
         let group = commit.poll_group(0).unwrap();
-        // The second has rotted. The third was never written, and the fourth says no more than that the second was.
+        // The second commit group is corrupt. The third was never written, and the fourth only confirms that the second was.
         if offset <= 2 {
             commit.handle_written(group.sequence);
         }
@@ -101,8 +100,8 @@ fn corruption_after_the_last_intact_group_is_detected_again() {
     check_damage_stays(memory);
 }
 
-/// The log of a shard that has let its first file go, and has lost the group that said so. What is left begins with a vote on the
-/// metadata, if `has_vote`.
+/// Builds the log of a shard that has released its first file and lost the commit group that recorded this. If `has_vote` is set, the
+/// remaining log starts with a vote for the metadata partition.
 fn without_floor(log: LogId, has_vote: bool) -> Memory {
     let mut memory = sample_of(2);
     let path = |number| log_file_name(Generation(1), log, number);
@@ -114,7 +113,7 @@ fn without_floor(log: LogId, has_vote: bool) -> Memory {
         file_bytes: 8 * BLOCK_BYTES as u64,
         ..GroupCommitConfig::new(Generation(1), log, SALT)
     });
-    // The first group fills file 0, which the third one lets go.
+    // The first commit group fills file 0, which the third one releases.
     for (floor, offset) in [(Some(0), 0), (None, 0), (Some(1), 0), (None, 1)] {
         if has_vote && (floor, offset) == (None, 0) {
             let vote = PartitionChange::Vote { epoch: EPOCH, candidate: None };
@@ -146,7 +145,7 @@ fn lost_truncation_point_does_not_make_released_files_look_missing() {
     let booted = boot(&mut without_floor(LogId(1), false), options, &mut |_| ()).unwrap();
     assert_eq!(booted.report.rot.len(), 1, "{:?}", booted.report.rot);
     assert!(!booted.damaged.contains(&partition(1)), "what follows proves that it has lost nothing");
-    // The topics stood in the first file, and nothing of them in those that are left: it was not let go.
+    // The topics were in the first file and appear in none of the remaining ones, so that file was not released.
     for has_vote in [false, true] {
         let refused = boot(&mut without_floor(LogId::METADATA, has_vote), options, &mut |_| ()).map(drop);
         assert!(matches!(refused, Err(BootError::MetadataDamaged)), "{has_vote}: {refused:?}");
@@ -156,7 +155,7 @@ fn lost_truncation_point_does_not_make_released_files_look_missing() {
 #[test]
 fn missing_log_does_not_invalidate_the_topics_in_previous_logs() {
     let options = BootOptions { shards: 2, ..OPTIONS };
-    // The last log before it has let a file go.
+    // The last log before the missing one has released a file.
     let mut memory = without_floor(LogId(1), false);
     for generation in [2, 3].map(Generation) {
         boot(&mut memory, options, &mut |_| ()).unwrap();
@@ -180,7 +179,7 @@ fn missing_log_does_not_invalidate_the_topics_in_previous_logs() {
     }
     let group = commit.poll_group(0).unwrap();
     memory.write(&log_file_name(Generation(3), LogId::METADATA, 0), group.position, &group.bytes).unwrap();
-    // This one goes on where the first has ended: nothing was lost between them.
+    // This log continues where the first one ended, so nothing was lost in between.
     let booted = boot(&mut memory, options, &mut |_| ()).unwrap();
     assert_eq!(booted.catalog.topics().count(), 2);
 }
@@ -209,13 +208,13 @@ fn groups_that_waited_for_a_sync_are_made_durable_by_one() {
 #[test]
 fn unreadable_log_block_loses_only_its_contents() {
     let mut memory = sample();
-    // The first group has the topics, the last one but one the only record of partition 1.
+    // The first commit group holds the topics, and the second to last holds the only record of partition 1.
     let blocks = memory.0[&log_path()].chunks(BLOCK_BYTES).filter(|block| parse(block, SALT).is_ok()).count();
     let lost = ((blocks - 2) * BLOCK_BYTES) as u64;
     memory.1.insert((log_path(), lost));
     let Finding { kind, path, position, .. } = damage(&memory);
     assert_eq!((kind, path, position), (FindingKind::LogDamaged, log_path(), Some(lost)));
-    // The group behind it says that no topic was changed there.
+    // The following commit group records that the lost one changed no topic.
     let booted = boot(&mut memory.clone(), OPTIONS, &mut |_| ()).unwrap();
     assert!(booted.damaged.contains(&partition(1)), "{:?}", booted.damaged);
     memory.1 = [(log_path(), 0)].into();
@@ -226,7 +225,7 @@ fn unreadable_log_block_loses_only_its_contents() {
 #[test]
 fn where_the_log_has_lost_every_topic_no_record_is_removed() {
     let whole = sample().0[&log_path()].clone();
-    // No mark says that this group was durable: it may be the end that a crash left unfinished.
+    // No durable LSN covers this commit group, so it may be an incomplete write left by a crash.
     let mut only_topics = whole[..BLOCK_BYTES].to_vec();
     only_topics[20] ^= 3;
     for left in [only_topics, vec![0; whole.len()], Vec::new()] {
@@ -253,7 +252,7 @@ fn log_end_made_unreadable_by_power_loss_loses_nothing_else() {
 fn one_wrong_bit_in_the_newest_header_costs_nothing_and_is_put_right() {
     let mut memory = sample();
     let log = memory.0.get_mut(&log_path()).unwrap();
-    // The group that says that the log was closed is never written: nothing says that the one before it was durable.
+    // The commit group that closes the log is never written, so nothing confirms that the one before it was durable.
     let newest = 4 * BLOCK_BYTES;
     log.truncate(newest + BLOCK_BYTES);
     let written = log.clone();
@@ -271,7 +270,7 @@ fn one_wrong_bit_in_the_newest_header_costs_nothing_and_is_put_right() {
 #[test]
 fn one_of_two_copies_suffices_if_the_other_is_unreadable() {
     let mut memory = sample();
-    // One more start notes where the log ends: both copies of the checkpoint are written then.
+    // Another boot records where the log ends, so both copies of the checkpoint are then written.
     boot(&mut memory, OPTIONS, &mut |_| ()).unwrap();
     let slot = crate::boot::logs::CHECKPOINT_SLOT_BYTES as u64;
     for (path, position) in [(SUPERBLOCK, 0), (SUPERBLOCK, 4096), (CHECKPOINT, 0), (CHECKPOINT, slot)] {
@@ -305,7 +304,7 @@ fn each_checkpoint_copy_records_that_previous_logs_may_be_gone() {
         former.checkpoint_slots.truncate(written);
         write_checkpoint(&mut memory, &former);
         if written == 1 {
-            // The node was killed between the two. The next start removes the logs, but not before this.
+            // The node was killed between the two writes. The next boot removes the logs, but only after this step.
             crate::boot::logs::load_checkpoint(&mut memory).unwrap();
         }
         let slots = crate::boot::logs::read_checkpoint_slots(&mut memory).unwrap();

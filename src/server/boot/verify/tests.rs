@@ -27,11 +27,11 @@ const OPTIONS: BootOptions = BootOptions {
     entropy: Entropy { cluster_id: [1; 16], disk_id: [2; 16], salt: SALT },
 };
 
-/// A data directory in memory, blocks of it that the device does not give, by file and position, and its syncs.
+/// An in-memory data directory: its files, its unreadable blocks (by file and position), and its sync count.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Memory(BTreeMap<String, Vec<u8>>, BTreeSet<(String, u64)>, Syncs);
 
-/// How often a file was synced: no part of what a directory holds.
+/// The number of file syncs. Ignored when directories are compared.
 #[derive(Clone, Debug, Default, Eq)]
 struct Syncs(usize);
 
@@ -140,20 +140,20 @@ fn segment_path() -> String {
     segment_file_name(partition(0), Offset(0))
 }
 
-/// Says that no log of a former start is needed any more, as a node does before it removes them.
+/// Records that no log of a previous run is needed any more, as a node does before it removes them.
 fn write_checkpoint(memory: &mut Memory, former: &FormerLogs) {
     for (position, bytes) in &former.checkpoint_slots {
         memory.write(&former.checkpoint_path, *position, bytes).unwrap();
     }
 }
 
-/// A directory that was stopped well: a topic `orders` of two partitions, the first with records 0 to 4 in a segment and
-/// 5 to 6 in the log, the second with record 0 in the log.
+/// Builds a cleanly stopped directory with a topic `orders` of two partitions. The first has records 0 to 4 in a segment and 5 to 6 in the
+/// log; the second has record 0 in the log.
 fn sample() -> Memory {
     sample_of(1)
 }
 
-/// The same of a node with so many shards; all but the first have had nothing to log.
+/// Builds the sample directory for a node with `shards` shards, of which only the first has logged anything.
 fn sample_of(shards: u16) -> Memory {
     let mut memory = Memory::default();
     let booted = boot(&mut memory, BootOptions { shards, ..OPTIONS }, &mut |_| ()).unwrap();
@@ -232,7 +232,7 @@ fn verified(memory: &Memory) -> (Vec<Finding>, Summary) {
     (findings, summary.unwrap())
 }
 
-/// The first finding, which is damage.
+/// Returns the first finding, which must be damage.
 fn damage(memory: &Memory) -> Finding {
     let (findings, summary) = verified(memory);
     assert!(!summary.is_sound(), "{findings:?}");
@@ -307,7 +307,7 @@ fn partitions_of_a_lost_shard_log_are_not_taken_for_empty_and_keep_their_files()
     let unnamed = segment_file_name(partition(1), Offset(9));
     memory.write(&unnamed, 0, b"first").unwrap();
     memory.write(&index_file_name(partition(1), Offset(9)), 0, b"index").unwrap();
-    // The second start comes before the first has logged anything, but not before it has settled.
+    // The second boot happens after the first has flushed, but before it has logged anything.
     for _ in 0..2 {
         let mut booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
         assert!(booted.damaged.contains(&partition(1)), "{:?}", booted.damaged);
@@ -322,7 +322,8 @@ fn partitions_of_a_lost_shard_log_are_not_taken_for_empty_and_keep_their_files()
     assert_eq!(verified(&memory).0.iter().filter(|finding| finding.kind == FindingKind::Unnamed).count(), 2);
 }
 
-/// A node of two shards in a cluster of two: a topic `orders` of two partitions with so many copies, of which nothing is logged.
+/// Builds a two-shard node in a two-node cluster, with a topic `orders` of two partitions and the given replication factor. Nothing is
+/// logged for the partitions.
 fn sample_of_cluster(replication_factor: u16) -> Memory {
     let options = BootOptions { shards: 2, ..OPTIONS };
     let mut memory = Memory::default();
@@ -340,7 +341,7 @@ fn sample_of_cluster(replication_factor: u16) -> Memory {
     };
     let changes = [Change::Members { cluster: [1; 16], founder: NodeId(1), members }, create];
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(1), LogId(0), SALT));
-    // Controllers have been elected more often than this node was started.
+    // There have been more controller elections than restarts of this node.
     let epoch = LeaderEpoch(9);
     for (offset, change) in (0..).zip(changes) {
         let mut bytes = batch(offset, 1, &change.encode());
@@ -367,7 +368,7 @@ fn the_epochs_of_a_cluster_do_not_make_lost_partitions_look_new() {
     let mut memory = sample_of_cluster(1);
     memory.0.remove(&log_file_name(Generation(1), LogId(1), 0));
     let booted = boot(&mut memory, BootOptions { shards: 2, ..OPTIONS }, &mut |_| ()).unwrap();
-    // The other partition has its copy on the other node.
+    // The other partition's replica is on the other node.
     assert_eq!(booted.damaged.into_iter().collect::<Vec<_>>(), [partition(0)]);
 }
 
@@ -491,7 +492,7 @@ fn batch_lost_from_the_log_is_reported_with_its_partition() {
 #[test]
 fn damaged_copy_is_reported_although_the_other_one_is_usable() {
     let mut memory = sample();
-    // One more start notes where the log ends: both copies of the checkpoint are written then.
+    // Another boot records where the log ends, so both copies of the checkpoint are then written.
     boot(&mut memory, OPTIONS, &mut |_| ()).unwrap();
     assert_eq!(verified(&memory).0, []);
     let slot = crate::boot::logs::CHECKPOINT_SLOT_BYTES;

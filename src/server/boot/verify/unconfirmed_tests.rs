@@ -1,4 +1,4 @@
-//! Copies of topics whose creation the cluster has still to confirm, as far as this node's log knows.
+//! Tests of replicas of topics whose creation, according to this node's log, the cluster has not confirmed yet.
 
 use ringmain_wal::commit::PartitionChange;
 
@@ -17,7 +17,7 @@ fn replica_of_an_unconfirmed_topic_keeps_its_records() {
     };
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(1), LogId(0), SALT));
     for (id, value) in [(PartitionId::METADATA, create.encode()), (partition(0), b"in the log".to_vec())] {
-        // Who has voted is one of several copies, and says nothing here of what the others have.
+        // A replica that has voted is one of several, and its log says nothing about what the others have.
         commit.append_entry(id, PartitionChange::Vote { epoch: EPOCH, candidate: None }).unwrap();
         commit.append_batch(id, EPOCH, Offset(0), 1, &batch(0, 1, &value)).unwrap();
     }

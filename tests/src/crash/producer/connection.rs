@@ -1,5 +1,5 @@
-//! One connection of the producer: its partitions in turn, five batches in flight, and after every loss the same
-//! batches again, from the oldest that was not acknowledged.
+//! One connection of the producer. It writes to its partitions in turn with five batches in flight, and after every disconnect resends the
+//! same batches from the oldest unacknowledged one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,11 +15,11 @@ use crate::crash::report::{Acknowledged, Event};
 use crate::crash::session::{Session, SessionError};
 use crate::crash::workload::{BATCH_RECORDS_MAX, BATCHES_IN_FLIGHT, batch, partitions_of};
 
-/// When every in-sync replica has it.
+/// Acknowledge once every in-sync replica has the batch.
 const ACKS_ALL: i8 = -1;
 const TIMEOUT_MS: u32 = 30_000;
 
-/// A connection through all its losses. Owned by its thread.
+/// A logical connection that persists across reconnects. Owned by its thread.
 pub(super) struct Connection {
     number: u32,
     options: ProducerOptions,
@@ -27,19 +27,19 @@ pub(super) struct Connection {
     topic: TopicId,
     orders: Arc<Orders>,
     dice: Dice,
-    /// Its partitions with the number of their next record; the first has its turn.
+    /// The connection's partitions with the number of their next record. The first one is next.
     turns: VecDeque<(PartitionIndex, u64)>,
-    /// Made and not yet acknowledged, oldest first.
+    /// Unacknowledged batches, oldest first.
     unacknowledged: VecDeque<Batch>,
 }
 
-/// A batch, the same in every attempt.
+/// A batch, identical in every attempt.
 struct Batch {
     partition: PartitionIndex,
     first: u64,
     records: u64,
     bytes: Bytes,
-    /// The broker's start that it was first sent to.
+    /// The broker run that the batch was first sent to.
     sent_to: Option<LeaderEpoch>,
 }
 
@@ -56,14 +56,14 @@ impl Connection {
         Self { number, options, producer, topic, orders, dice, turns, unacknowledged: VecDeque::new() }
     }
 
-    /// Until it is stopped and everything is acknowledged.
+    /// Produces until it is stopped and everything is acknowledged.
     pub(super) fn run(mut self) -> Result<(), SessionError> {
         loop {
             match self.serve() {
                 Err(error) if error.is_passing() => self.orders.pause(RETRY_PAUSE),
                 Ok(()) => return Ok(()),
                 Err(error) => {
-                    // At once: the other connections do not end by themselves.
+                    // Report immediately, because the other connections do not end on their own.
                     say(&Event::Failed(error.to_string()));
                     return Err(error);
                 }
@@ -71,7 +71,7 @@ impl Connection {
         }
     }
 
-    /// From connecting to the loss of the connection.
+    /// Connects and produces until the connection is lost.
     fn serve(&mut self) -> Result<(), SessionError> {
         let (mut session, _) = Session::connect(self.options.broker)?;
         let (topic, start) = find_topic(&mut session)?;
@@ -84,7 +84,7 @@ impl Connection {
     }
 
     fn exchange(&mut self, session: &mut Session, start: LeaderEpoch) -> Result<(), SessionError> {
-        // Numbers of the requests under way: those of the oldest batches, in order.
+        // Correlation ids of the requests in flight, which belong to the oldest batches, in order.
         let mut requests = VecDeque::new();
         loop {
             if self.unacknowledged.is_empty() {
@@ -118,7 +118,7 @@ impl Connection {
         self.unacknowledged.push_back(Batch { partition, first, records, bytes, sent_to: None });
     }
 
-    /// The answer to the oldest batch. Reported before anything takes the batch's place.
+    /// Handles the response to the oldest batch, and reports it before another batch takes its place.
     fn handle_response(&mut self, answer: ProduceResponse, start: LeaderEpoch) -> Result<(), SessionError> {
         let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
         if part.error != 0 {

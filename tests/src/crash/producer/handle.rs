@@ -1,4 +1,4 @@
-//! The run's end of the producer process: hears what it says, tells it to stop.
+//! The run's handle to the producer process: receives its events and sends it commands.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, Command, Stdio};
@@ -12,7 +12,7 @@ use crate::crash::error::CrashError;
 use crate::crash::ledger::Ledger;
 use crate::crash::report::Event;
 
-/// A producer that says nothing for this long when it should is taken for hung.
+/// A producer that stays silent for this long when an event is expected is considered hung.
 const SILENT_AT_MOST: Duration = Duration::from_secs(30);
 
 /// A running producer. Killed when dropped.
@@ -20,7 +20,7 @@ const SILENT_AT_MOST: Duration = Duration::from_secs(30);
 pub(in crate::crash) struct Producer {
     process: Child,
     commands: ChildStdin,
-    /// Unbounded: it is never what the producer waits for.
+    /// The producer's events. Unbounded, so that the producer never blocks on it.
     events: Receiver<Event>,
     marks: u64,
 }
@@ -50,7 +50,7 @@ impl Producer {
         Ok(Self { process, commands, events, marks: 0 })
     }
 
-    /// Lets it produce for that time.
+    /// Lets the producer run for the given time.
     pub(in crate::crash) fn run_for(
         &mut self,
         time: Duration,
@@ -67,24 +67,24 @@ impl Producer {
         Ok(())
     }
 
-    /// Lets it make no further batch until [`Self::resume`].
+    /// Makes the producer create no further batch until [`Self::resume`].
     pub(in crate::crash) fn hold(&mut self, ledger: &mut Ledger) -> Result<(), CrashError> {
         self.command("hold\n", ledger)
     }
 
-    /// Lets it go on.
+    /// Lets the producer continue.
     pub(in crate::crash) fn resume(&mut self, ledger: &mut Ledger) -> Result<(), CrashError> {
         self.command("produce\n", ledger)
     }
 
-    /// The broker is gone: waits until the producer knows, on every connection. What it was told is in `ledger` then.
+    /// After the broker is gone, waits until the producer has noticed on every connection. All its acknowledgements are then in `ledger`.
     pub(in crate::crash) fn settle(&mut self, ledger: &mut Ledger) -> Result<(), CrashError> {
         self.mark(ledger)?;
-        // A connection that had ever sent anything has been heard of by now; what is down now has nothing to come.
+        // Every connection that has ever sent anything has been reported by now, and one that is down has no further events.
         self.wait_until(ledger, Ledger::is_disconnected)
     }
 
-    /// Takes in everything that it has said so far.
+    /// Processes all events that the producer has reported so far.
     pub(in crate::crash) fn mark(&mut self, ledger: &mut Ledger) -> Result<(), CrashError> {
         self.marks += 1;
         let mark = self.marks;
@@ -92,7 +92,7 @@ impl Producer {
         self.wait_until(ledger, |ledger| ledger.marked == mark)
     }
 
-    /// Lets everything that it has sent be acknowledged, and ends it.
+    /// Waits until everything sent is acknowledged, and stops the producer.
     pub(in crate::crash) fn finish(mut self, ledger: &mut Ledger) -> Result<(), CrashError> {
         self.command("stop\n", ledger)?;
         loop {
@@ -123,7 +123,7 @@ impl Producer {
     fn command(&mut self, line: &str, ledger: &mut Ledger) -> Result<(), CrashError> {
         let written = self.commands.write_all(line.as_bytes());
         if written.is_err() {
-            // It has ended by itself, and what it said last is why.
+            // The producer has exited on its own, and its last event gives the reason.
             self.events.iter().try_for_each(|event| handle(event, ledger))?;
         }
         written.map_err(CrashError::io("telling the producer"))
@@ -132,7 +132,7 @@ impl Producer {
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        // Gone already, unless a run ends early; then there is nobody to tell.
+        // The process has already exited unless the run ends early, and then there is no caller to report errors to.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! The producer as a process of its own, with one producer id for its whole life; and the run's end of it.
+//! The producer, a separate process that keeps one producer id for its whole life, and the run's handle to it.
 
 mod connection;
 mod handle;
@@ -26,21 +26,21 @@ use connection::Connection;
 
 /// The hidden mode of `crash` that runs [`run`].
 pub const MODE: &str = "producer";
-/// Between attempts to connect.
+/// The pause between connection attempts.
 const RETRY_PAUSE: Duration = Duration::from_millis(4);
 
 /// How a producer is started.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerOptions {
-    /// Where the broker, or the proxy before it, listens.
+    /// The address of the broker, or of the proxy in front of it.
     pub broker: SocketAddr,
-    /// Decides how many records the batches have.
+    /// Determines how many records the batches have.
     pub seed: u64,
-    /// The process that starts it, and without which it is not to live on.
+    /// The parent process. The producer exits when it does.
     pub ends_with: u32,
 }
 
-/// Is the producer, in this process, until standard input says `stop` and all that was sent is acknowledged.
+/// Runs the producer in this process, until `stop` arrives on standard input and everything sent is acknowledged.
 pub fn run(options: &ProducerOptions) -> ExitCode {
     let told = match end_with(options.ends_with) {
         Ok(()) => produce(options),
@@ -67,13 +67,13 @@ fn produce(options: &ProducerOptions) -> Result<(), SessionError> {
             thread::spawn(move || connection.run())
         })
         .collect();
-    // The first failure is told by its thread; the others would go on for ever.
+    // The first failing thread reports its own error. The other threads would run forever.
     connections
         .into_iter()
         .try_for_each(|connection| connection.join().expect("a connection's thread ends well"))
 }
 
-/// The producer id, asked for until it is had, and the topic.
+/// Returns the producer id and the topic, retrying until both are obtained.
 fn begin(options: &ProducerOptions, orders: &Orders) -> Result<(ProducerId, TopicId), SessionError> {
     let attempt = || -> Result<_, SessionError> {
         let (mut session, _) = Session::connect(options.broker)?;
@@ -90,7 +90,7 @@ fn begin(options: &ProducerOptions, orders: &Orders) -> Result<(ProducerId, Topi
     }
 }
 
-/// The topic, and the epoch of the broker's start: it leads all partitions under it.
+/// Returns the topic id and the leader epoch of the broker's current run, which applies to all partitions.
 fn find_topic(session: &mut Session) -> Result<(TopicId, LeaderEpoch), SessionError> {
     let request = MetadataRequest { topics: Some(vec![TOPIC.to_owned()]) };
     let (metadata, _): (MetadataResponse, _) = session.request(Api::Metadata, &request)?;
@@ -102,7 +102,7 @@ fn find_topic(session: &mut Session) -> Result<(TopicId, LeaderEpoch), SessionEr
     Ok((topic.id, start))
 }
 
-/// Answers marks and passes orders on, line by line.
+/// Reads commands line by line, echoing marks and passing on orders.
 fn obey(orders: &Orders) {
     for line in io::stdin().lock().lines().map_while(Result::ok) {
         match (line.as_str(), line.strip_prefix("mark ").map(str::parse)) {
@@ -115,15 +115,15 @@ fn obey(orders: &Orders) {
     }
 }
 
-/// One whole line in one write.
+/// Reports an event as one complete line, in a single write.
 fn say(event: &Event) {
     let line = format!("{event}\n");
     let mut out = io::stdout().lock();
-    // A run that no longer listens has ended, and this process is killed with it.
+    // If the run no longer reads, it has ended, and this process is killed with it.
     let _ = out.write_all(line.as_bytes()).and_then(|()| out.flush());
 }
 
-/// What the run wants of the producer. Shared by its threads.
+/// The run's current order to the producer, shared by the producer's threads.
 #[derive(Debug)]
 struct Orders {
     order: Mutex<Order>,
@@ -135,9 +135,9 @@ struct Orders {
 enum Order {
     /// Produce as fast as they can.
     Produce,
-    /// Make no further batch until they are told to.
+    /// Create no further batch until another order arrives.
     Hold,
-    /// Make no further batch, and end when all that was made is acknowledged.
+    /// Create no further batch, and exit once all existing ones are acknowledged.
     Stop,
 }
 
@@ -151,13 +151,13 @@ impl Orders {
         *self.order.lock().expect("nobody panics with it")
     }
 
-    /// Waits for another order than to hold.
+    /// Waits until the order is no longer to hold.
     fn wait_while_held(&self) {
         let order = self.order.lock().expect("nobody panics with it");
         drop(self.changed.wait_while(order, |order| *order == Order::Hold));
     }
 
-    /// Waits for that time, or until the order changes.
+    /// Waits for `time`, or until the order changes.
     fn pause(&self, time: Duration) {
         let order = self.order.lock().expect("nobody panics with it");
         let before = *order;

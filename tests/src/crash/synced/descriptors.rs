@@ -1,4 +1,4 @@
-//! How another process has its log files open (proc(5), `/proc/pid/fdinfo`).
+//! Inspects the flags with which another process has opened its log files (proc(5), `/proc/pid/fdinfo`).
 
 use std::fs;
 use std::io;
@@ -8,7 +8,7 @@ use rustix::process::Pid;
 
 use crate::crash::error::CrashError;
 
-/// Checks that `process` writes its log files past the page cache, and says how many it has open for that.
+/// Checks that `process` bypasses the page cache when writing its log files, and returns how many it has open for writing.
 pub(super) fn check_log_descriptors(process: Pid) -> Result<usize, CrashError> {
     let written =
         log_files_written(process).map_err(CrashError::io("looking at the broker's descriptors"))?;
@@ -27,13 +27,13 @@ pub(super) fn check_log_descriptors(process: Pid) -> Result<usize, CrashError> {
     Ok(written.len())
 }
 
-/// The log files that it can write, with the flags that they were opened with.
+/// Returns the log files that `process` has open for writing, with their flags.
 fn log_files_written(process: Pid) -> io::Result<Vec<(String, OFlags)>> {
     let process = process.as_raw_nonzero();
     let mut written = Vec::new();
     for entry in fs::read_dir(format!("/proc/{process}/fd"))? {
         let entry = entry?;
-        // What is closed meanwhile is gone.
+        // Skip descriptors that were closed in the meantime.
         let Ok(path) = fs::read_link(entry.path()) else { continue };
         let path = path.to_string_lossy().into_owned();
         let name = entry.file_name();

@@ -1,4 +1,4 @@
-//! The disk under a directory and what it counts (Documentation/block/stat.rst, queue-sysfs.rst).
+//! The disk that holds a directory, and its counters (Documentation/block/stat.rst, queue-sysfs.rst).
 
 use core::fmt;
 use std::fs;
@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// Fields of `stat`, from 0.
+/// Field indexes in `stat`, from 0.
 const WRITES_COMPLETED: usize = 4;
 /// Since Linux 5.5; counted for whole disks only.
 const FLUSHES_COMPLETED: usize = 15;
@@ -18,27 +18,27 @@ pub(super) struct Disk {
     evidence: Evidence,
 }
 
-/// What a disk has completed since it was attached.
+/// The operations that a disk has completed since it was attached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Counters {
     pub(super) writes: u64,
-    /// `None` where the kernel does not count them.
+    /// `None` if the kernel does not count flushes.
     pub(super) flushes: Option<u64>,
 }
 
 /// What the counters of a disk can show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Evidence {
-    /// It has a volatile cache, and every synced write is followed by a flush.
+    /// The disk has a volatile cache, and every synced write is followed by a flush.
     Flushes,
-    /// It has a volatile cache that single writes can pass (FUA): the counters cannot tell those from others.
+    /// The disk has a volatile cache that individual writes can bypass (FUA). The counters cannot distinguish those from other writes.
     ForcedWrites,
-    /// It has no volatile cache: a write that is complete is durable.
+    /// The disk has no volatile cache, so a completed write is durable.
     Writes,
 }
 
 impl Disk {
-    /// The disk that `directory` is on, or why nothing can be counted there.
+    /// Returns the disk that holds `directory`, or the reason why it has no usable counters.
     pub(super) fn of(directory: &Path) -> io::Result<Result<Self, &'static str>> {
         let device = fs::metadata(directory)?.dev();
         let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -77,7 +77,7 @@ impl Disk {
 }
 
 impl Counters {
-    /// How far they rose since they were `before`.
+    /// Returns the increase of the counters since `before`.
     pub(super) fn since(self, before: Self) -> Self {
         let flushes = self.flushes.zip(before.flushes).map(|(now, before)| now - before);
         Self { writes: self.writes - before.writes, flushes }

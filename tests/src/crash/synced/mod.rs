@@ -1,4 +1,5 @@
-//! Really synced: a thousand records, one in flight, and the disk's own counters say that each was written and flushed.
+//! Checks that writes are really synced: after a thousand records, one in flight at a time, the disk's own counters must show that each was
+//! written and flushed.
 
 mod descriptors;
 mod disk;
@@ -28,39 +29,40 @@ use descriptors::check_log_descriptors;
 use disk::{Counters, Disk, Evidence};
 
 const PARTITION: PartitionIndex = PartitionIndex(0);
-/// When every in-sync replica has it.
+/// Acknowledge once every in-sync replica has the batch.
 const ACKS_ALL: i8 = -1;
 const TIMEOUT_MS: u32 = 30_000;
-/// So long the disk must be quiet before anything is counted.
+/// How long the disk must be quiet before counting starts.
 const QUIET: Duration = Duration::from_millis(100);
-/// A disk that others keep busy is counted all the same: they can only hide a missing sync, never make one up.
+/// After this time a busy disk is measured anyway: other activity can only hide a missing sync, never cause a false failure.
 const QUIET_AT_MOST: Duration = Duration::from_secs(5);
 
-/// What a run does.
+/// The options of a run.
 #[derive(Clone, Debug)]
 pub struct SyncedOptions {
-    /// Records acknowledged, one in flight.
+    /// Number of records to write, one in flight at a time.
     pub records: u64,
-    /// Where the run keeps its data; it stays there then. Otherwise in `target/`, and it is removed if all was well.
+    /// Where the run keeps its data, which is then left in place. By default the data is in `target/` and is removed after a successful
+    /// run.
     pub directory: Option<PathBuf>,
 }
 
-/// What a run found.
+/// The results of a run.
 #[derive(Debug)]
 pub struct SyncedReport {
     records: u64,
     disk: Disk,
     rise: Counters,
-    /// What the disk did on its own in as long a time, before.
+    /// The disk's background activity during an equally long period before the test.
     background: Counters,
     descriptors: usize,
     elapsed: Duration,
 }
 
-/// Does a run. `None` when the directory is on no disk that counts; that was told as a skip.
+/// Runs the test. Returns `None`, after reporting a skip, if the directory is not on a disk with counters.
 ///
 /// # Errors
-/// When a log file is open without `O_DIRECT`, or when the run could not go on.
+/// Returns an error if a log file is open without `O_DIRECT`, or if the run could not continue.
 pub fn run(options: &SyncedOptions) -> Result<Option<SyncedReport>, CrashError> {
     let directory =
         place::make_directory(options.directory.as_deref(), &format!("synced-{}", std::process::id()))?;
@@ -84,7 +86,7 @@ fn measure(records: u64, directory: &Path, disk: Disk) -> Result<SyncedReport, C
     let options = BrokerOptions::hurried(directory.join("data"), native, 1);
     let broker = Broker::start(&options, &directory.join("broker.log"))?;
     let mut writer = Writer::begin(native)?;
-    // The first group makes the log prepare its next file, which is a lot of writing.
+    // The first commit group makes the log prepare its next file, which causes many writes.
     writer.write()?;
     wait_until_quiet(&disk)?;
 
@@ -128,7 +130,7 @@ impl Writer {
         Ok(Self { session, topic: created.id, producer: given.producer, next: 0 })
     }
 
-    /// One record, acknowledged.
+    /// Writes one record and waits for its acknowledgement.
     fn write(&mut self) -> Result<(), SessionError> {
         let bytes = batch(self.producer, PARTITION, self.next, 1);
         let length = u32::try_from(bytes.len()).expect("batches are small");
@@ -147,7 +149,7 @@ impl Writer {
 
 fn wait_until_quiet(disk: &Disk) -> Result<(), CrashError> {
     let counters = || disk.counters().map_err(CrashError::io("reading the disk's counters"));
-    // What others have written and left to the kernel would count as ours.
+    // Dirty pages of other processes would otherwise be counted as this test's writes.
     rustix::fs::sync();
     let started = Stopwatch::start();
     let mut before = counters()?;
@@ -162,14 +164,14 @@ fn wait_until_quiet(disk: &Disk) -> Result<(), CrashError> {
     Ok(())
 }
 
-/// Lets time pass, as nothing tells when others leave a disk alone.
+/// Sleeps, because there is no notification for a disk becoming quiet.
 fn pause(time: Duration) {
     let (_nobody_sends, receiver) = mpsc::channel::<()>();
     let _ = receiver.recv_timeout(time);
 }
 
 impl SyncedReport {
-    /// The report as one document.
+    /// Returns the report as one JSON document.
     pub fn to_json(&self) -> serde_json::Value {
         serde_json::json!({
             "records": self.records,
@@ -184,10 +186,10 @@ impl SyncedReport {
         })
     }
 
-    /// Whether every record was written and synced.
+    /// Checks that every record was written and synced.
     ///
     /// # Errors
-    /// [`CrashError::NotSynced`] when the counters rose by less than what was acknowledged.
+    /// Returns [`CrashError::NotSynced`] if the counters rose by less than the number of acknowledged records.
     pub fn check(&self) -> Result<(), CrashError> {
         let not_synced = |what, found| CrashError::NotSynced { what, found, needed: self.records };
         if self.rise.writes < self.records {

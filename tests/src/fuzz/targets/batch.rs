@@ -1,4 +1,4 @@
-//! Record batches as a broker sees them: the header, its rules, and one batch after another.
+//! Fuzz targets for record batches as a broker sees them: the header, its validation rules, and sequences of batches.
 
 use ringmain_wire::batch::{
     BatchBuilder, BatchError, BatchHeader, Batches, Codec, HEADER_BYTES, ProduceLimits, check,
@@ -16,7 +16,7 @@ const UNCOUNTED_BYTES: usize = 12;
 const CRC_AT: usize = 17;
 const CHECKED_FROM: usize = 21;
 
-/// The header alone.
+/// Parses only the header.
 pub(in crate::fuzz) fn run_header(input: &[u8]) -> Verdict {
     let parsed = BatchHeader::parse(input);
     if let Ok(header) = &parsed {
@@ -25,7 +25,7 @@ pub(in crate::fuzz) fn run_header(input: &[u8]) -> Verdict {
     told(&parsed)
 }
 
-/// One whole batch with its checksum, and the rules for what a producer may send.
+/// Checks one whole batch: its checksum and the rules for what a producer may send.
 pub(in crate::fuzz) fn run_check(input: &[u8]) -> Verdict {
     let checked = check(input);
     if let Ok(header) = &checked {
@@ -44,7 +44,7 @@ pub(in crate::fuzz) fn run_check(input: &[u8]) -> Verdict {
     told(&checked)
 }
 
-/// Batch after batch, as in a segment or an answer.
+/// Iterates over consecutive batches, as in a segment or a response.
 pub(in crate::fuzz) fn run_walk(input: &[u8]) -> Verdict {
     let mut batches = Batches::new(input);
     let mut walked_bytes = 0;
@@ -63,14 +63,14 @@ pub(in crate::fuzz) fn run_walk(input: &[u8]) -> Verdict {
     verdict
 }
 
-/// One batch: small, of an idempotent producer, and stamped by a leader.
+/// Returns single batches: a small one, one from an idempotent producer, and one stamped by a leader.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let mut stamped = built(Codec::None, 5);
     stamp(&mut stamped, Offset(1_000), LeaderEpoch(7));
     vec![built(Codec::None, 1), built(Codec::Lz4, 3), stamped]
 }
 
-/// Three batches behind one another.
+/// Returns three consecutive batches.
 pub(in crate::fuzz) fn walk_seeds() -> Vec<Vec<u8>> {
     let mut end = 0;
     let batches = [(Codec::None, 2), (Codec::Zstd, 4), (Codec::None, 1)].map(|(codec, records)| {
@@ -82,7 +82,7 @@ pub(in crate::fuzz) fn walk_seeds() -> Vec<Vec<u8>> {
     vec![batches.concat(), batches[0].clone()]
 }
 
-/// A batch of that many records, keys, absent values and headers among them.
+/// Builds a batch of `records` records, including keys, null values and headers.
 pub(in crate::fuzz) fn built(codec: Codec, records: u32) -> Vec<u8> {
     let mut builder = BatchBuilder::new(codec);
     builder.set_producer(ProducerId(4_000), ProducerEpoch(2), ProducerSequence(100));
@@ -97,7 +97,7 @@ pub(in crate::fuzz) fn built(codec: Codec, records: u32) -> Vec<u8> {
     builder.finish().expect("a small batch with records").to_vec()
 }
 
-/// Makes length and checksum of the one batch that the bytes are right.
+/// Fixes the length and checksum, treating the bytes as a single batch.
 pub(crate) fn seal(input: &mut [u8]) {
     if input.len() < HEADER_BYTES {
         return;

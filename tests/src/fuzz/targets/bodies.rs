@@ -1,4 +1,4 @@
-//! Bodies of native requests and answers, and of frames between nodes, each of which is validated where it lies.
+//! Fuzz targets for the bodies of native requests, responses and peer frames, which are validated in place.
 
 use core::fmt::Debug;
 
@@ -13,15 +13,15 @@ use ringmain_wire::peer::{Hello, Introduction, Reason, Refusal, Welcome};
 
 use crate::fuzz::Verdict;
 
-/// A body with values of its fields to begin with.
+/// A body with sample values to use as seeds.
 pub(in crate::fuzz) trait Sample: Body + PartialEq + Debug {
-    /// The fullest value of its kind.
+    /// Returns a fully populated value.
     fn sample() -> Self;
-    /// One with as little in it as there can be.
+    /// Returns a minimal value.
     fn least() -> Self;
 }
 
-/// What decodes is encoded and decoded to the same again.
+/// Checks that any input that decodes survives a round trip.
 pub(in crate::fuzz) fn run<T: Sample>(input: &[u8]) -> Verdict {
     let decoded = frame::decode::<T>(input);
     if let Ok(body) = &decoded {
@@ -30,7 +30,7 @@ pub(in crate::fuzz) fn run<T: Sample>(input: &[u8]) -> Verdict {
     Verdict::of(&decoded)
 }
 
-/// A full body, and one with nothing in it.
+/// Returns a fully populated body and an empty one.
 pub(in crate::fuzz) fn seeds<T: Sample>() -> Vec<Vec<u8>> {
     vec![encode(&T::sample()), encode(&T::least())]
 }
@@ -55,7 +55,7 @@ macro_rules! samples {
 
 pub(super) use samples;
 
-/// Who a shard of three says that it is.
+/// Returns the introduction of one shard out of three.
 fn introduction() -> Introduction {
     Introduction {
         cluster: Some([3; 16]),

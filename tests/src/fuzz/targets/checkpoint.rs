@@ -1,4 +1,4 @@
-//! The two slots of the checkpoint.
+//! Fuzz target for the two slots of the checkpoint.
 
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::checkpoint::{Checkpoint, LogExtent, choose};
@@ -10,7 +10,7 @@ const CRC_AT: usize = 12;
 const LENGTH_AT: usize = 24;
 const HEADER_BYTES: usize = 32;
 
-/// Chooses between the slots, halves of the input; what is chosen is encoded and chosen again.
+/// Treats the halves of the input as the slots and chooses one. The result must survive a round trip.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let (slot_a, slot_b) = input.split_at(input.len() / 2);
     let chosen = choose(slot_a, slot_b);
@@ -28,7 +28,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     Verdict::of(&chosen)
 }
 
-/// Both slots written, and only one.
+/// Returns one seed with both slots written and one with only one.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let log = |generation: u32, log: u16| LogExtent {
         generation: Generation(generation),
@@ -46,7 +46,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     vec![[encoded(&newer), encoded(&older)].concat(), [encoded(&newer), zero].concat()]
 }
 
-/// Makes the checksum of both slots right, as far as their lengths stay within them.
+/// Fixes the checksum of each slot whose length fits within the slot.
 pub(in crate::fuzz) fn seal(input: &mut [u8]) {
     let (slot_a, slot_b) = input.split_at_mut(input.len() / 2);
     for slot in [slot_a, slot_b] {

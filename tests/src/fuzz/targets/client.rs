@@ -1,8 +1,8 @@
-//! The client's core against a broker whose answers are the input: whatever a peer answers, the client goes on or
-//! closes the connection.
+//! Fuzzes the client core, using the input as the broker's responses. Whatever it receives, the client must continue or close the
+//! connection.
 //!
-//! The input is a row of frames. Each request takes the next; what is under the frame's checksum stays as it is, but API
-//! and correlation are made those of the request, as otherwise hardly an answer would pass the frame.
+//! The input is a sequence of frames, and each request takes the next one. The checksummed part of the frame is left unchanged, but the API
+//! and correlation id are set to those of the request. Otherwise hardly any response would get past the framing.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -25,14 +25,14 @@ use crate::fuzz::Verdict;
 
 const TOPIC: &str = "orders";
 const TOPIC_ID: TopicId = TopicId([1; 16]);
-/// What a question may take; the client's own times are longer.
+/// Timeout for a request. The client's own timeouts are longer.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Most deadlines that pass while nothing else happens.
+/// Maximum number of deadlines that may expire while nothing else happens.
 const DEADLINES_MAX: u32 = 20;
-/// What compressed answers may decompress to.
+/// Maximum decompressed size of a response.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024;
 
-/// Plays the answers to a client that asks, produces and consumes.
+/// Replays the responses to a client that sends requests, produces and consumes.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let mut rest = input;
     let understood = Session::new().run(|request| {
@@ -42,12 +42,12 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     if understood == Understood::default() { Verdict::Refused } else { Verdict::Accepted }
 }
 
-/// What a sound broker answers to all that the client asks, with each codec.
+/// Returns a correct broker's responses to all of the client's requests, once per codec.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     [Codec::None, Codec::Zstd].map(|codec| recorded(codec).0).to_vec()
 }
 
-/// The answers of one session, as they came, and what the client made of them.
+/// Returns the responses of one session in order, and what the client reported for them.
 fn recorded(codec: Codec) -> (Vec<u8>, Understood) {
     let mut responses = Vec::new();
     let understood = Session::new().run(|request| {
@@ -58,7 +58,7 @@ fn recorded(codec: Codec) -> (Vec<u8>, Understood) {
     (responses, understood)
 }
 
-/// The frame that the bytes begin with, or all of them where no frame can be told.
+/// Takes the first frame, or all remaining bytes if no frame can be delimited.
 fn take_frame(rest: &mut &[u8]) -> Option<Vec<u8>> {
     if rest.is_empty() {
         return None;
@@ -72,7 +72,7 @@ fn take_frame(rest: &mut &[u8]) -> Option<Vec<u8>> {
     Some(taken.to_vec())
 }
 
-/// The frame as the answer to that request.
+/// Rewrites the frame to be the response to `request`.
 fn addressed(mut response: Vec<u8>, request: &FrameHeader) -> Vec<u8> {
     if response.len() >= HEADER_BYTES {
         response[2..4].copy_from_slice(&request.api.to_le_bytes());
@@ -82,7 +82,7 @@ fn addressed(mut response: Vec<u8>, request: &FrameHeader) -> Vec<u8> {
     response
 }
 
-/// A client with something to do, and what came of it.
+/// A client with work to do, and its results.
 #[derive(Debug)]
 struct Session {
     core: ClientCore,
@@ -94,7 +94,7 @@ struct Session {
     understood: Understood,
 }
 
-/// What the client told that is no failure.
+/// The successful results that the client reported.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Understood {
     answers: u32,
@@ -138,7 +138,7 @@ impl Session {
         }
     }
 
-    /// Goes on until there is no further answer or nothing to wait for.
+    /// Runs until there are no more responses or nothing is pending.
     fn run(mut self, mut answer: impl FnMut(&FrameHeader) -> Option<Vec<u8>>) -> Understood {
         let mut deadlines = 0;
         loop {
@@ -179,7 +179,7 @@ impl Session {
         }
     }
 
-    /// Takes all that the client tells.
+    /// Drains the client's events.
     fn listen(&mut self) {
         while let Some(event) = self.core.poll_event() {
             self.understood.answers += u32::from(matches!(event, Event::Answered { outcome: Ok(_), .. }));
@@ -218,7 +218,7 @@ impl Session {
     }
 }
 
-/// The headers of the requests in what is sent; record batches stand in segments of their own.
+/// Returns the headers of the requests in the sent data. Record batches are in separate segments.
 fn requests(segments: &[Bytes]) -> impl Iterator<Item = FrameHeader> {
     let sent: Vec<u8> = segments.concat();
     let mut at = 0;
@@ -229,7 +229,7 @@ fn requests(segments: &[Bytes]) -> impl Iterator<Item = FrameHeader> {
     })
 }
 
-/// What a broker with one topic of one partition says; `None` to what nobody asks here.
+/// Returns the response of a broker with one single-partition topic, or `None` for requests that are not used here.
 fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>> {
     let api = Api::from_number(request.api)?;
     Some(match api {

@@ -1,15 +1,15 @@
-//! Compressed streams, which a peer makes as it likes: nothing beyond the limit, whatever they claim.
+//! Fuzz target for untrusted compressed streams: the output must stay within the limit, whatever size a stream claims.
 
 use ringmain_wire::batch::{BatchError, Codec};
 
 use crate::fuzz::Verdict;
 
-/// What a stream may decompress to.
+/// Maximum decompressed size of a stream.
 const LIMIT_BYTES: usize = 256 * 1024;
-/// Longest output that is compressed again.
+/// Maximum size of an output that is compressed again.
 const AGAIN_BYTES_MAX: usize = 16 * 1024;
 
-/// Decompresses behind what is there already; the limit is exact, and nothing is left behind by a failure.
+/// Decompresses into a non-empty buffer. Checks that the limit is exact and that a failure leaves no partial output.
 pub(in crate::fuzz) fn run(codec: Codec, input: &[u8]) -> Verdict {
     const BEFORE: &[u8] = b"there";
     let mut out = BEFORE.to_vec();
@@ -31,7 +31,7 @@ pub(in crate::fuzz) fn run(codec: Codec, input: &[u8]) -> Verdict {
     Verdict::of(&decompressed)
 }
 
-/// Nothing, words, and more than one block of every codec.
+/// Returns streams that hold nothing, some text, and more than one block of any codec.
 pub(in crate::fuzz) fn seeds(codec: Codec) -> Vec<Vec<u8>> {
     let noise = |length: u64| (0..length).map(|place| (place * place / 97 % 251) as u8).collect();
     let inputs: [Vec<u8>; 5] =
@@ -43,7 +43,7 @@ pub(in crate::fuzz) fn seeds(codec: Codec) -> Vec<Vec<u8>> {
     streams
 }
 
-/// The stream decompresses to its own length, not to less, and to the same when it is compressed again.
+/// Checks that the stream decompresses with a limit of exactly its length but no less, and that the output survives a round trip.
 fn assert_exact(codec: Codec, input: &[u8], output: &[u8]) {
     let mut out = Vec::new();
     assert_eq!(codec.decompress(input, output.len(), &mut out), Ok(()));

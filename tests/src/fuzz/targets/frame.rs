@@ -1,4 +1,4 @@
-//! Native frames: header, lengths and checksum.
+//! Fuzz target for native frames: header, lengths and checksum.
 
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::errors::ErrorCode;
@@ -9,7 +9,7 @@ use crate::fuzz::Verdict;
 
 const CRC_AT: usize = 20;
 
-/// Splits frame after frame off the front, as a connection does with what it has received.
+/// Splits frames off the front of the input, as a connection does with received bytes.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let mut rest = input;
     let mut verdict = Verdict::Refused;
@@ -39,7 +39,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     }
 }
 
-/// Requests with and without payload, an answer, an error, and several in one.
+/// Returns requests with and without a payload, a response, an error, and several frames in one input.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let hello = HelloRequest { version_min: 1, version_max: 1, ..HelloRequest::default() };
     let part = ProducePart { topic: TopicId([7; 16]), length: 11, ..ProducePart::default() };
@@ -53,7 +53,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     encoded.into_iter().chain([all]).collect()
 }
 
-/// Makes the checksum of every frame right, as far as the lengths lead from one to the next.
+/// Fixes the checksum of every frame that can be reached by following the lengths.
 pub(crate) fn seal(input: &mut [u8]) {
     let mut rest = input;
     while let Ok(Some(header)) = FrameHeader::parse(rest) {

@@ -1,4 +1,4 @@
-//! A log group with all its checksums.
+//! Fuzz target for a commit group and all its checksums.
 
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::group::{ENTRY_HEAD_BYTES, GROUP_HEADER_BYTES, GroupHeader, LogSalt, parse};
@@ -6,7 +6,7 @@ use ringmain_wal::group::{ENTRY_HEAD_BYTES, GROUP_HEADER_BYTES, GroupHeader, Log
 use super::log::written;
 use crate::fuzz::Verdict;
 
-/// What every log here was written with.
+/// The salt of every log in these targets.
 pub(in crate::fuzz) const SALT: LogSalt = LogSalt(0x5a17_5a17_5a17_5a17);
 
 const MAGIC: &[u8] = b"RMGL";
@@ -20,7 +20,7 @@ const ENTRY_POSITION_AT: usize = 40;
 const ENTRY_LENGTH_AT: usize = 44;
 const ENTRY_CRC_AT: usize = 48;
 
-/// Parses the group that the bytes begin with.
+/// Parses the commit group at the start of the input.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let parsed = parse(input, SALT);
     match &parsed {
@@ -38,13 +38,12 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     Verdict::of(&parsed)
 }
 
-/// Each group of a log by itself.
+/// Returns each commit group of a log as a separate seed.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     written().into_iter().map(|write| write.bytes.to_vec()).collect()
 }
 
-/// Makes the checksums of the group that the bytes begin with right, from the entries outwards, as far as its lengths
-/// stay within them.
+/// Fixes the checksums of the commit group at the start of the input, from the entries outwards, as long as its lengths are within bounds.
 pub(in crate::fuzz) fn seal(input: &mut [u8]) {
     if input.len() < GROUP_HEADER_BYTES {
         return;
@@ -66,7 +65,7 @@ pub(in crate::fuzz) fn seal(input: &mut [u8]) {
     put_crc(input, HEADER_CRC_AT, crc32c::crc32c(&input[..HEADER_CRC_AT]));
 }
 
-/// The same for every block that begins as a group does; a group that named the one before it goes on doing so.
+/// Fixes the checksums at every block that starts like a commit group. A group that referred to its predecessor still does afterwards.
 pub(in crate::fuzz) fn seal_all(input: &mut [u8]) {
     let mut before = None;
     for start in (0..input.len()).step_by(BLOCK_BYTES) {

@@ -1,4 +1,4 @@
-//! What arrives at the Kafka port: frames, headers, and the body of every request.
+//! Fuzz target for input on the Kafka port: frames, headers, and the body of every request.
 
 use ringmain_wire::kafka::*;
 
@@ -7,8 +7,8 @@ use crate::fuzz::Verdict;
 /// Far above the longest input.
 const FRAME_BYTES_MAX: u32 = 1 << 20;
 
-/// Takes request after request off the front, as a listener does with what it has received; one that cannot be read ends
-/// nothing here, so that those behind it are reached.
+/// Splits requests off the front of the input, as a listener does with received bytes. It continues after a malformed request, so that
+/// later ones are reached.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let mut rest = input;
     let mut verdict = Verdict::Refused;
@@ -41,7 +41,7 @@ macro_rules! requests {
             }
         }
 
-        /// Every request without anything in it, in its first and last version: one session for all.
+        /// Returns one session with an empty request of every kind, in its first and last version.
         fn empty_requests() -> Vec<u8> {
             let mut session = Vec::new();
             $( for version in [*Api::$api.versions().start(), *Api::$api.versions().end()] {
@@ -109,7 +109,7 @@ requests! {
     DescribeTopicPartitions: describe_topic_partitions::DescribeTopicPartitionsRequest;
 }
 
-/// What a producer, a consumer of a group and an administrator send.
+/// Returns the requests of a producer, a group consumer and an admin client.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let topic = "orders";
     let mut sessions = vec![empty_requests()];

@@ -1,4 +1,4 @@
-//! The replay of a whole log, whose files the input is cut into.
+//! Fuzz target for log replay. The input is split into the log's files.
 
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::commit::{GroupCommit, GroupCommitConfig, GroupWrite, PartitionChange};
@@ -16,12 +16,12 @@ use crate::fuzz::Verdict;
 
 const GENERATION: Generation = Generation(3);
 const LOG: LogId = LogId(1);
-/// Bytes of each file but the last.
+/// Size of each file except the last.
 const FILE_BYTES: usize = 4 * BLOCK_BYTES;
-/// Bytes that a read gives at most where it gives less than it is asked for.
+/// Maximum number of bytes returned by a short read.
 const SHORT_READ_BYTES: usize = 1_000;
 
-/// Replays the log as a start does that knows nothing of it, as one that has served it before, and without its beginning.
+/// Replays the log three ways: with no prior knowledge of it, as a log that was served before, and without its beginning.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let whole = Files { bytes: input, read_bytes_max: usize::MAX };
     let replayed = replay(whole, 0, None);
@@ -38,7 +38,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     }
 }
 
-/// A log over two files, closed in order; the same torn off; and its first group alone.
+/// Returns a cleanly closed log of two files, a torn version of it, and its first commit group alone.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let mut log = Vec::new();
     for write in written() {
@@ -49,7 +49,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     vec![log[..log.len() - 2 * BLOCK_BYTES].to_vec(), log[..BLOCK_BYTES].to_vec(), log]
 }
 
-/// The groups of a log with an entry of every kind.
+/// Returns the commit groups of a log with an entry of every kind.
 pub(in crate::fuzz) fn written() -> Vec<GroupWrite> {
     let config = GroupCommitConfig {
         group_bytes_max: BLOCK_BYTES,
@@ -86,7 +86,7 @@ pub(in crate::fuzz) fn written() -> Vec<GroupWrite> {
     writes
 }
 
-/// Takes every group that can leave, as if each were durable at once.
+/// Takes every commit group that is ready, as if each became durable immediately.
 fn write_out(commit: &mut GroupCommit, writes: &mut Vec<GroupWrite>) {
     loop {
         while let Some(file) = commit.poll_prepare() {
@@ -98,7 +98,7 @@ fn write_out(commit: &mut GroupCommit, writes: &mut Vec<GroupWrite>) {
     }
 }
 
-/// Files of a log, back to back.
+/// The files of a log, concatenated.
 #[derive(Clone, Copy, Debug)]
 struct Files<'a> {
     bytes: &'a [u8],
@@ -106,7 +106,7 @@ struct Files<'a> {
 }
 
 impl Files<'_> {
-    /// The last file's number.
+    /// Returns the number of the last file.
     fn last(&self) -> u32 {
         (self.bytes.len().saturating_sub(1) / FILE_BYTES) as u32
     }
@@ -144,7 +144,7 @@ fn replay(mut files: Files<'_>, first_file: u32, served_upto: Option<Sequence>) 
     Ok((groups, replay.finish()))
 }
 
-/// What two replays of the same log have to agree on.
+/// Returns the parts of the result on which two replays of the same log must agree.
 fn seen(replayed: &Replayed) -> Result<(Vec<Sequence>, &ReplayReport), ReplayError> {
     let (groups, report) = replayed.as_ref().map_err(|error| *error)?;
     Ok((groups.iter().map(|group| group.sequence).collect(), report))

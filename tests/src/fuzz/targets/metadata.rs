@@ -1,4 +1,4 @@
-//! Changes of metadata as their log holds them, and the topic settings in them.
+//! Fuzz targets for changes in the metadata log, and for the topic settings in them.
 
 use ringmain::host::catalog::{Catalog, Change};
 use ringmain::host::config;
@@ -8,7 +8,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use crate::fuzz::Verdict;
 
-/// What decodes is encoded and decoded to the same again.
+/// Checks that any change that decodes survives a round trip.
 pub(in crate::fuzz) fn run_change(input: &[u8]) -> Verdict {
     let decoded = Change::decode(input);
     match &decoded {
@@ -18,7 +18,7 @@ pub(in crate::fuzz) fn run_change(input: &[u8]) -> Verdict {
     Verdict::of(&decoded)
 }
 
-/// A setting as a request carries it, `KEY=VALUE` here, is taken or refused with a reason.
+/// Checks that a setting from a request, given here as `KEY=VALUE`, is either accepted or rejected with a reason.
 pub(in crate::fuzz) fn run_setting(input: &[u8]) -> Verdict {
     let Some((key, value)) = str::from_utf8(input).ok().and_then(|text| text.split_once('=')) else {
         return Verdict::Refused;
@@ -32,7 +32,7 @@ pub(in crate::fuzz) fn run_setting(input: &[u8]) -> Verdict {
     Verdict::of(&checked)
 }
 
-/// A change of every kind.
+/// Returns a change of every kind.
 pub(in crate::fuzz) fn change_seeds() -> Vec<Vec<u8>> {
     let id = TopicId([1; 16]);
     let configs = vec![ConfigEntry { key: "max.message.bytes".to_owned(), value: "2000".to_owned() }];
@@ -56,14 +56,14 @@ pub(in crate::fuzz) fn change_seeds() -> Vec<Vec<u8>> {
     .collect()
 }
 
-/// Settings that are taken.
+/// Returns valid settings.
 pub(in crate::fuzz) fn setting_seeds() -> Vec<Vec<u8>> {
     ["max.message.bytes=1", "max.message.bytes=16777216", "max.message.bytes=1048588"]
         .map(|setting| setting.as_bytes().to_vec())
         .to_vec()
 }
 
-/// A topic with a setting that was taken can be asked for what the setting decides.
+/// Checks that the values controlled by an accepted setting can be read from a topic that has it.
 fn assert_settings_hold(entry: ConfigEntry) {
     let id = TopicId([1; 16]);
     let name = "orders".to_owned();

@@ -1,4 +1,4 @@
-//! What is done with an input, by kind of parser, and the valid encodings to begin with.
+//! The fuzz targets and their seed inputs, by kind of parser.
 
 pub(crate) mod batch;
 pub(super) mod bodies;

@@ -1,4 +1,4 @@
-//! Names of files as a directory lists them.
+//! Fuzz target for file names from directory listings.
 
 use ringmain_wal::group::{Generation, LogId};
 use ringmain_wal::names::{
@@ -9,7 +9,7 @@ use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};
 
 use crate::fuzz::Verdict;
 
-/// What is recognised is exactly what is written.
+/// Checks that any name that parses is formatted back to exactly the same text.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let Ok(name) = str::from_utf8(input) else { return Verdict::Refused };
     let mut verdict = Verdict::Refused;
@@ -33,7 +33,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     verdict
 }
 
-/// A name of each kind.
+/// Returns a name of each kind.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let partition = PartitionId::new(TopicId([0xa5; 16]), PartitionIndex(12));
     let last = |path: String| path.rsplit('/').next().map(str::to_owned).unwrap_or_default();

@@ -1,5 +1,4 @@
-//! Bodies of what nodes of a cluster tell each other once they have greeted: every word that copies of partitions have, requests
-//! that are sent on, and what a controller is asked.
+//! Samples of the messages that nodes exchange after the handshake: all replication messages, forwarded requests, and controller requests.
 
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::errors::ErrorCode;

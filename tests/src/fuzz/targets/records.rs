@@ -1,16 +1,16 @@
-//! The records of a batch, decompressed or not.
+//! Fuzz target for the records of a batch, compressed or not.
 
 use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, Record, RecordReader};
 
 use super::batch::built;
 use crate::fuzz::Verdict;
 
-/// What records may decompress to.
+/// Maximum decompressed size of the records.
 const DECOMPRESSED_BYTES_MAX: usize = 256 * 1024;
-/// Most records that are put into a batch again.
+/// Maximum number of records that are rebuilt into a batch.
 const REBUILT_RECORDS_MAX: usize = 1_000;
 
-/// Reads all records, and puts sound ones into a batch again.
+/// Reads all records, and rebuilds a batch from valid ones.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let reader = match RecordReader::new(input, DECOMPRESSED_BYTES_MAX) {
         Ok(reader) => reader,
@@ -36,7 +36,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     Verdict::of(&read)
 }
 
-/// Batches of `codec` with few and with many records.
+/// Returns batches of `codec` with few and with many records.
 pub(in crate::fuzz) fn seeds(codec: Codec) -> Vec<Vec<u8>> {
     vec![built(codec, 1), built(codec, 4), built(codec, 40)]
 }
@@ -47,7 +47,7 @@ fn content_bytes(record: &Record<'_>) -> usize {
     record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + in_headers
 }
 
-/// The same records come out of a batch that is built of them.
+/// Checks that a batch built from `records` yields the same records.
 fn assert_rebuilt(records: &[Record<'_>]) {
     let mut builder = BatchBuilder::new(Codec::None);
     for record in records {
@@ -65,7 +65,7 @@ fn assert_rebuilt(records: &[Record<'_>]) {
     assert_eq!(again.next(), None);
 }
 
-/// One by one, the reader lends what the iterator gives.
+/// Checks that the records borrowed one by one from the reader match those from the iterator.
 fn assert_borrowed_records_match(input: &[u8], read: &Result<Vec<Record<'_>>, BatchError>) {
     let mut reader = RecordReader::new(input, DECOMPRESSED_BYTES_MAX).expect("opened before");
     let mut lent = 0;

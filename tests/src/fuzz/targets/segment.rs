@@ -1,4 +1,4 @@
-//! Segments and their indexes.
+//! Fuzz targets for segments and their indexes.
 
 use ringmain_wal::segment::{Index, IndexBuilder, IndexFooter, Scan, ScanEnd};
 use ringmain_wire::batch::{BatchHeader, Batches, Codec, HEADER_BYTES, check, stamp};
@@ -7,16 +7,16 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 use super::batch::{self, built};
 use crate::fuzz::Verdict;
 
-/// Where the bytes are said to begin.
+/// The file position at which the input is taken to start.
 const POSITION: u64 = 1 << 40;
 
-/// Scans for batches, whatever comes first and with an offset that is due.
+/// Scans for batches, both with and without an expected first offset.
 pub(in crate::fuzz) fn run_scan(input: &[u8]) -> Verdict {
     assert_scan(input, Some(Offset(5)));
     if assert_scan(input, None) > 0 { Verdict::Accepted } else { Verdict::Refused }
 }
 
-/// What is decoded leads to places within the segment, and is encoded and decoded to the same again.
+/// Checks that any index that decodes points only within the segment and survives a round trip.
 pub(in crate::fuzz) fn run_index(input: &[u8]) -> Verdict {
     let decoded = Index::decode(input);
     match &decoded {
@@ -38,7 +38,7 @@ pub(in crate::fuzz) fn run_index(input: &[u8]) -> Verdict {
     Verdict::of(&decoded)
 }
 
-/// Batches with gaps between their offsets; the same with padding behind; and a batch cut short.
+/// Returns batches with gaps between their offsets, the same with trailing padding, and a truncated batch.
 pub(in crate::fuzz) fn scan_seeds() -> Vec<Vec<u8>> {
     let batches = [(10, 2), (12, 4), (30, 1)].map(|(offset, records)| {
         let mut batch = built(Codec::None, records);
@@ -50,7 +50,7 @@ pub(in crate::fuzz) fn scan_seeds() -> Vec<Vec<u8>> {
     vec![all[..all.len() - 20].to_vec(), all, padded]
 }
 
-/// The indexes of a segment with several entries and of one with none.
+/// Returns an index with several entries and an empty one.
 pub(in crate::fuzz) fn index_seeds() -> Vec<Vec<u8>> {
     let header = BatchHeader::parse(&built(Codec::None, 1)).expect("a batch");
     let mut builder = IndexBuilder::new();
@@ -69,7 +69,7 @@ pub(in crate::fuzz) fn index_seeds() -> Vec<Vec<u8>> {
     vec![builder.index().encode(footer), Index::default().encode(footer)]
 }
 
-/// Makes the checksum of batch behind batch right, up to one that is cut short.
+/// Fixes the checksums of consecutive batches, up to the first truncated one.
 pub(in crate::fuzz) fn seal_scan(input: &mut [u8]) {
     let mut rest = input;
     while let Ok(header) = BatchHeader::parse(rest) {
@@ -79,7 +79,7 @@ pub(in crate::fuzz) fn seal_scan(input: &mut [u8]) {
     }
 }
 
-/// Makes the checksum of an index right, as far as its count stays within it.
+/// Fixes the checksum of an index, if its entry count is within bounds.
 pub(in crate::fuzz) fn seal_index(input: &mut [u8]) {
     const CRC_AT: usize = 12;
     const COUNT_AT: usize = 44;
@@ -92,7 +92,7 @@ pub(in crate::fuzz) fn seal_index(input: &mut [u8]) {
     input[CRC_AT..CRC_AT + 4].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Checks what a scan gives against the bytes and against the plain walk; how many batches there were.
+/// Checks the results of a scan against the bytes and against plain iteration. Returns the number of batches.
 fn assert_scan(input: &[u8], expected: Option<Offset>) -> usize {
     let mut scan = Scan::new(input, POSITION, expected);
     let mut walk = Batches::new(input);

@@ -1,4 +1,4 @@
-//! What a log entry says of the settled part of a partition.
+//! Fuzz target for the log entry that describes the flushed part of a partition.
 
 use ringmain_wal::state::{
     AbortedTransaction, LastMarker, OpenTransaction, PartitionState, ProducerSnapshot, RememberedBatch,
@@ -9,7 +9,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Produce
 
 use crate::fuzz::Verdict;
 
-/// What decodes is encoded to the same bytes.
+/// Checks that any input that decodes is re-encoded to the same bytes.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let decoded = PartitionState::decode(input);
     match &decoded {
@@ -19,7 +19,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     Verdict::of(&decoded)
 }
 
-/// A partition with a little of everything, and one of which nothing is settled.
+/// Returns a state that uses a little of everything, and one with nothing flushed.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let segment = |base: i64, end: i64| SegmentExtent {
         base: Offset(base),

@@ -1,4 +1,4 @@
-//! The two slots of the superblock.
+//! Fuzz target for the two slots of the superblock.
 
 use ringmain_wal::group::{Generation, LogSalt};
 use ringmain_wal::superblock::{SLOT_BYTES, Superblock, choose};
@@ -8,7 +8,7 @@ use crate::fuzz::Verdict;
 
 const CRC_AT: usize = SLOT_BYTES - 4;
 
-/// Chooses between the slots; what is chosen is encoded and chosen again.
+/// Chooses one of the slots. The result must survive a round trip.
 pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     let (slot_a, slot_b) = input.split_at(input.len().min(SLOT_BYTES));
     let chosen = choose(slot_a, slot_b);
@@ -25,7 +25,7 @@ pub(in crate::fuzz) fn run(input: &[u8]) -> Verdict {
     Verdict::of(&chosen)
 }
 
-/// Both slots written, and only one.
+/// Returns one seed with both slots written and one with only one.
 pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     let superblock = Superblock {
         cluster_id: [7; 16],
@@ -41,7 +41,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
     vec![[superblock.encode(), before.encode()].concat(), [zero, before.encode()].concat()]
 }
 
-/// Makes the checksum of every slot right that begins as one does.
+/// Fixes the checksum of every slot that starts with the magic bytes.
 pub(in crate::fuzz) fn seal(input: &mut [u8]) {
     for slot in input.chunks_exact_mut(SLOT_BYTES).filter(|slot| slot.starts_with(b"RINGMAIN")) {
         let crc = crc32c::crc32c(&slot[..CRC_AT]);

@@ -1,4 +1,4 @@
-//! What clients and nodes say about transactions, and the markers that end them.
+//! Fuzz targets for transaction messages from clients and nodes, and for transaction markers.
 
 use ringmain_wire::batch::{CoordinatorPosition, Marker};
 use ringmain_wire::ids::{
@@ -18,14 +18,14 @@ const PARTITION: PartitionId = PartitionId { topic: TopicId([1; 16]), index: Par
 const HOLDER: Incarnation = Incarnation { producer: ProducerId(4_000), epoch: ProducerEpoch(2) };
 const NOW: TimestampMs = TimestampMs(1_700_000_000_000);
 
-/// A marker that decodes is encoded and decoded to the same again.
+/// Checks that any marker that decodes survives a round trip.
 pub(in crate::fuzz) fn run_marker(input: &[u8]) -> Verdict {
     let Some(marker) = Marker::decode(input) else { return Verdict::Refused };
     assert_eq!(Marker::decode(&marker.encode(NOW)), Some(marker), "it changes on the way");
     Verdict::Accepted
 }
 
-/// One of a coordinator of this broker, and one as Kafka writes them.
+/// Returns a marker as this broker's coordinator writes it, and one as Kafka writes it.
 pub(in crate::fuzz) fn marker_seeds() -> Vec<Vec<u8>> {
     let full = Marker {
         producer: HOLDER.producer,

@@ -1,5 +1,5 @@
-//! An input, the workers that read it, and their output. The command line writes the one and follows the other, so what is wrong is found
-//! when a reader first sees it.
+//! An input topic, the workers that read it, and their output topic. The CLI writes the input and tails the output, so errors are detected
+//! as soon as a reader can see them.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::interop::process::Process;
 use crate::interop::program::Programs;
 use crate::interop::records::read;
 
-/// How the command line prints a record.
+/// The CLI's output format for a record.
 const TEMPLATE: &str = "%o %k %v\\n";
 
 pub(super) struct Lane<'a> {
     programs: &'a Programs,
     kind: &'static Kind,
-    /// Where Kafka's clients connect, and where the command line does.
+    /// The broker addresses for Kafka clients and for the CLI.
     brokers: String,
     native: String,
     state: TempDir,
@@ -34,7 +34,7 @@ pub(super) struct Lane<'a> {
     fed: usize,
     has_more_input: bool,
     seen: Tally,
-    /// How often a worker was killed, and how often one gave up.
+    /// Number of times that a worker was killed, and that one exited with a failure.
     kills: usize,
     failures: usize,
 }
@@ -83,7 +83,7 @@ impl<'a> Lane<'a> {
         Process::start(self.kind.name, &mut self.kind.command(&start), &self.programs.logs)
     }
 
-    /// Judges what has been committed since, adds to the input, and starts workers again that have ended.
+    /// Checks newly committed output, adds input, and restarts workers that have exited.
     pub(super) fn tend(&mut self) -> Result<(), InteropError> {
         while let Some(line) = self.follower.hear(Duration::ZERO) {
             take_line(&mut self.seen, &line).map_err(|problem| self.wrong(&problem))?;
@@ -95,7 +95,7 @@ impl<'a> Lane<'a> {
         }
         self.feed();
         for place in 0..self.workers.len() {
-            // Nobody needs what they print.
+            // Discard the workers' output.
             while self.workers[place].hear(Duration::ZERO).is_some() {}
             if !self.is_through()
                 && let Some(status) = self.workers[place].ended()
@@ -116,7 +116,7 @@ impl<'a> Lane<'a> {
         }
     }
 
-    /// Kills a worker with SIGKILL, and starts the next with its transactional id.
+    /// Kills a worker with SIGKILL, and starts a replacement with the same transactional id.
     pub(super) fn kill_worker(&mut self) -> Result<(), InteropError> {
         let place = self.kills % self.workers.len();
         self.workers[place].kill();
@@ -125,7 +125,7 @@ impl<'a> Lane<'a> {
         Ok(())
     }
 
-    /// How many records of the output are committed and read.
+    /// Returns the number of output records that are committed and read.
     pub(super) fn seen(&self) -> usize {
         self.seen.records()
     }
@@ -134,7 +134,7 @@ impl<'a> Lane<'a> {
         self.has_more_input = false;
     }
 
-    /// Whether the output has all that the input will ever have.
+    /// Returns whether the input is complete and the output has caught up with it.
     pub(super) fn is_through(&self) -> bool {
         !self.has_more_input && self.seen() >= self.fed
     }

@@ -1,5 +1,6 @@
-//! Exactly once: each client that has transactions copies a topic, and Kafka Streams counts one and runs its smoke test, while nodes are
-//! killed, stopped and cut off, and they themselves are killed. What is committed of their output is their input: nothing lost, doubled or out of order.
+//! Tests exactly-once processing. Each transactional client copies a topic, and Kafka Streams counts one and runs its smoke test, while
+//! nodes are killed, stopped and partitioned and the clients themselves are killed. The committed output must match the input, with nothing
+//! lost, duplicated or reordered.
 
 mod lane;
 mod smoke;
@@ -20,14 +21,14 @@ use crate::crash::dice::Dice;
 use crate::failover::{Loss, Network, Nodes, OwnNetwork, WHOLE_WITHIN, obstacle, wait_for};
 use crate::skip::skip;
 
-/// Clients wait 30 s for a node that says nothing, a group for a member that was killed, and a virtual machine has to start.
+/// Allows for the clients' 30 s timeout on an unresponsive node, a group waiting for a killed member, and JVM startup.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The smoke test reads all of its outputs, and waits for stragglers.
 const JUDGED_WITHIN: Duration = Duration::from_secs(300);
-/// How long a node is lost, in milliseconds: from less than an election takes to more than a group's session.
+/// Range for the duration of a node outage, in milliseconds: from shorter than an election to longer than a group's session timeout.
 const LOST_MS: [u64; 2] = [300, 8_000];
 
-/// Three nodes, and all who work with them.
+/// Three nodes and all clients that use them.
 struct Trial<'a> {
     nodes: &'a mut Nodes,
     network: Option<Network>,
@@ -36,7 +37,7 @@ struct Trial<'a> {
     dice: Dice,
 }
 
-/// Lets things go wrong for that long. Without a `network`, this program is run once more in one, where this machine can make one.
+/// Injects faults for `lasts`. Without a `network`, this program re-executes itself in one, if the machine can create one.
 pub fn run(programs: &Programs, lasts: Duration, network: Option<Network>) -> Findings {
     let mut findings = Findings::default();
     let tried = install(programs).and_then(|kinds| {
@@ -54,7 +55,7 @@ pub fn run(programs: &Programs, lasts: Duration, network: Option<Network>) -> Fi
     findings
 }
 
-/// Those that are asked for and can be had. No registry is reached from a network of the run's own, so this comes first.
+/// Installs the selected workers that are available. This has to happen first, because no registry is reachable from the run's own network.
 fn install(programs: &Programs) -> Result<Vec<&'static Kind>, InteropError> {
     let mut kinds = Vec::new();
     for kind in KINDS.iter().filter(|kind| programs.libraries().any(|client| client.name == kind.client)) {
@@ -65,7 +66,7 @@ fn install(programs: &Programs) -> Result<Vec<&'static Kind>, InteropError> {
     Ok(kinds)
 }
 
-/// What is found there is printed there.
+/// Runs this program again in its own network. The child process prints its own findings.
 fn run_within_network(programs: &Programs, lasts: Duration) -> Result<(), InteropError> {
     let clients = programs.libraries().map(|client| client.name).collect::<Vec<_>>().join(",");
     if clients.is_empty() {
@@ -133,7 +134,7 @@ impl Trial<'_> {
         Ok(())
     }
 
-    /// Loses a node for a while, and meanwhile a worker, which is of each kind in turn.
+    /// Takes a node down for a while, and meanwhile kills a worker, cycling through the kinds of workers.
     fn lose(&mut self, loss: Loss, round: usize) -> Result<(), InteropError> {
         let node = self.dice.between(0, 2) as usize;
         let lost = match loss {
@@ -160,7 +161,7 @@ impl Trial<'_> {
         self.wait_for_client_progress(&format!("node {} was {} for {:.1?}", node + 1, name(loss), 2 * half))
     }
 
-    /// Waits until each has committed more than it had, or all there is.
+    /// Waits until each lane has committed more than before, or has committed everything.
     fn wait_for_client_progress(&mut self, since: &str) -> Result<(), InteropError> {
         self.lanes.iter_mut().try_for_each(Lane::tend)?;
         let before: Vec<usize> = self.lanes.iter().map(Lane::seen).collect();
@@ -173,7 +174,7 @@ impl Trial<'_> {
         })
     }
 
-    /// Keeps all at work until it is done, or for that long.
+    /// Keeps all workers running until `is_done` returns true or `limit` has passed.
     fn work_until(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Result<(), InteropError> {
         let mut tended = Ok(());
         wait_for(limit, || {

@@ -1,4 +1,5 @@
-//! The smoke test of Kafka Streams: its own driver writes the input and judges all outputs, while its application is killed now and then.
+//! Runs the Kafka Streams smoke test. Its own driver writes the input and verifies all outputs, while its application is killed
+//! periodically.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::interop::install::Package;
 use crate::interop::process::Process;
 use crate::interop::program::Programs;
 
-/// A virtual machine starts and makes topics.
+/// Allows for JVM startup and topic creation.
 const READY_WITHIN: Duration = Duration::from_secs(120);
 
 pub(super) struct Smoke<'a> {
@@ -20,13 +21,13 @@ pub(super) struct Smoke<'a> {
     driver: Process,
     worker: Process,
     verdict: Option<String>,
-    /// How often the application was killed, and how often it gave up.
+    /// Number of times that the application was killed, and that it exited with a failure.
     kills: usize,
     failures: usize,
 }
 
 impl<'a> Smoke<'a> {
-    /// Its input is spread over that time.
+    /// Starts the smoke test, with its input spread over the given duration.
     pub(super) fn start(
         programs: &'a Programs,
         brokers: String,
@@ -39,7 +40,7 @@ impl<'a> Smoke<'a> {
         Ok(Self { programs, brokers, state, driver, worker, verdict: None, kills: 0, failures: 0 })
     }
 
-    /// Starts the application again if it has ended, and takes the verdict if there is one.
+    /// Restarts the application if it has exited, and collects the driver's verdict if there is one.
     pub(super) fn tend(&mut self) -> Result<(), InteropError> {
         let has_ended = self.driver.ended().is_some();
         let wait = if has_ended { READY_WITHIN } else { Duration::ZERO };

@@ -1,11 +1,11 @@
-//! What every output has to be: under each key the numbers from 1 on, each once and in order.
+//! Verifies an output: each key must have the numbers from 1 upwards, each once and in order.
 
 use std::collections::BTreeMap;
 
-/// Enough for every partition to have some.
+/// Enough keys for every partition to get some.
 const KEYS: usize = 12;
 
-/// Key and number of the record at this place of an input.
+/// Returns the key and number of the input record at index `place`.
 pub(super) fn record(place: usize) -> (String, usize) {
     (format!("k{}", place % KEYS), place / KEYS + 1)
 }
@@ -15,12 +15,12 @@ pub(super) fn record(place: usize) -> (String, usize) {
 pub(super) struct Tally(BTreeMap<String, usize>);
 
 impl Tally {
-    /// Of an input with so many records.
+    /// Returns the expected tally for an input of `records` records.
     pub(super) fn of_input(records: usize) -> Self {
         Self((records.saturating_sub(KEYS)..records).map(record).collect())
     }
 
-    /// Takes the next record, or says what is wrong with it.
+    /// Adds the next record, or returns what is wrong with it.
     pub(super) fn take(&mut self, key: &str, value: &str) -> Result<(), String> {
         let last = self.0.entry(key.to_owned()).or_default();
         match value.parse::<usize>() {

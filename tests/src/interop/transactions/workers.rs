@@ -6,41 +6,41 @@ use std::process::Command;
 use crate::interop::clients::{java, python};
 use crate::interop::install::Package;
 
-/// One of these programs.
+/// A kind of worker program.
 #[derive(Debug)]
 pub(super) struct Kind {
     pub(super) name: &'static str,
-    /// The client that it stands on, which reads its output in the end.
+    /// The client that it is built on, which also reads its output at the end.
     pub(super) client: &'static str,
     pub(super) package: &'static Package,
     pub(super) input: &'static str,
     pub(super) output: &'static str,
-    /// How many of it share the input.
+    /// Number of instances that share the input.
     pub(super) workers: usize,
-    /// How many records its input is kept ahead of its output.
+    /// Number of records by which its input is kept ahead of its output.
     pub(super) backlog: usize,
-    /// It counts the values of its input, instead of copying them.
+    /// Whether it counts the input values instead of copying them.
     pub(super) counts: bool,
     command: fn(&Self, &Start<'_>) -> Command,
 }
 
-/// What a worker is told.
+/// The parameters for starting a worker.
 #[derive(Debug)]
 pub(super) struct Start<'a> {
     pub(super) packages: &'a Path,
     pub(super) brokers: &'a str,
-    /// The same over its restarts.
+    /// Stays the same across the worker's restarts.
     pub(super) transactional_id: &'a str,
-    /// Where it may keep files.
+    /// The directory for its local state.
     pub(super) state: &'a Path,
 }
 
 pub(super) const KINDS: &[Kind] = &[
     Kind {
         package: &Package::KAFKA,
-        // A virtual machine each.
+        // Each worker needs its own JVM.
         workers: 1,
-        // It ends when it has copied what was there at its start.
+        // It exits after copying the records that existed when it started.
         backlog: 800,
         command: message_copier,
         ..copier("java", "to-java", "from-java")
@@ -90,7 +90,7 @@ impl Kind {
         (self.command)(self, start)
     }
 
-    /// The arguments that all our copiers take.
+    /// Adds the arguments that all our copiers take.
     fn tell(&self, mut command: Command, start: &Start<'_>) -> Command {
         command.args([start.brokers, self.input, self.output, self.name, start.transactional_id]);
         command
@@ -102,7 +102,7 @@ fn message_copier(kind: &Kind, start: &Start<'_>) -> Command {
     let class = "org.apache.kafka.tools.TransactionalMessageCopier";
     let mut command = java(start.packages, &[kind.package], class);
     command.args(["--broker-list", start.brokers, "--transactional-id", start.transactional_id]);
-    // It wants to be told a partition, also where its group says which.
+    // It requires a partition argument even when its group assigns the partitions.
     command.args(["--input-topic", kind.input, "--input-partition", "0", "--output-topic", kind.output]);
     command.args(["--consumer-group", kind.name, "--group-mode", "--use-group-metadata"]);
     command.args(["--transaction-size", "10", "--enable-random-aborts"]);

@@ -7,14 +7,14 @@ use super::*;
 use crate::block::BLOCK_BYTES;
 use crate::state::SegmentExtent;
 
-/// A batch's place, and all that an index looks at.
+/// A batch's position and the fields that an index uses.
 #[derive(Clone, Copy, Debug)]
 struct Placed {
     position: u64,
     header: BatchHeader,
 }
 
-/// Headers of batches of so many bytes, back to back, with a gap of offsets before each, and such timestamps.
+/// Builds headers of consecutive batches, each from its size, the offset gap before it, and its timestamp.
 fn placed(batches: impl IntoIterator<Item = (u32, i64, i64)>) -> Vec<Placed> {
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(TimestampMs(0), None, None, &[]);
@@ -54,7 +54,7 @@ fn sample() -> (Vec<Placed>, Index) {
     (batches, index)
 }
 
-/// Makes the CRC match again that a test has broken.
+/// Recomputes a CRC that a test has invalidated.
 fn seal(bytes: &mut [u8], entries: usize) {
     let crc = crc(&bytes[..HEADER_BYTES + entries * ENTRY_BYTES]);
     put(bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
@@ -103,7 +103,7 @@ fn an_index_says_whether_its_times_are_those_of_the_records() {
         assert!(!Index::has_times_of_records(&other), "byte {place}");
         assert!(Index::decode(&other).is_ok(), "it is an index all the same");
     }
-    // As versions wrote it that took times from headers.
+    // As written by older versions, which took timestamps from batch headers.
     bytes[end..].fill(0);
     assert!(!Index::has_times_of_records(&bytes));
     let decoded = Index::decode(&bytes).unwrap().0.without_times();
@@ -204,7 +204,7 @@ proptest! {
         let (index, decoded) = Index::decode(&built(&placed).index().encode(footer)).unwrap();
         prop_assert_eq!(decoded, footer);
         prop_assert!(index.entries().len() < ENTRIES_MAX);
-        // A read starts within this much of what it looks for.
+        // A read starts at most this far before its target.
         let apart = index.entries().windows(2).map(|pair| pair[1].position - pair[0].position).max();
         prop_assert!(apart.is_none_or(|apart| apart <= 8 * (INTERVAL_BYTES + 200_000)));
 

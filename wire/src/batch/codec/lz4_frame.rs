@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_linked_block_cannot_reach_before_its_frame() {
-        // No literals, then a match of 4 bytes at distance 1, where the frame has nothing yet.
+        // No literals, then a 4-byte match at distance 1, although the frame has no output yet.
         let mut frame = b"\x04\x22\x4d\x18\x40\x40\xc0".to_vec();
         frame.extend_from_slice(b"\x05\0\0\0\x00\x01\x00\x10z\0\0\0\0");
         let mut out = b"secret".to_vec();

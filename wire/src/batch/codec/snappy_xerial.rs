@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn a_block_that_claims_more_than_it_can_hold_allocates_nothing() {
-        // A length of 256 MiB in front of one literal.
+        // A declared length of 256 MiB, followed by one literal.
         let bytes = [0x80, 0x80, 0x80, 0x80, 0x01, 0x00, b'x'];
         let mut out = Vec::new();
         assert_eq!(

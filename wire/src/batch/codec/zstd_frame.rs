@@ -52,7 +52,7 @@ mod tests {
     use super::super::Codec;
     use crate::batch::BatchError;
 
-    /// As Java clients write: streamed, so that the frame does not say its size.
+    /// Compresses as Java clients do: streamed, so that the frame does not declare its size.
     fn streamed(input: &[u8], parameter: CParameter) -> Vec<u8> {
         let mut encoder = Encoder::new(Vec::new(), 3).expect("a context");
         encoder.set_parameter(parameter).expect("a valid parameter");

@@ -1,4 +1,4 @@
-//! The time of an append, stamped by a broker.
+//! Tests of the append time that a broker stamps on a batch.
 
 use proptest::prelude::*;
 

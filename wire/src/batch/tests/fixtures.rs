@@ -1,9 +1,9 @@
-//! Batches recorded from other implementations, of every codec, each with that project's own choice of encoder.
+//! Batches of every codec, recorded from other implementations, each with that project's own encoder.
 //!
-//! All hold the records below, as producer 4711, epoch 5, sequence 300:
+//! All hold the records below, with producer 4711, epoch 5 and sequence 300:
 //! - `fixtures/kafka-clients-4.3.1-*.batch`, by `MemoryRecordsBuilder` of Kafka's own client on OpenJDK 17;
-//! - `fixtures/kafka-python-3.0.12-*.batch`, by `DefaultRecordBatchBuilder` of kafka-python with zlib, python-snappy
-//!   0.7.3, lz4 4.4.5 and zstandard 0.25.
+//! - `fixtures/kafka-python-3.0.12-*.batch`, by `DefaultRecordBatchBuilder` of kafka-python with zlib, python-snappy 0.7.3, lz4 4.4.5 and
+//!   zstandard 0.25.
 
 use super::generated::{OwnedRecord, built, read};
 use crate::batch::{Codec, ProduceLimits, check_produced};

@@ -1,4 +1,4 @@
-//! Records as the model has them, and strategies that generate them.
+//! Model records, and the strategies that generate them.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -17,7 +17,7 @@ pub(super) struct OwnedRecord {
     pub(super) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// Every run tries the same `cases`.
+/// Returns a configuration with a fixed seed, so that every run tries the same `cases`.
 pub(in crate::batch) fn seeded(cases: u32) -> ProptestConfig {
     ProptestConfig {
         cases,
@@ -31,14 +31,14 @@ pub(super) fn codec() -> impl Strategy<Value = Codec> {
     proptest::sample::select(Codec::ALL.as_slice())
 }
 
-/// Records with any timestamps and any bytes, header keys that repeat among them. Boxed, or else every test would compile
-/// anew how they are made.
+/// Generates records with arbitrary timestamps and bytes, including repeated header keys. Boxed so that the generator is not compiled again
+/// for every test.
 pub(super) fn records() -> BoxedStrategy<Vec<OwnedRecord>> {
     let header_key = prop_oneof![Just(b"trace".to_vec()), Just(Vec::new()), Just(vec![0xff, 0xc0]), bytes(9)];
     vec(record(any::<i64>(), vec((header_key, nullable(20)), 0..5)), 1..40).boxed()
 }
 
-/// Records that every implementation can carry: timestamps of this era, header keys in UTF-8 and only once.
+/// Generates records that every implementation supports: present-day timestamps, and unique UTF-8 header keys.
 pub(super) fn tame_records() -> BoxedStrategy<Vec<OwnedRecord>> {
     let headers = proptest::collection::btree_map("[a-zé]{0,6}", nullable(20), 0..4)
         .prop_map(|map| map.into_iter().map(|(key, value)| (key.into_bytes(), value)).collect::<Vec<_>>());
@@ -61,7 +61,7 @@ fn bytes(bytes_max: usize) -> impl Strategy<Value = Vec<u8>> {
     vec(any::<u8>(), 0..=bytes_max)
 }
 
-/// Three records that hold every kind of field, as a batch of `codec`.
+/// Builds a `codec` batch of three records that cover every kind of field.
 pub(super) fn small_batch(codec: Codec) -> Bytes {
     finished(&small_records(), codec)
 }
@@ -107,7 +107,7 @@ pub(super) fn built(records: &[OwnedRecord], codec: Codec) -> BatchBuilder {
     builder
 }
 
-/// Everything a batch holds, with the offsets.
+/// Returns all records of a batch with their offsets.
 pub(super) fn read(batch: &[u8]) -> Result<Vec<(i64, OwnedRecord)>, BatchError> {
     const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
     let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?;

@@ -1,4 +1,5 @@
-//! Damaged, random and malicious bytes: an error or a value, never a panic, never memory that the bytes do not hold.
+//! Tests with damaged, random and malicious bytes: the result is an error or a value, never a panic or an allocation that the input does
+//! not justify.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -11,7 +12,7 @@ use crate::batch::{
 
 const LIMITS: ProduceLimits = ProduceLimits { batch_bytes_max: u32::MAX };
 
-/// Everything that looks at bytes from outside.
+/// Runs every function that parses untrusted bytes.
 fn look_at(bytes: &[u8]) {
     let _ = check_produced(bytes, LIMITS);
     for batch in Batches::new(bytes).flatten() {
@@ -22,7 +23,7 @@ fn look_at(bytes: &[u8]) {
     }
 }
 
-/// A batch whose records are `body`, with a sound header that says `records`.
+/// Wraps `body` in a batch with a valid header that declares `records` records.
 fn around(body: &[u8], records: u32, codec: Codec) -> Vec<u8> {
     let mut batch = small_batch(codec)[..HEADER_BYTES].to_vec();
     batch.extend_from_slice(body);
@@ -65,12 +66,12 @@ fn every_flipped_bit_behind_the_checksum_is_caught_and_before_it_none_passes_uns
                 flipped[place] ^= 1 << bit;
                 look_at(&flipped);
                 match (place, check(&flipped)) {
-                    // Base offset and leader epoch are the broker's to write.
+                    // The broker overwrites the base offset and the leader epoch.
                     (0..=7, Ok(header)) => assert_ne!(header.base_offset, sound.base_offset),
                     (12..=15, Ok(header)) => assert_ne!(header.leader_epoch, sound.leader_epoch),
                     (_, Ok(_)) => panic!("bit {bit} of byte {place} was not caught"),
                     (17.., Err(BatchError::Crc { .. })) => {}
-                    // Fields of the header that no value of theirs can mean.
+                    // Header fields with impossible values.
                     (23..=26, Err(BatchError::OffsetRange { .. })) => {}
                     (57..=60, Err(BatchError::RecordsNegative { .. })) => {}
                     (17.., Err(error)) => panic!("bit {bit} of byte {place}: {error}"),
@@ -124,7 +125,7 @@ fn the_number_of_records_must_be_right() {
 fn sound_records_come_before_the_error_and_nothing_after_it() {
     let batch = small_batch(Codec::None);
     let mut batch = around(&batch[HEADER_BYTES..], 3, Codec::None);
-    // The second record's length: the first takes 7 bytes and its own.
+    // The second record's length field: the first record takes 7 bytes plus its own length field.
     batch[HEADER_BYTES + 8] = 0x7f;
     let reader = RecordReader::new(&batch, 0).expect("a sound header");
     let mut records = reader.records();

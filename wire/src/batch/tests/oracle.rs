@@ -1,7 +1,7 @@
-//! Agreement with the `kafka-protocol` crate, in both directions.
+//! Tests agreement with the `kafka-protocol` crate, in both directions.
 //!
-//! Its codecs are not compiled in: records are compressed and decompressed here for it, so it judges the layout of
-//! batches and records; the codecs are judged by recorded batches and by their own tests.
+//! Its codecs are not compiled in. Records are compressed and decompressed for it here, so it checks only the layout of batches and
+//! records. The codecs are checked by recorded batches and by their own tests.
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::indexmap::IndexMap;

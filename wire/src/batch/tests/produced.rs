@@ -1,4 +1,4 @@
-//! What a broker takes from a producer.
+//! Tests of which batches a broker accepts from a producer.
 
 use super::generated::small_batch;
 use crate::batch::{
@@ -8,7 +8,7 @@ use crate::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence};
 
 const LIMITS: ProduceLimits = ProduceLimits { batch_bytes_max: 1_000 };
 
-/// A good batch with its header changed and its checksum made right again.
+/// Checks a valid batch after applying `change` to its header and recomputing its checksum.
 fn produced(change: impl FnOnce(&mut BatchHeader)) -> Result<BatchHeader, BatchError> {
     let mut batch = small_batch(Codec::None).to_vec();
     let mut header = check(&batch).expect("sound");

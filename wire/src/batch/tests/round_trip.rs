@@ -1,4 +1,4 @@
-//! What is built is what is read.
+//! Round-trip tests of building and reading batches.
 
 use core::cmp::Ordering;
 
@@ -58,7 +58,7 @@ fn compression_that_saves_nothing_is_left_out_where_that_is_asked_for() {
         let codec = check(&batch).unwrap().codec().unwrap();
         (codec, batch.len().cmp(&plain_bytes))
     };
-    // Every byte once: nothing repeats.
+    // Each byte value occurs once, so nothing repeats.
     let dense: Vec<u8> = (0..=255).collect();
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         assert_eq!(finished(codec, &dense, false), (codec, Ordering::Greater));
@@ -130,7 +130,7 @@ fn a_batch_that_compaction_emptied_reads_as_no_records() {
 fn records_taken_one_by_one_are_those_of_the_iterator() {
     for codec in Codec::ALL {
         let mut batch = small_batch(codec).to_vec();
-        // Three records where the header says four: the error comes the same way too.
+        // The header declares four records but there are three: both ways of reading return the same error.
         batch[60] = 4;
         let mut reader = RecordReader::new(&batch, 1_000).expect("a sound header");
         let all: Vec<_> = reader.clone().records().map(|record| format!("{record:?}")).collect();

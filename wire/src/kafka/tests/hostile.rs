@@ -1,4 +1,4 @@
-//! Requests that claim more than they are.
+//! Tests of requests that declare more data than they contain.
 
 use crate::kafka::metadata::MetadataRequest;
 use crate::kafka::produce::ProduceRequest;
@@ -26,7 +26,7 @@ fn null_stands_only_where_it_may() {
 
 #[test]
 fn a_request_has_so_many_elements_in_all_its_arrays() {
-    // Topics without a name: two bytes each.
+    // Topics with an empty name take two bytes each.
     let topics = |count: u32| [&count.to_be_bytes()[..], &vec![0; 2 * count as usize]].concat();
     let elements_max = 128 * 1024;
     assert!(MetadataRequest::decode(&topics(elements_max), 1).is_ok());
@@ -68,7 +68,7 @@ fn texts_that_are_not_utf_8_are_read_as_by_kafka() {
         let names = request.topics.iter().flatten().map(|topic| topic.name.unwrap());
         assert!(names.eq(["caf\u{fffd}", "tea", "\u{fffd}\u{fffd}"]));
     }
-    // More of them than a stack holds, if each took a frame of it.
+    // Enough strings to overflow the stack if each took a stack frame.
     let texts = [&100_000_u32.to_be_bytes()[..], &b"\0\x01\xff".repeat(100_000)].concat();
     let many = RepairedTexts::default();
     let request = MetadataRequest::decode_repaired(&texts, 1, &many).unwrap();

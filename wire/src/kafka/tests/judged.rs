@@ -1,4 +1,4 @@
-//! Every message and version, with random contents: our bytes are theirs, and so is what is read from them.
+//! Tests every message and version with random contents: both crates must encode the same bytes and decode the same values.
 
 use core::fmt::Debug;
 
@@ -17,22 +17,22 @@ const CASES: u32 = 24;
 const CORRELATION_ID: i32 = 0x0102_0304;
 const CLIENT_ID: &str = "einkauf-köln";
 
-/// A message that was read: what it prints, and what it is written as.
+/// A decoded message: its debug output and its re-encoded bytes.
 type Read = (String, Bytes);
 type ReadOurs<'judged> = &'judged dyn Fn(&[u8], i16) -> Result<Read, DecodeError>;
 
-/// A message of both crates.
+/// A message type as both crates implement it.
 struct Judged<'judged> {
     api: Api,
     is_request: bool,
-    /// The versions and the header's version that the other crate knows.
+    /// The versions and the header version according to the other crate.
     versions: VersionRange,
     header_version: fn(i16) -> i16,
-    /// Makes one of ours.
+    /// Generates a random message with this crate.
     make: &'judged dyn Fn(&mut Dice<'_>, i16) -> Encoded,
-    /// Reads a frame and writes it again.
+    /// Decodes a frame with this crate and encodes it again.
     ours: ReadOurs<'judged>,
-    /// Reads a body and writes it again.
+    /// Decodes a body with the other crate and encodes it again.
     theirs: fn(Bytes, i16) -> Read,
 }
 
@@ -44,7 +44,7 @@ fn theirs<T: Decodable + Encodable + Debug>(mut body: Bytes, version: i16) -> Re
     (format!("{message:?}"), written.freeze())
 }
 
-/// Not generic, so that it is compiled once.
+/// Compares all versions of a message. Not generic, so that it is compiled only once.
 fn judge(judged: &Judged<'_>) {
     let Judged { api, versions, .. } = *judged;
     assert_eq!(*api.versions().start(), versions.min, "{api}");
@@ -54,7 +54,7 @@ fn judge(judged: &Judged<'_>) {
             if version <= versions.max {
                 check_version(judged, version, &entropy, cut);
             } else {
-                // All others end at Kafka 4.1.
+                // All other APIs end at the versions of Kafka 4.1.
                 assert_eq!((api, version), (Api::ApiVersions, 5));
             }
         }
@@ -76,14 +76,14 @@ fn check_version(judged: &Judged<'_>, version: i16, entropy: &[u8], cut: Index) 
     let difference = Tree::parse(&our_print).difference(&Tree::parse(&their_print));
     assert_eq!(difference, None, "{api} version {version}");
 
-    // Nothing that ends early is a message.
+    // A truncated message must not decode.
     if !body.is_empty() {
         let end = header_bytes + cut.index(body.len());
         assert!((judged.ours)(&frame[..end], version).is_err(), "{api} version {version}: {end} bytes");
     }
 }
 
-/// What follows the header, which they read and write as we do.
+/// Checks that the other crate reads and writes the header as this one does, and returns the bytes after it.
 fn without_header(judged: &Judged<'_>, version: i16, frame: Bytes) -> Bytes {
     let mut body = frame.clone();
     let mut written = BytesMut::new();

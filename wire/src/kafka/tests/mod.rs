@@ -1,4 +1,4 @@
-//! Messages held against the crate `kafka-protocol`, which is generated from Kafka's own descriptions, and hostile ones.
+//! Tests of messages against the `kafka-protocol` crate, which is generated from Kafka's own schemas, and of hostile messages.
 
 mod hostile;
 mod judged;

@@ -1,21 +1,21 @@
-//! Messages with random contents, made of bytes that proptest chooses and makes fewer of when something fails.
+//! Generates messages with random contents from bytes that proptest chooses, and shrinks on failure.
 
 use std::borrow::Cow;
 
 use crate::ids::TopicId;
 use crate::kafka::{Elements, ErrorCode, Records};
 
-/// Texts are pieces of it: longer than 127 bytes, so that lengths of two bytes occur, and with letters of one to four bytes.
+/// Strings are slices of this text. It is longer than 127 bytes, so that two-byte lengths occur, and has characters of one to four bytes.
 const TEXT: &str = "orders.eu-1 Bestellungen für Köln, заказы, 注文, 𝄞 and then more of it, until all of this text is longer \
                     than a length of one byte can say, which it is about here.";
 
-/// Chooses by the bytes that it was given; once they are used up, everything is zero, empty or none.
+/// Makes choices from the given bytes. Once they are used up, every value is zero, empty or none.
 #[derive(Debug)]
 pub(in crate::kafka) struct Dice<'a> {
     bytes: &'a [u8],
 }
 
-/// What can be made at random.
+/// A type that can be generated at random.
 pub(in crate::kafka) trait Random<'a>: Sized {
     fn random(dice: &mut Dice<'a>) -> Self;
 }

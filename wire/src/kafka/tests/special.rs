@@ -1,4 +1,4 @@
-//! What no description of Kafka's messages says.
+//! Tests of behaviour that Kafka's message schemas do not specify.
 
 use bytes::Bytes;
 

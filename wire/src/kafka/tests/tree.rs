@@ -1,4 +1,4 @@
-//! What `{:?}` prints, as a tree: so that structures of two crates are compared field by field, by name.
+//! Parses `{:?}` output into a tree, so that the structures of two crates can be compared field by field, by name.
 
 use crate::kafka::ErrorCode;
 
@@ -9,7 +9,7 @@ pub(super) enum Tree {
     Structure(Vec<(String, Tree)>),
     /// Elements, or bytes.
     List(Vec<Tree>),
-    /// Anything else, texts in quotes.
+    /// Any other value; strings are in quotes.
     Leaf(String),
 }
 
@@ -21,11 +21,11 @@ impl Tree {
         tree
     }
 
-    /// The path to the first difference between our structure and theirs.
+    /// Returns the path to the first difference between this crate's structure and the other crate's.
     pub(super) fn difference(&self, theirs: &Self) -> Option<String> {
         match (self, theirs) {
             (Self::Structure(ours), Self::Structure(theirs)) => {
-                // One of the two may know later versions, and their fields.
+                // Either crate may know later versions and their fields.
                 let unknown = |fields: &[(String, Self)], others: &[(String, Self)]| {
                     fields
                         .iter()
@@ -51,7 +51,8 @@ impl Tree {
         }
     }
 
-    /// What a version lacks is none here and empty there; the bytes tell the two apart where it matters.
+    /// Returns whether the value is none or empty. A field that a version lacks is none in this crate and empty in the other; the byte
+    /// comparison distinguishes the two where it matters.
     fn is_nothing(&self) -> bool {
         match self {
             Self::Leaf(leaf) => leaf == "None" || leaf == "\"\"",
@@ -94,11 +95,11 @@ impl Parser<'_> {
             fields.retain(|(name, _)| name != "unknown_tagged_fields");
             return Tree::Structure(fields);
         }
-        // `Some(…)` and newtypes stand for what is in them.
+        // `Some(…)` and newtypes are replaced by their contents.
         if self.skip("(") {
             return self.until(")", Self::value).pop().expect("something is in it");
         }
-        // An id prints as a UUID here and as bytes there.
+        // An id prints as a UUID in one crate and as bytes in the other.
         if name.len() == 36 && name.matches('-').count() == 4 {
             let digits = name.replace('-', "");
             let bytes =

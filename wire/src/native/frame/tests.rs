@@ -1,4 +1,4 @@
-//! Frames and bodies under honest, damaged and hostile bytes.
+//! Tests of frames and bodies with valid, damaged and hostile bytes.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
@@ -12,16 +12,16 @@ use crate::native::leaders::*;
 use crate::native::messages::*;
 use crate::native::vouching::*;
 
-/// Whether bytes are read as a certain body.
+/// A predicate for whether bytes decode to a particular body.
 type IsReadFrom = dyn Fn(&[u8]) -> bool;
 
-/// A filled body apart from its type, so that what is tried with all of them is compiled once.
+/// A populated body with its type erased, so that the tests over all bodies are compiled only once.
 struct Sample {
-    /// It with [`PAYLOAD`] behind it.
+    /// The encoded body, followed by [`PAYLOAD`].
     frame: Vec<u8>,
-    /// Whether it is what these bytes are read as.
+    /// Returns whether the given bytes decode to this body.
     is_read_from: Box<IsReadFrom>,
-    /// Reads bytes as another one of its type, and writes what was read.
+    /// Decodes bytes as a body of the same type, and encodes the result.
     copy: fn(&[u8]) -> Result<Bytes, FrameError>,
 }
 
@@ -35,7 +35,7 @@ fn sample<T: Body + PartialEq + 'static>(body: T) -> Sample {
     }
 }
 
-/// One of every type.
+/// Returns one sample of every body type.
 fn samples() -> Vec<Sample> {
     vec![
         sample(HelloRequest {
@@ -340,7 +340,7 @@ fn random_bytes_are_never_a_frame() {
     for round in 0..20_000 {
         random.fill_bytes(&mut bytes);
         if round % 2 == 0 {
-            // Lets half of them past the magic and the flags.
+            // Give half of the inputs a valid magic and valid flags.
             bytes[..2].copy_from_slice(&MAGIC.to_le_bytes());
             bytes[4] &= FLAG_RESPONSE;
             bytes[5] = 0;
@@ -357,7 +357,7 @@ fn hostile_bodies_are_refused_or_read_but_never_panic() {
     let (mut random, mut refused) = (ChaCha8Rng::seed_from_u64(2), 0);
     for Sample { frame, copy, .. } in samples() {
         let honest = frame[HEADER_BYTES..frame.len() - PAYLOAD.len()].to_vec();
-        // What was read must be a value like any other.
+        // A successfully decoded body must behave like any other value.
         let mut try_body = |bytes: &[u8]| {
             if let Err(error) = copy(bytes) {
                 assert_eq!(error, FrameError::Malformed);

@@ -1,4 +1,4 @@
-//! A member beside a coordinator that says what the test wants.
+//! Tests of a member with a scripted coordinator.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ impl Desk {
         self.member.poll_task(self.now)
     }
 
-    /// Lets time pass as the member wants it, until it wants something else.
+    /// Advances time as the member requests, until it returns a task other than waiting.
     fn next(&mut self) -> Task {
         for _ in 0..1_000 {
             match self.poll() {
@@ -66,13 +66,13 @@ impl Desk {
         self.member.handle_heartbeat(self.now, Ok(GroupResponse { error }));
     }
 
-    /// Joins as the leader of itself, and is given two partitions.
+    /// Joins as the sole member and leader, and gets two partitions.
     fn join(&mut self) {
         self.share_out(counted(2));
         assert_eq!(self.next(), Task::Begin(vec![(partition(0), None), (partition(1), None)]));
     }
 
-    /// The same with the partitions that there are.
+    /// Joins as the sole member and leader, and assigns the partitions in `counted`.
     fn share_out(&mut self, counted: Counted) {
         let Task::Join(request) = self.next() else { panic!("it does not join") };
         let metadata = request.protocols[0].metadata.clone();
@@ -94,7 +94,7 @@ impl Desk {
         self.member.handle_synced(self.now, Ok(SyncGroupResponse { error: 0, assignment }));
     }
 
-    /// Reads some of them from 10 on, as committed.
+    /// Starts reading the given partitions at the committed offset 10.
     fn begin(&mut self, partitions: &[u32]) {
         let begun = partitions.iter().map(|&index| Begun {
             partition: partition(index),
@@ -110,7 +110,7 @@ impl Desk {
         self.begin(&[0, 1]);
     }
 
-    /// What it wants next besides looking whether its topics have grown.
+    /// Returns the member's next task, skipping checks for whether its topics have grown.
     fn next_but_count(&mut self) -> Task {
         loop {
             match self.next() {
@@ -120,7 +120,7 @@ impl Desk {
         }
     }
 
-    /// What it commits next, by partition.
+    /// Returns the member's next commit, and its offsets by partition.
     fn commit(&mut self) -> (CommitOffsetsRequest, Vec<(u32, i64)>) {
         let task = self.next();
         let Task::Commit(request) = task else { panic!("it wants {task:?}") };
@@ -234,7 +234,7 @@ fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
     let search = Task::Begin(vec![(partition(0), Some(Offset(10)))]);
     assert_eq!(desk.next(), search);
     desk.member.handle_begun(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
-    // As after a rebalance that brings nothing new.
+    // As after a rebalance that assigns nothing new.
     desk.begin(&[]);
     assert_eq!(desk.next(), search);
 }
@@ -296,7 +296,7 @@ fn a_rebalance_waits_for_the_program_and_commits_what_it_did() {
     assert!(!desk.member.handle_released(&[(partition(1), Offset(11))]));
     let (request, offsets) = desk.commit();
     assert_eq!(offsets, [(0, 12), (1, 11)]);
-    // The log is away for a moment.
+    // The coordinator's log is briefly unavailable.
     assert_eq!(desk.committed(&request, GroupErrorCode::Unavailable.number()), None);
     let (request, _) = desk.commit();
     desk.committed(&request, 0);
@@ -310,7 +310,7 @@ fn who_says_how_far_it_is_need_not_be_done_for_that_to_be_committed() {
     desk.member.give(desk.now, &partition(0), Offset(15));
     desk.hear(GroupErrorCode::Rebalancing.number());
     assert!(matches!(desk.poll(), Task::Wait(_)));
-    // The program waits for this, and cannot ask for more before.
+    // The application waits for this commit and cannot poll again until then.
     assert_eq!(desk.member.commit_upto(&partition(0), Offset(12)), Ok(()));
     let (request, offsets) = desk.commit();
     assert_eq!(offsets, [(0, 12)]);
@@ -326,7 +326,7 @@ fn who_gathers_records_before_it_commits_them_does_not_fail_at_a_rebalance() {
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(15));
     assert_eq!(desk.member.commit_upto(&partition(0), Offset(12)), Ok(()));
-    // It waits for more before it commits the rest.
+    // The application waits for more records before it commits the rest.
     desk.member.come_back();
     desk.hear(GroupErrorCode::Rebalancing.number());
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
@@ -338,7 +338,7 @@ fn who_gathers_records_before_it_commits_them_does_not_fail_at_a_rebalance() {
 fn what_is_committed_does_not_go_back_behind_what_others_have_done() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
-    // Done late, of records from before the partition was with others.
+    // A late commit for records from before the partition belonged to other members.
     assert!(desk.member.commit_upto(&partition(0), Offset(7)).is_err());
     desk.member.seek(partition(0), Offset(5));
     assert_eq!(desk.member.commit_upto(&partition(0), Offset(7)), Ok(()), "it is to be read again");
@@ -351,7 +351,7 @@ fn what_is_left_of_a_batch_is_not_given_out_once_its_partition_went_back() {
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     assert!(desk.member.may_deliver_remainder());
-    // The program has no record in hand for a while, and the group shares out anew.
+    // The application holds no record for a while, and the group rebalances.
     desk.member.commit();
     desk.hear(GroupErrorCode::Rebalancing.number());
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
@@ -439,7 +439,7 @@ fn a_leader_that_has_lost_a_topic_reads_the_next_one_of_that_name_within_a_secon
     desk.read();
     let began = desk.now;
     desk.member.miss_topic(began, &partition(0));
-    // The node that is asked hears of the end of the topic a little later.
+    // The queried node learns of the topic's deletion slightly later.
     for found in [counted(2), Counted::new()] {
         let Task::Count(_) = desk.next() else { panic!("it does not look") };
         desk.member.handle_counted(desk.now, Ok(found));
@@ -458,7 +458,7 @@ fn a_leader_that_has_lost_a_topic_reads_the_next_one_of_that_name_within_a_secon
     assert!(desk.now - created <= SECOND, "{:?}", desk.now - created);
     desk.member.handle_released(&[]);
 
-    // With all topics there it looks as seldom as ever.
+    // Once all topics exist, the member checks at the normal interval again.
     desk.read();
     let began = desk.now;
     let Task::Count(_) = desk.next() else { panic!("it does not look") };

@@ -1,4 +1,4 @@
-//! A coordinator of one group, as Kafka's classic protocol has it.
+//! A model coordinator for one group, following Kafka's classic protocol.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,7 +42,7 @@ impl Coordinator {
         self.state == State::Stable
     }
 
-    /// The answer to who joins without an id. Ids are in no order.
+    /// Returns the response to a join without a member id. Ids are not ordered.
     pub(super) fn welcome(&mut self) -> JoinGroupResponse {
         self.ids += 1;
         let member = format!("{:03}", self.ids * 37 % 101);
@@ -50,7 +50,7 @@ impl Coordinator {
         JoinGroupResponse { error: GroupErrorCode::MemberIdRequired.number(), member, ..Default::default() }
     }
 
-    /// Returns the id under which the answer is [polled](Self::poll_joined).
+    /// Handles a join, and returns the id under which the response is [polled](Self::poll_joined).
     pub(super) fn join(&mut self, now: Duration, request: JoinGroupRequest) -> String {
         let id = request.member.clone();
         let seat = self.seats.get(&id);
@@ -75,11 +75,11 @@ impl Coordinator {
         self.seats.get_mut(id).map_or(Some(unknown), |seat| seat.joined.take())
     }
 
-    /// Asked again until there is an answer.
+    /// Handles a sync request. The caller repeats it until there is a response.
     pub(super) fn sync(&mut self, now: Duration, request: &SyncGroupRequest) -> Option<SyncGroupResponse> {
         let error = self.heartbeat(now, &request.from);
         if error != 0 {
-            // A request that waits is refused when the next rebalance begins, not when that is over.
+            // A waiting request is refused when the next rebalance starts, not when it ends.
             let is_stale = error == GroupErrorCode::StaleGeneration.number();
             assert!(!is_stale, "a generation has begun without {:?}", request.from);
             return Some(SyncGroupResponse { error, assignment: Vec::new() });
@@ -112,7 +112,7 @@ impl Coordinator {
         }
     }
 
-    /// Ends sessions, and begins the next generation when all have joined it.
+    /// Expires sessions, and starts the next generation once all members have joined it.
     pub(super) fn turn(&mut self, now: Duration) {
         let is_silent = |seat: &Seat| {
             !seat.has_joined

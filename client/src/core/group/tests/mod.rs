@@ -1,4 +1,4 @@
-//! Whole groups of members that work on several records at once.
+//! Tests of whole groups whose members process several records concurrently.
 
 mod coordinator;
 mod world;
@@ -9,7 +9,7 @@ use self::world::{PARTITIONS, SECOND, World, partition, record};
 use super::{Standing, Uncommitted};
 use crate::error::ClientError;
 
-/// So many workers that have shared the partitions out.
+/// Creates a group of `workers` workers with all partitions assigned.
 fn group_of(workers: usize) -> World {
     let mut world = World::new(1);
     for _ in 0..workers {
@@ -20,7 +20,7 @@ fn group_of(workers: usize) -> World {
     world
 }
 
-/// One worker that has all partitions, and takes only what the test gives it.
+/// Creates one worker that owns all partitions and takes only the records that the test gives it.
 fn idle_worker() -> World {
     let mut world = World::new(1);
     world.start(false);
@@ -158,7 +158,7 @@ fn a_record_that_comes_back_is_given_out_again_and_no_commit_passes_it() {
     member.set_paused(partition(0), false);
     let (again, loan) = member.lend_again(world.now).unwrap();
     assert_eq!((again, member.lend_again(world.now)), (record(0, 1), None));
-    // A marker follows.
+    // A transaction marker follows.
     member.skip_among_loans(&partition(0), Offset(3)..Offset(4));
     world.done.insert((0, 3), 1);
     world.workers[0].jobs.push((loan, world.now));

@@ -1,4 +1,4 @@
-//! Workers of one group on a topic without end, in steps of time. Every record that one of them does is counted.
+//! Simulates the workers of one group on an endless topic, in time steps, and counts every record processed.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use crate::core::group::{Aside, Begun, LeaveError, Loan, Member, Partition, Stan
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const PARTITIONS: u32 = 6;
 const STEP: Duration = Duration::from_millis(50);
-/// Records that a worker has in hand.
+/// Number of records that a worker processes concurrently.
 const TASKS: usize = 4;
 
 pub(super) fn partition(index: u32) -> Partition {
@@ -35,13 +35,13 @@ enum Parked {
 pub(super) struct Worker {
     pub(super) member: Member,
     parked: Option<Parked>,
-    /// The next record of each partition that it fetches.
+    /// The next offset of each partition that the worker fetches.
     positions: BTreeMap<u32, i64>,
-    /// With when they are done.
+    /// The records in progress, with their completion times.
     pub(super) jobs: Vec<(Loan, Duration)>,
-    /// It takes records by itself.
+    /// Whether the worker takes records automatically.
     pub(super) takes: bool,
-    /// Nothing that it says is answered.
+    /// Whether the worker's requests get no response.
     pub(super) is_cut_off: bool,
     pub(super) done: usize,
     pub(super) given_back: Vec<u32>,
@@ -52,7 +52,7 @@ pub(super) struct World {
     pub(super) dice: Jitter,
     pub(super) coordinator: Coordinator,
     pub(super) workers: Vec<Worker>,
-    /// How often each was done.
+    /// How often each record was processed.
     pub(super) done: BTreeMap<(u32, i64), u32>,
 }
 
@@ -89,7 +89,7 @@ impl World {
         while self.now < end {
             self.now += STEP;
             for worker in &mut self.workers {
-                // Not all are equally quick to hear and to ask.
+                // Workers differ in how quickly they handle responses and send requests.
                 if !self.dice.next().is_multiple_of(4) {
                     worker.attend(self.now, &mut self.coordinator);
                 }
@@ -111,7 +111,7 @@ impl World {
         self.workers[worker].member.conclude(false)
     }
 
-    /// How many partitions those have that have not ended, the least first.
+    /// Returns the partition counts of the running members, in ascending order.
     pub(super) fn shares(&self) -> Vec<usize> {
         let members = self.workers.iter().map(|worker| &worker.member).filter(|member| !member.is_over());
         let mut shares: Vec<usize> = members.map(|member| member.partitions().len()).collect();
@@ -123,7 +123,7 @@ impl World {
         self.done.values().filter(|&&times| times > 1).count()
     }
 
-    /// No commit passes a record that is not done.
+    /// Checks that no commit passes an unprocessed record.
     fn check(&self) {
         for (&index, &next) in &self.coordinator.committed {
             let undone = ((next - 20).max(0)..next).find(|&offset| !self.done.contains_key(&(index, offset)));
@@ -133,7 +133,7 @@ impl World {
 }
 
 impl Worker {
-    /// Takes the next record of a partition, for so long.
+    /// Takes the next record of a partition, which needs `takes` to process.
     pub(super) fn take(&mut self, now: Duration, index: u32, takes: Duration) {
         let next = self.positions.get_mut(&index).unwrap();
         let loan = self.member.lend(now, &record(index, *next), Offset(*next + 1));
@@ -154,7 +154,7 @@ impl Worker {
         }
     }
 
-    /// One thing of what the driver does.
+    /// Performs one step of the driver's work.
     fn attend(&mut self, now: Duration, coordinator: &mut Coordinator) {
         match self.parked.take() {
             Some(parked) => self.wait(now, parked, coordinator),

@@ -24,7 +24,7 @@ fn batches(result: Result<ReadResult, ReadError>) -> Bytes {
     batches
 }
 
-/// Two fetches in a row, so that the next piece is being read ahead; where the next fetch begins.
+/// Fetches twice in a row, so that the next chunk is being read ahead. Returns the offset of the next fetch.
 fn read_twice(disk: &mut Disk, sample: &Sample, bytes_max: usize) -> i64 {
     let mut offset = sample.extent.base.0;
     for _ in 0..2 {
@@ -64,7 +64,7 @@ fn who_is_in_no_hurry_asks_the_disk_for_little_at_a_time() {
         while offset < 499 {
             disk.start(ReadRequest { read_chunk_bytes_max, ..sample.fetch(offset, 4_000) });
             let done = loop {
-                // The first fetch looks for its place, which takes more.
+                // The first fetch has to locate its position, which reads more.
                 let is_read = |(_, operation): &(ReadToken, FileOperation)| match operation {
                     FileOperation::Read { length, .. } if offset > 0 => *length as usize,
                     _ => 0,
@@ -221,13 +221,13 @@ fn an_index_file_written_late_spares_the_scans_from_then_on() {
 
 #[test]
 fn an_index_file_leads_past_damage_that_a_scan_has_met() {
-    // Small enough to be read without an index file otherwise.
+    // The segment is small enough that it would otherwise be read without an index file.
     let sample = Sample::uniform(200, 1_000);
     let mut index = IndexBuilder::new();
     (0..200).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
     let SegmentExtent { bytes: segment_bytes, end, max_timestamp, .. } = sample.extent;
     let footer = IndexFooter { segment_bytes, end, max_timestamp, segment_crc: 0 };
-    // Where its length is damaged, nobody can tell where the batch ends; else its neighbours are not hidden.
+    // With a damaged length, the end of the batch is unknown. Other damage does not hide the neighbouring batches.
     for (damaged_byte, hidden) in [(11, [20, 30]), (100, [20, 20])] {
         let mut disk = disk(&[&sample], |_| {});
         let index_file = index_file_name(sample.partition, sample.extent.base);
@@ -250,7 +250,7 @@ fn an_index_file_leads_past_damage_that_a_scan_has_met() {
 
 #[test]
 fn damage_hides_no_more_than_its_own_batches() {
-    // Pieces end within batches, too.
+    // Chunks may also end inside a batch.
     for read_bytes in [4096, 1 << 20] {
         let sample = Sample::uniform(200, 1_000);
         let mut disk = disk(&[&sample], |config| config.read_bytes = read_bytes);
@@ -319,7 +319,7 @@ fn a_scan_is_made_once_and_not_at_all_where_a_settle_job_left_its_index() {
 fn a_forgotten_segment_ends_its_reads_and_is_closed_when_the_last_has_ended() {
     let (sample, other) = (Sample::uniform(100, 1_000), Sample::new(0, 500, &[(1, 10, 0)]));
     let mut disk = disk(&[&sample, &other], |config| config.reads_in_flight_max = 3);
-    // Two are being read, one is queued behind a read of another segment.
+    // Two reads are in flight, and one is queued behind a read of another segment.
     disk.start(sample.fetch(0, 1));
     disk.start(sample.fetch(20, 1));
     disk.complete(0);

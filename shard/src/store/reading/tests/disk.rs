@@ -1,4 +1,4 @@
-//! Files in memory that carry out what reading asks for, completing it in an order of the test's choosing.
+//! In-memory files that execute the reader's operations and complete them in an order that the test chooses.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use super::super::*;
 use crate::effect::{Effect, FileId, FileOperation, OpenMode};
 use crate::store::token::StoreToken;
 
-/// What the operating system says of a missing file.
+/// The operating system's error for a missing file.
 pub(super) const MISSING: FileError = FileError::Failed(2);
 
-/// Reading, its files, and all that is under way between them.
+/// The reading logic, its files, and the operations in flight between them.
 #[derive(Debug)]
 pub(super) struct Disk {
     pub(super) reading: Reading,
     pub(super) files: BTreeMap<String, Vec<u8>>,
     pub(super) open: BTreeMap<FileId, String>,
     pub(super) pending: Vec<(ReadToken, FileOperation)>,
-    /// Bytes of all reads.
+    /// Total bytes read.
     pub(super) read_bytes: usize,
     pub(super) opens: usize,
     random: ChaCha8Rng,
@@ -56,7 +56,7 @@ impl Disk {
         self.random.next_u64() as usize % bound
     }
 
-    /// Ends any one operation. False if there is none.
+    /// Completes a random operation. Returns false if there is none.
     pub(super) fn complete_one(&mut self) -> bool {
         if self.pending.is_empty() {
             return false;
@@ -66,20 +66,20 @@ impl Disk {
         true
     }
 
-    /// Ends the operation in this place.
+    /// Completes the operation at index `place`.
     pub(super) fn complete(&mut self, place: usize) {
         let (token, operation) = self.pending.remove(place);
         let result = self.carried_out(operation);
         self.end(token, result);
     }
 
-    /// Ends the operation in this place as the device fails.
+    /// Fails the operation at index `place` with a device error.
     pub(super) fn fail(&mut self, place: usize, error: FileError) {
         let (token, _) = self.pending.remove(place);
         self.end(token, Err(error));
     }
 
-    /// Ends everything; what came of a single read.
+    /// Completes all operations and returns the result of the single read.
     pub(super) fn result(&mut self) -> Result<ReadResult, ReadError> {
         while self.complete_one() {}
         let done = self.reading.poll_done().expect("every read ends");

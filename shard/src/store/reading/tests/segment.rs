@@ -1,4 +1,4 @@
-//! Segments for tests, and what a reader ought to find in them.
+//! Test segments, and what a reader should find in them.
 
 use bytes::Bytes;
 use ringmain_wal::block::round_up;
@@ -17,11 +17,11 @@ pub(super) struct Sample {
     pub(super) batches: Vec<Bytes>,
 }
 
-/// Of a batch: records, bytes of each one's value, and the timestamp of the first.
+/// The shape of a batch: record count, bytes per value, and the first timestamp.
 pub(super) type Shape = (u32, usize, i64);
 
 impl Sample {
-    /// The segment of partition `index` that begins at `base`, with batches of these shapes.
+    /// Builds the segment of partition `index` that starts at `base`, with batches of these shapes.
     pub(super) fn new(index: u32, base: i64, shapes: &[Shape]) -> Self {
         let mut next = Offset(base);
         let mut batches = Vec::new();
@@ -60,14 +60,14 @@ impl Sample {
         SegmentId { partition: self.partition, name: self.extent.name() }.path()
     }
 
-    /// Its file: the batches and zeroes up to the block.
+    /// Returns the file contents: the batches, padded with zeroes to a block boundary.
     pub(super) fn file(&self) -> Vec<u8> {
         let mut file = self.batches.concat();
         file.resize(round_up(file.len()), 0);
         file
     }
 
-    /// Where batch `place` begins in the file.
+    /// Returns the file position of batch `place`.
     pub(super) fn position(&self, place: usize) -> usize {
         self.batches[..place].iter().map(Bytes::len).sum()
     }
@@ -76,7 +76,7 @@ impl Sample {
         BatchHeader::parse(&self.batches[place]).unwrap()
     }
 
-    /// The same file, cut where batch `place` begins.
+    /// Returns a copy of the segment, truncated at the start of batch `place`.
     pub(super) fn cut_before(&self, place: usize) -> Self {
         let mut cut = self.clone();
         cut.extent.end = self.header(place).base_offset;
@@ -94,7 +94,7 @@ impl Sample {
         self.request(Purpose::Fetch { offset: Offset(offset), bytes_max })
     }
 
-    /// Whether `served` may answer a fetch: the right batches, not too many.
+    /// Returns whether `served` is a valid fetch response: the right batches, and not too many.
     pub(super) fn is_fetched(&self, offset: Offset, bytes_max: usize, served: &[u8]) -> bool {
         let first = self.batches.iter().position(|batch| next_offset(batch) > offset);
         let Some(first) = first else { return served.is_empty() };
@@ -109,7 +109,7 @@ impl Sample {
             && (served.len() <= bytes_max || served.len() == self.batches[first].len())
     }
 
-    /// The first record at or after a time.
+    /// Returns the first record at or after a timestamp.
     pub(super) fn find_time(
         &self,
         timestamp: TimestampMs,
@@ -125,14 +125,14 @@ impl Sample {
         records.filter(|found| found.0 >= log_start && found.1 >= timestamp).min()
     }
 
-    /// The batch that holds an offset, or the first behind it.
+    /// Finds the batch that contains `offset`, or the first one after it.
     pub(super) fn find_batch(&self, offset: Offset) -> Option<Offset> {
         let batch = self.batches.iter().find(|batch| next_offset(batch) > offset)?;
         Some(BatchHeader::parse(batch).unwrap().base_offset)
     }
 }
 
-/// The offset behind the last of some batches.
+/// Returns the offset after the last of `batches`.
 pub(super) fn next_offset(batches: &[u8]) -> Offset {
     let last = ringmain_wire::batch::Batches::new(batches).last().unwrap();
     last.unwrap().0.next_offset()

@@ -1,4 +1,4 @@
-//! What a majority has to have before it counts as committed, before it may go, and before it is gone for good.
+//! Tests of what a majority must have before records count as committed, may be removed, and are permanently deleted.
 
 use ringmain_wal::group::Sequence;
 
@@ -7,7 +7,7 @@ use crate::replica::message::Body;
 use crate::replica::position::Position;
 use crate::store::pending::PendingKind;
 
-/// All that the log of a node has to write gets to its disk.
+/// Writes all pending log data of a node to its disk.
 fn flush(cluster: &mut Cluster, node: usize) {
     for _ in 0..50 {
         cluster.step(node);
@@ -23,7 +23,7 @@ fn records_of_an_earlier_epoch_are_committed_together_with_the_start_of_the_next
     let committed = |cluster: &Cluster| cluster.members[0].store.partition(ID).unwrap().high_watermark();
     cluster.produce(0);
     flush(&mut cluster, 0);
-    // Nobody else gets the record before its leader is elected again, because it stood still.
+    // No other replica gets the record before its leader is re-elected after a pause.
     cluster.under_way.clear();
     cluster.now.mono = cluster.now.mono + Duration::from_millis(600);
     (0..NODES).for_each(|node| cluster.turn(node));
@@ -38,7 +38,7 @@ fn records_of_an_earlier_epoch_are_committed_together_with_the_start_of_the_next
         }
     }
     assert!(takes_records(&cluster));
-    // Its disk does nothing from now on, and it hears one of the others only.
+    // The leader's disk stalls from now on, and it receives messages from only one of the others.
     cluster.cut.insert((2, 0));
     for _ in 0..200 {
         cluster.step(1);
@@ -46,7 +46,7 @@ fn records_of_an_earlier_epoch_are_committed_together_with_the_start_of_the_next
     }
     let end = Position { epoch: cluster.members[0].replicas.epoch(ID).unwrap(), offset: Offset(1) };
     assert_eq!(cluster.members[1].store.partition(ID).unwrap().durable(), end);
-    // Without power it would forget the new epoch. It could vote for a copy that has led in between and lacks the record.
+    // After a power loss the leader would forget the new epoch, and could vote for a replica that has led in between and lacks the record.
     assert_eq!(committed(&cluster), Offset(0));
     flush(&mut cluster, 0);
     assert_eq!(committed(&cluster), Offset(1));
@@ -66,7 +66,7 @@ fn nothing_is_let_go_that_no_majority_has() {
     flush(&mut cluster, 0);
     let leader = &mut cluster.members[0].store;
     assert_eq!(leader.partition(ID).unwrap().end(), Offset(2));
-    // The next leader may have another record there.
+    // The next leader may have a different record at that offset.
     assert_eq!(leader.move_log_start(ID, Offset(2), None), Err(Reason::OffsetOutOfRange));
     assert_eq!(leader.move_log_start(ID, Offset(1), None), Ok(()));
     cluster.turn(0);
@@ -74,7 +74,7 @@ fn nothing_is_let_go_that_no_majority_has() {
     cluster.check_acknowledged();
 }
 
-/// Three copies with one record, which is then deleted where they are led.
+/// Creates three replicas with one record, and then deletes it on the leader.
 fn delete_on_leader(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, NODES);
     cluster.heal();
@@ -103,7 +103,7 @@ fn log_start(cluster: &Cluster, node: usize) -> Offset {
 fn who_deletes_records_is_told_so_when_no_later_leader_can_bring_them_back() {
     let mut cluster = delete_on_leader(58);
     assert_eq!(cluster.deleted_upto, Offset(0), "the others have the record");
-    // One of them does not hear of it.
+    // One follower does not receive the deletion.
     cluster.under_way.retain(|(_, to, _)| *to != 2);
     cluster.cut.insert((0, 2));
     pass(&mut cluster, 40);
@@ -129,7 +129,7 @@ fn who_repeats_a_deletion_at_the_next_leader_does_not_make_it_stand_again() {
 #[test]
 fn a_copy_deletes_records_before_it_takes_what_its_leader_appended_behind_that() {
     let mut cluster = delete_on_leader(59);
-    // The others hear of it only with the next record.
+    // The followers learn of the deletion only with the next record.
     flush(&mut cluster, 1);
     cluster.under_way.clear();
     cluster.produce(0);
@@ -154,7 +154,7 @@ fn who_deletes_records_does_not_wait_for_ever_for_a_majority() {
     let mut cluster = delete_on_leader(60);
     cluster.produce(0);
     for _ in 0..110 {
-        // The others are there and answer nothing.
+        // The followers are connected but do not respond.
         flush(&mut cluster, 0);
         cluster.under_way.clear();
         cluster.pass(100);

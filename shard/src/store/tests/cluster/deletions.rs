@@ -1,8 +1,8 @@
-//! Copies that begin anew while the others have forgotten what was deleted, or are about to.
+//! Tests of replicas that are reset while the others have removed tombstones, or are about to.
 
 use super::*;
 
-/// What the log of a node says that it may have forgotten.
+/// Returns the offset below which, according to a node's log, tombstones may have been removed.
 fn forgotten_upto(cluster: &Cluster, node: usize) -> Offset {
     cluster.members[node].store.partition(ID).unwrap().forgotten_upto()
 }
@@ -13,15 +13,15 @@ fn a_copy_that_may_never_hear_of_a_deletion_begins_anew() {
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));
     cluster.heal();
-    // The third copy has been filled that far when its leader is followed by another one.
+    // The third replica has caught up this far when the leader changes.
     cluster.members[2].is_cut_off = true;
     for _ in 0..3 {
         cluster.produce(0);
-        // One by one: a copy that hears of a batch before the one in front of it is asked again only after a second, and until it has
-        // all of them it cannot lead.
+        // Send the batches one by one: a replica that receives a batch before its predecessor is probed again only after a second, and it
+        // cannot lead until it has all of them.
         cluster.settle();
     }
-    // That one has compacted: what the record at offset 4 deleted is gone, and so is that record.
+    // The next leader has compacted: the tombstone at offset 4 is gone, and so is the record that it deleted.
     cluster.members[1].store.note_forgotten(ID, Offset(5)).unwrap();
     cluster.leave(0);
     cluster.settle();

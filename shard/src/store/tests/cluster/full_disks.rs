@@ -1,8 +1,8 @@
-//! Disks without room under leaders and followers.
+//! Tests of full disks on leaders and followers.
 
 use super::*;
 
-/// The first node leads, and appends until the disk of this one has no room for more.
+/// Appends on the first node, which is the leader, until the disk of `node` is full.
 fn fill_disk(cluster: &mut Cluster, node: usize) {
     assert!(cluster.members[0].replicas.leads(ID));
     cluster.members[node].disk.bytes_max = 0;
@@ -72,7 +72,7 @@ fn a_copy_leads_whose_disk_was_full_a_while_ago() {
 
 #[test]
 fn nobody_else_leads_where_copies_with_room_are_no_majority() {
-    // The leader comes last: it takes no records for the others then.
+    // Fill the leader's disk last, because afterwards it accepts no records to fill the others with.
     for full in [&[1, 0][..], &[1, 2, 0]] {
         let mut cluster = Cluster::new(51, NODES);
         cluster.heal();

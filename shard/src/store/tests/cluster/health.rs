@@ -1,9 +1,9 @@
-//! When it is said that another node may be stopped.
+//! Tests of when the health report says that another node can safely be stopped.
 
 use super::*;
 use crate::replica::status::{NodeBehind, WhyBehind};
 
-/// Partitions that the first node, which leads, and the third one, which follows, report.
+/// Returns the partition counts reported by the first node (the leader) and the third (a follower).
 fn reported(cluster: &Cluster) -> [u64; 2] {
     let [leader, follower] = [0, 2].map(|node: usize| &cluster.members[node]);
     [
@@ -19,7 +19,7 @@ fn pass(cluster: &mut Cluster, times: usize) {
     }
 }
 
-/// Three nodes that have been up for some seconds, with some records.
+/// Creates three nodes that have been up for a few seconds and hold some records.
 fn quiet(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, NODES);
     cluster.heal();
@@ -44,7 +44,7 @@ fn what_a_process_said_counts_for_nothing_when_the_next_one_is_there() {
 fn a_lost_answer_is_asked_for_again() {
     let mut cluster = quiet(62);
     cluster.crash(2, false);
-    // It hears its leader before it has a connection to that one.
+    // The follower receives from its leader before it has its own connection to the leader.
     cluster.cut.insert((2, 0));
     for _ in 0..3 {
         cluster.settle();

@@ -1,4 +1,4 @@
-//! Who leads, when that is not decided by a crash, and whom producers wait for.
+//! Tests of leadership changes not caused by a crash, and of which replicas producers wait for.
 
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence};
 
@@ -22,7 +22,7 @@ fn a_node_that_leaves_hands_its_leadership_over_before_it_goes() {
     let leads = |node: usize| cluster.members[node].replicas.leads(ID);
     assert!(leads(1) || leads(2), "whoever had everything first leads");
     assert_eq!(cluster.sent.values().flatten().count(), 2, "what was taken is answered");
-    // Whoever else is about to stop does not take it either.
+    // Another node that is about to stop does not take over the leadership either.
     cluster.leave(2);
     cluster.leave(1);
     cluster.settle();
@@ -54,7 +54,7 @@ fn a_leader_whose_log_hangs_lets_others_lead_and_follows_them_later() {
     cluster.produce(0);
     let (mut elected_after, began) = (None, cluster.now.mono);
     for _ in 0..200 {
-        // Its disk does nothing, while everybody hears everybody.
+        // The leader's disk stalls, while the network works.
         for node in 1..NODES {
             cluster.step(node);
             cluster.deliver(false);
@@ -76,7 +76,7 @@ fn a_leader_whose_log_hangs_lets_others_lead_and_follows_them_later() {
     cluster.check_acknowledged();
 }
 
-/// The host of all nodes stands still for so many milliseconds.
+/// Pauses the host of all nodes for `milliseconds`.
 fn stand_still(cluster: &mut Cluster, milliseconds: u64) {
     cluster.now.mono = cluster.now.mono + Duration::from_millis(milliseconds);
     (0..NODES).for_each(|node| cluster.turn(node));
@@ -104,7 +104,7 @@ fn who_stood_still_acts_as_no_leader_before_the_others_have_agreed() {
     let acts = |cluster: &Cluster| cluster.members[0].store.partition(ID).unwrap().is_leading();
     assert!(acts(&cluster));
     cluster.now.mono = cluster.now.mono + Duration::from_millis(600);
-    // What clients have sent meanwhile is dealt with before its turn ends.
+    // Client requests that arrived during the pause are handled before the iteration ends.
     let (now, leader) = (cluster.now.mono, &mut cluster.members[0]);
     leader.replicas.handle_time(now, &mut leader.store);
     assert!(!acts(&cluster), "another one may lead by now");
@@ -133,7 +133,7 @@ fn a_leader_that_stood_still_and_cannot_write_since_lets_others_lead() {
     stand_still(&mut cluster, 600);
     let leads = |cluster: &Cluster| cluster.members[1..].iter().any(|member| member.replicas.leads(ID));
     for _ in 0..500 {
-        // Its disk does nothing, while everybody hears everybody.
+        // The leader's disk stalls, while the network works.
         for node in 1..NODES {
             cluster.step(node);
             cluster.deliver(false);
@@ -238,7 +238,7 @@ fn who_waits_for_the_leader_alone_waits_for_its_disk_and_nobody_else() {
         Offset(0),
         "nor is it shown"
     );
-    // What the disk does not have yet when it steps down, nobody here will learn of.
+    // This node never learns the outcome of records that are not on its disk when it steps down.
     cluster.produce_until(0, Until::Stable);
     (0..8).for_each(|_| cluster.pass(100));
     assert_eq!(cluster.failed, [(1, Reason::NotLeader), (2, Reason::NotLeader)]);
@@ -250,7 +250,7 @@ fn a_leader_that_is_cut_off_while_its_voters_change_is_told_of_no_more() {
     cluster.heal();
     assert_eq!(cluster.members[0].told, Some(NodeId(0)));
     (1..NODES).for_each(|node| cluster.members[node].is_cut_off = true);
-    // As if a disk had been replaced just now.
+    // As if a disk had just been replaced.
     cluster.members[2].copy.copy += 1;
     let (now, wanted) = (cluster.now.mono, cluster.wanted());
     let leader = &mut cluster.members[0];
@@ -270,7 +270,7 @@ fn a_copy_that_was_silent_or_had_no_room_on_its_connection_gets_what_came_meanwh
         cluster.heal();
         let there = |cluster: &Cluster| cluster.members[2].store.partition(ID).unwrap().high_watermark();
         let (now, leader) = (cluster.now.mono, &mut cluster.members[0]);
-        // It goes on hearing its leader, so it asks for nothing.
+        // The replica keeps receiving from its leader, so it requests nothing.
         if is_silent {
             leader.replicas.handle_lost(now, peer(2), &mut leader.store);
         } else {
@@ -367,7 +367,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
     assert_eq!(send(&mut cluster, 0), lacks_replicas);
     want_in_sync(&mut cluster, 0, 2);
     assert!(has_response(send(&mut cluster, 0)), "no more are wanted now");
-    // The next leader has heard that it is committed, and does not know on how many copies.
+    // The next leader knows that the batch is committed, but not how many replicas have it.
     cluster.pass(100);
     cluster.settle();
     cluster.leave(0);
@@ -436,7 +436,7 @@ fn copies_that_had_everything_for_long_are_in_sync_when_the_next_records_come() 
     let header = BatchHeader::parse(&batch).unwrap();
     let leader = &mut cluster.members[0];
     assert_eq!(leader.store.produce(ID, &header, &batch, None, None), ProduceOutcome::Waiting);
-    // Before anything is sent to them.
+    // Checked before anything is sent to the followers.
     assert_eq!(leader.replicas.in_sync(cluster.now.mono, ID, &leader.store), NODES);
 }
 
@@ -460,7 +460,7 @@ fn a_copy_that_is_back_is_not_in_sync_before_it_has_what_came_meanwhile() {
     cluster.produce(0);
     pass(&mut cluster, 80);
     cluster.members[2].is_cut_off = false;
-    // It is heard again, and sent what it lacks.
+    // The replica is in contact again, and is sent the records it lacks.
     cluster.pass(100);
     assert!(cluster.members[0].replicas.is_heard(NodeId(2)));
     assert_eq!(in_sync(&cluster), 2);
@@ -468,7 +468,7 @@ fn a_copy_that_is_back_is_not_in_sync_before_it_has_what_came_meanwhile() {
     assert_eq!(in_sync(&cluster), 3);
 }
 
-/// The first node leads, and stands again because its voters are to change, as if a disk had been replaced just now.
+/// Makes the first node, the leader, start an election to change its voters, as if a disk had just been replaced.
 fn stand_for_other_voters(cluster: &mut Cluster) {
     cluster.members[2].copy.copy += 1;
     let (now, wanted) = (cluster.now.mono, cluster.wanted());
@@ -478,7 +478,7 @@ fn stand_for_other_voters(cluster: &mut Cluster) {
     assert!(!cluster.members[0].replicas.leads(ID), "it stands again");
 }
 
-/// The first node hears this from a voter, which knows the epoch so many behind its own.
+/// Delivers a message to the first node from `voter`, whose epoch differs from the node's own by `epochs`.
 fn hear(cluster: &mut Cluster, voter: usize, epochs: i32, body: Body) {
     let leader = &mut cluster.members[0];
     let epoch = LeaderEpoch(leader.replicas.epoch(ID).unwrap().get() + epochs);

@@ -1,10 +1,10 @@
-//! Links that carry messages one way only, or slowly.
+//! Tests of links that are slow or carry messages in one direction only.
 
 use super::*;
 use crate::replica::message::{Body, Entry};
 use crate::replica::position::Position;
 
-/// The first node leads and has records that no other has, when these ways are cut. Another one has to lead in its place.
+/// Cuts the directed links `ways` while the first node leads and has unreplicated records. Checks that another node takes over in time.
 fn is_followed_in_time(ways: [(usize, usize); 2]) {
     let mut cluster = Cluster::new(42, NODES);
     cluster.heal();
@@ -54,7 +54,7 @@ fn a_copy_that_starts_within_a_batch_gets_what_follows_although_its_answers_were
     cluster.settle();
     let copy = cluster.members[2].store.partition(ID).unwrap();
     assert_eq!((copy.log_start(), copy.end()), (Offset(1), Offset(3)));
-    // Its leader begins where it knows this copy to be, which is before that batch.
+    // The leader resumes from this replica's last known position, which is before that batch.
     cluster.heal();
     cluster.produce(0);
     cluster.heal();
@@ -79,7 +79,7 @@ fn a_copy_that_passed_over_what_its_leader_said_gets_it_as_soon_as_it_asks() {
     assert_eq!(end(&cluster), Offset(1));
 }
 
-/// How often batches are on their way to a node.
+/// Returns how many messages with batches are in flight to `node`.
 fn batches_under_way(cluster: &Cluster, node: usize) -> usize {
     let to_it = cluster.under_way.iter().filter(|(_, to, _)| *to == node);
     let batches = to_it.map(|(_, _, message)| match &message.body {
@@ -105,7 +105,7 @@ fn what_is_long_on_its_way_is_sent_again_only_to_who_lacks_it() {
         cluster.pass(100);
     }
     assert_eq!(batches_under_way(&cluster, 1), 1);
-    // Its heartbeats are late too, so the other node looks for a leader.
+    // The leader's heartbeats are delayed too, so the other node starts a pre-vote.
     let epoch = LeaderEpoch(cluster.members[0].replicas.epoch(ID).unwrap().get() + 1);
     let body = Body::RequestVote { position: Position::default(), is_real: false };
     let message = Message { partition: ID, epoch, from: cluster.members[1].copy, body };

@@ -1,11 +1,11 @@
-//! What becomes of a partition when most of its disks are lost.
+//! Tests of a partition that has lost the majority of its disks.
 
 use ringmain_wal::state::Vote;
 
 use super::*;
 use crate::replica::message::Body;
 
-/// Time passes, and nobody can lead.
+/// Advances time and checks that no replica becomes leader.
 #[track_caller]
 fn pass_in_vain(cluster: &mut Cluster) {
     for _ in 0..30 {
@@ -16,7 +16,7 @@ fn pass_in_vain(cluster: &mut Cluster) {
     assert!(leader.is_none(), "no majority is left: {:?}", leader.map(|leader| &leader.replicas));
 }
 
-/// The disks that the other nodes had at first are given up.
+/// Declares the original disks of all nodes except `last` as lost.
 fn give_up_others(cluster: &mut Cluster, last: usize) {
     let others = (0..NODES).filter(|&node| node != last);
     let lost = others.map(|node| ReplicaId { node: NodeId(node as u32), copy: 1 }).collect();
@@ -24,7 +24,7 @@ fn give_up_others(cluster: &mut Cluster, last: usize) {
     last.replicas.forgo(now, lost, &mut last.store);
 }
 
-/// A node is told that the copies which all nodes have now are all that is left. Says whether it takes that up.
+/// Notifies `node` that the current replicas of all nodes are the only ones left. Returns whether it accepts that.
 fn inherit(cluster: &mut Cluster, node: usize) -> bool {
     let (now, heirs) = (cluster.now.mono, cluster.wanted());
     let member = &mut cluster.members[node];
@@ -37,7 +37,7 @@ fn a_copy_whose_majority_is_lost_goes_on_once_all_that_are_left_vote_for_it() {
     cluster.heal();
     cluster.produce(0);
     cluster.heal();
-    // It would fill them while it still leads.
+    // Isolate the leader, which would otherwise refill the new disks.
     cluster.members[0].is_cut_off = true;
     (1..NODES).for_each(|node| cluster.replace_disk(node));
     pass_in_vain(&mut cluster);
@@ -71,10 +71,10 @@ fn a_copy_whose_majority_is_lost_goes_on_once_all_that_are_left_vote_for_it() {
 fn copies_that_all_go_on_at_once_have_one_leader() {
     for seed in 0..20 {
         let mut cluster = Cluster::new(seed, 1);
-        // The only voter is lost, and none of the others has anything: each may lead.
+        // The only voter is lost and none of the others has any data, so each may lead.
         cluster.replace_disk(0);
         (0..NODES).for_each(|node| assert!(inherit(&mut cluster, node)));
-        // Two leaders of an epoch would panic.
+        // Two leaders in one epoch would cause a panic.
         cluster.heal();
     }
 }
@@ -101,7 +101,7 @@ fn the_last_copy_leads_only_once_the_others_are_given_up() {
     cluster.heal();
     for member in &cluster.members {
         assert_eq!(member.store.partition(ID).unwrap().high_watermark(), Offset(1));
-        // Those that are lost may have begun some.
+        // The lost replicas may have started further epochs.
         assert!(member.replicas.epoch(ID).unwrap().get() > epoch.get() + 1_000);
     }
     cluster.check_acknowledged();
@@ -118,7 +118,7 @@ fn what_a_damaged_copy_still_has_goes_on_once_the_others_are_given_up() {
     found.mark_damaged();
     cluster.start(0, vec![found]);
     pass_in_vain(&mut cluster);
-    // By now only the log of that start has anything of it.
+    // By now, only the log of that run holds any of the replica's data.
     let found = cluster.recover(0, true);
     assert_eq!((found.is_damaged(), found.end()), (true, Offset(2)));
     cluster.start(0, vec![found]);
@@ -203,7 +203,7 @@ fn disks_that_are_found_again_after_they_were_given_up_count_as_ever() {
     give_up_others(&mut cluster, 0);
     cluster.heal();
     for node in 1..NODES {
-        // The next copy is called as the first one was.
+        // The next replica gets the same id as the first one had.
         cluster.members[node].copy.copy = 0;
         cluster.replace_disk(node);
         cluster.heal();
@@ -226,7 +226,7 @@ fn copies_that_were_given_up_do_not_stand_in_an_era_that_they_have_only_heard_of
     cluster.members[0].is_cut_off = true;
     give_up_others(&mut cluster, 0);
     assert_eq!(leaders_after_a_while(&mut cluster).len(), 2, "the others are a majority of those they know");
-    // All that reaches them of the one that went on is that it refuses its vote, and in which epoch.
+    // All they receive from the surviving replica is a refused vote, with its epoch.
     let (from, epoch) = (cluster.members[0].copy, cluster.members[0].replicas.epoch(ID).unwrap());
     for node in 1..NODES {
         let body = Body::Voted { granted: false, is_real: false };

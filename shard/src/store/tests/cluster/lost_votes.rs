@@ -1,8 +1,8 @@
-//! A copy whose log is lost does not know any more whom it gave its vote to.
+//! Tests of a replica that lost its log and therefore no longer knows whom it voted for.
 
 use super::*;
 
-/// Time passes, in which what others say than these two, or to others, is long on its way.
+/// Advances time while delaying all messages except those between the two nodes in `pair`.
 fn pass_between(cluster: &mut Cluster, pair: [usize; 2], milliseconds: u64) {
     for _ in 0..milliseconds / 10 {
         for _ in 0..200 {
@@ -28,7 +28,7 @@ fn a_copy_that_has_forgotten_its_vote_does_not_help_the_leader_of_before() {
     cluster.heal();
     cluster.produce(0);
     cluster.heal();
-    // The other two no longer hear their leader. It hears that they are there, and not that they have elected another one.
+    // The other two no longer receive from their leader. It sees that they are alive, but not that they have elected a new leader.
     cluster.cut.extend([(0, 1), (0, 2)]);
     pass_between(&mut cluster, [1, 2], 2_000);
     let next = if cluster.members[1].replicas.leads(ID) { 1 } else { 2 };

@@ -1,4 +1,4 @@
-//! A copy that is damaged, or lacks the beginning, begins anew and is filled by the others, and gives no vote that it could regret.
+//! Tests of a replica that is damaged or lacks the start of the log: it is reset and refilled by the others, and casts no unsafe vote.
 
 use bytes::Bytes;
 use ringmain_wal::state::Vote;
@@ -21,19 +21,19 @@ fn refilled(cluster: &mut Cluster, node: usize) -> bool {
     cluster.members[node].store.partition(ID).unwrap().truncations() > before && is_whole(cluster, node)
 }
 
-/// The node that leads, and one that follows it.
+/// Returns the leader and one of its followers.
 fn leader_and_follower(cluster: &Cluster) -> (usize, usize) {
     let leader = cluster.members.iter().position(|member| member.replicas.leads(ID)).unwrap();
     (leader, (leader + 1) % NODES)
 }
 
-/// A follower hears this from its leader, now.
+/// Delivers a message from the leader to a follower immediately.
 fn tell(cluster: &mut Cluster, leader: usize, follower: usize, body: Body) {
     let epoch = cluster.members[leader].replicas.epoch(ID).unwrap();
     tell_in(cluster, epoch, leader, follower, body);
 }
 
-/// The same from who leads in `epoch`.
+/// Delivers a message from the leader of `epoch` to a follower immediately.
 fn tell_in(cluster: &mut Cluster, epoch: LeaderEpoch, leader: usize, follower: usize, body: Body) {
     let message = Message { partition: ID, epoch, from: cluster.members[leader].copy, body };
     let (now, member) = (cluster.now.mono, &mut cluster.members[follower]);
@@ -77,7 +77,7 @@ fn a_copy_that_is_to_begin_anew_goes_on_if_the_others_are_no_longer_enough() {
     assert!(cluster.members[0].replicas.leads(ID));
     let truncations = |cluster: &Cluster| cluster.members[1].store.partition(ID).unwrap().truncations();
     let before = truncations(&cluster);
-    // It cannot be told yet where it begins.
+    // The leader cannot send the replica its new start yet.
     cluster.members[0].replicas.note_congested(BTreeSet::from([NodeId(1)]));
     cluster.members[1].replicas.handle_damage(ID);
     pass(&mut cluster);
@@ -106,7 +106,7 @@ fn a_copy_that_producers_wait_for_is_filled_as_fast_as_it_can_be() {
         (0..10).for_each(|_| cluster.produce(0));
         pass(&mut cluster, 1);
     }
-    // A piece at a time, and the next one tomorrow.
+    // At this rate one chunk is sent, and the next one not for a very long time.
     cluster.members[0].replicas.set_catch_up_rate(1);
     pass(&mut cluster, 30);
     let is_even = |cluster: &Cluster| {
@@ -145,7 +145,7 @@ fn a_copy_that_is_being_filled_gives_no_vote_also_after_a_crash() {
     cluster.heal();
     (0..20).for_each(|_| cluster.pass(100));
     cluster.members[1].replicas.handle_damage(ID);
-    // As soon as it has begun anew, its leader is lost.
+    // The leader is lost as soon as the replica has been reset.
     for _ in 0..2_000 {
         if !is_whole(&cluster, 1) {
             break;
@@ -222,7 +222,7 @@ fn a_copy_that_has_a_part_of_what_compaction_emptied_gets_the_rest_and_cuts_noth
     assert_eq!(batches, [(Offset(0), Offset(1)), (Offset(1), Offset(2)), (Offset(2), Offset(5))]);
 }
 
-/// Whether the third copy goes on with the log of the leader on `node`, from which deletions below offset 3 may be gone.
+/// Returns whether the third replica continues with the log of the leader on `node`, in which tombstones below offset 3 may be gone.
 fn goes_on(
     cluster: &mut Cluster,
     (node, epoch): (usize, LeaderEpoch),
@@ -275,7 +275,7 @@ fn a_copy_that_is_being_filled_goes_on_when_its_leader_needed_several_tries() {
     let first = Entry::Batch(Bytes::copy_from_slice(&blank(Offset(0), Offset(2), epoch)));
     assert!(goes_on(&mut cluster, (0, epoch), Position { epoch, offset: Offset(0) }, vec![first]));
     let end = Position { epoch, offset: Offset(2) };
-    // The leader's log ends further on: there the new epoch begins.
+    // The leader's log ends at a later offset, where the new epoch starts.
     let mut begin = |epochs, before| {
         let start = Entry::EpochStart { epoch: later(epochs), voters: Voters::default() };
         let previous = Position { epoch: later(before), offset: Offset(9) };
@@ -292,7 +292,7 @@ fn a_copy_that_is_being_filled_goes_on_after_a_restart() {
     cluster.heal();
     cluster.produce(0);
     cluster.heal();
-    // As if the third copy had come that far, and the leader had forgotten a deletion behind it long before.
+    // As if the third replica had caught up this far, and the leader had long ago removed a tombstone after that point.
     cluster.members[0].store.note_forgotten(ID, Offset(3)).unwrap();
     cluster.crash(2, true);
     let truncations = |cluster: &Cluster| cluster.members[2].store.partition(ID).unwrap().truncations();
@@ -324,7 +324,7 @@ fn a_beginning_that_comes_late_takes_nothing_from_a_copy_that_has_more() {
     };
     let before = held(&cluster);
     assert_eq!((before.0, before.1), (Offset(2), Offset(4)));
-    // One from before its own log start, and one behind that.
+    // One offset before the replica's own log start, and one after it.
     for offset in [1, 3] {
         let (_, state) = cluster.members[leader].store.partition(ID).unwrap().beginning(Offset(offset));
         let restart = Restart { round: 0, state: Bytes::from(state.encode()), replaces: false };
@@ -341,7 +341,7 @@ fn a_copy_that_begins_anew_votes_no_second_time_in_an_epoch() {
     let truncations =
         |cluster: &Cluster| cluster.members[follower].store.partition(ID).unwrap().truncations();
     let before = truncations(&cluster);
-    // It misses what its leader lets go.
+    // The follower misses the records that its leader deletes.
     cluster.members[follower].is_cut_off = true;
     for _ in 0..3 {
         cluster.produce(leader);
@@ -401,7 +401,7 @@ fn a_copy_begins_anew_for_no_leader_of_before_and_follows_none_after_a_crash() {
     let before = LeaderEpoch(epoch - 1);
     tell_in(&mut cluster, before, leader, follower, Body::Restart(restart.clone()));
     assert_eq!(end(&cluster), Offset(0));
-    // Nothing that stands in the state is of that epoch.
+    // Nothing in the state belongs to that epoch.
     let next = LeaderEpoch(epoch + 1);
     tell_in(&mut cluster, next, leader, follower, Body::Restart(restart));
     assert_eq!(end(&cluster), Offset(3));
@@ -425,7 +425,7 @@ fn a_copy_on_a_slow_disk_begins_anew_once_however_often_it_is_told() {
         |cluster: &Cluster| cluster.members[follower].store.partition(ID).unwrap().truncations();
     let before = truncations(&cluster);
     let (position, state) = cluster.members[leader].store.partition(ID).unwrap().beginning(Offset(2));
-    // Nothing becomes durable in between: its leader has waited for an answer in vain.
+    // Nothing becomes durable in between, so the leader gets no response and repeats its request.
     for round in [1_000, 1_001] {
         let restart = Restart { round, state: Bytes::from(state.encode()), replaces: true };
         tell(&mut cluster, leader, follower, Body::Restart(restart));
@@ -488,7 +488,7 @@ fn a_copy_that_starts_where_its_leader_never_was_is_filled_anew() {
         cluster.settle();
     }
     assert_eq!(cluster.members[2].store.partition(ID).unwrap().log_start(), Offset(4));
-    // Power is lost where the last three records were written and not flushed.
+    // Power is lost while the last three records are written but not synced.
     cluster.members[2].is_cut_off = true;
     cluster.committed.clear();
     for (node, disk) in flushed.into_iter().enumerate() {
@@ -513,7 +513,7 @@ fn a_damaged_copy_does_not_lead_while_another_one_can() {
     cluster.produce(0);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
-    // They are not enough without it, so it stays damaged.
+    // The others are not enough without this replica, so it stays damaged.
     cluster.members[2].is_cut_off = true;
     cluster.members[0].replicas.handle_damage(ID);
     let pass = |cluster: &mut Cluster, seconds: usize| {
@@ -527,7 +527,7 @@ fn a_damaged_copy_does_not_lead_while_another_one_can() {
         |cluster: &Cluster| (cluster.members[1].replicas.leads(ID), cluster.members[1].replicas.epoch(ID));
     let before = led(&cluster);
     assert!(before.0, "a copy that lacks what is damaged could be filled by nobody");
-    // It is the first copy, and there all the time.
+    // It is the preferred replica, and is up the whole time.
     pass(&mut cluster, 25);
     assert_eq!(led(&cluster), before, "it is asked to lead in vain, and nobody does meanwhile");
 }

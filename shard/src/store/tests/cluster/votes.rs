@@ -1,4 +1,4 @@
-//! Whom a copy gives its vote to, and what it does then.
+//! Tests of whom a replica votes for, and what it does afterwards.
 
 use ringmain_wal::state::Vote;
 
@@ -6,18 +6,18 @@ use super::*;
 use crate::replica::message::{Append, Body};
 use crate::replica::position::Position;
 
-/// The third node hears this from another one that knows `epoch`.
+/// Delivers a message to the third node from node `from`, which is in `epoch`.
 fn tell(cluster: &mut Cluster, from: usize, epoch: LeaderEpoch, body: Body) {
     let message = Message { partition: ID, epoch, from: cluster.members[from].copy, body };
     cluster.hear(from, 2, message);
 }
 
-/// The epoch so many behind the one that the third node knows.
+/// Returns the third node's epoch plus `epochs`.
 fn later(cluster: &Cluster, epochs: i32) -> LeaderEpoch {
     LeaderEpoch(cluster.members[2].replicas.epoch(ID).unwrap().get() + epochs)
 }
 
-/// Further than the log of anybody goes.
+/// Returns a position beyond the end of every log.
 fn ahead(epoch: LeaderEpoch) -> Position {
     Position { epoch, offset: Offset(9) }
 }
@@ -29,7 +29,7 @@ fn who_follows_a_leader_votes_for_nobody_else_in_its_epoch() {
         cluster.heal();
         let epoch = later(&cluster, 1);
         if has_leader {
-            // It lacks what stands before that, so its own log does not say that the epoch has begun.
+            // The follower lacks the preceding entries, so its own log does not show that the epoch has started.
             let append = Append {
                 round: 0,
                 previous: ahead(epoch),
@@ -52,7 +52,7 @@ fn who_votes_for_another_copy_no_longer_asks_for_votes() {
     let mut cluster = Cluster::new(48, NODES);
     cluster.heal();
     let [epoch, next] = [1, 2].map(|epochs| later(&cluster, epochs));
-    // It hears that somebody stands, and of no leader.
+    // The replica learns of an election, but not of a leader.
     tell(&mut cluster, 1, epoch, Body::Voted { granted: false, is_real: false });
     cluster.under_way.clear();
     (0..40).for_each(|_| cluster.pass(10));
