@@ -35,8 +35,7 @@ pub(super) async fn answer(
 ) -> Response<Body> {
     let is_safe = request.method().is_safe();
     let is_whole = Arc::new(AtomicBool::new(request.body().is_end_stream()));
-    connection
-        .begin_request(now(), connections::Request { is_safe: is_safe, is_whole: Arc::clone(&is_whole) });
+    connection.begin_request(now(), connections::Request { is_safe, is_whole: Arc::clone(&is_whole) });
     let request = request.map(|body| RequestBody { body, is_whole: Arc::clone(&is_whole) });
     let is_gone = async {
         link.wait_for_eof().await;

@@ -1,7 +1,7 @@
 //! Test certificates, in files like those that users have.
 
 #![expect(missing_docs, reason = "fixtures of tests")]
-#![cfg_attr(not(test), expect(clippy::unwrap_used, reason = "fixtures of tests"))]
+#![expect(clippy::unwrap_used, reason = "fixtures of tests")]
 
 use std::fs;
 use std::path::{Path, PathBuf};

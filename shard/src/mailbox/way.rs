@@ -51,7 +51,7 @@ impl<M> Entrance<M> {
             0 if self.room == self.room_max => return Err(mail),
             0 => self.switch_to_new_ring(self.room_max.min(2 * self.room)),
             _ if self.room > ROOM_MIN && self.calm >= SHRINK_AFTER_EMPTY_PUSHES => {
-                self.switch_to_new_ring(ROOM_MIN)
+                self.switch_to_new_ring(ROOM_MIN);
             }
             _ => {}
         }

@@ -59,7 +59,7 @@ impl Store {
                         self.ready = true;
                     }
                     Ok(None) if self.preparation.lacks_first_file(now.mono) => {
-                        self.release_disk_reserve(now.mono)
+                        self.release_disk_reserve(now.mono);
                     }
                     Ok(None) => self.note_full_disk(),
                     Err(error) => self.stop(&format!("preparing {path} failed: {error}"), effects),

@@ -33,8 +33,7 @@ macro_rules! answers {
     })*) => {$(
         $(#[doc = $doc])*
         #[derive(Clone, Debug, PartialEq, serde::Serialize)]
-        #[expect(clippy::allow_attributes, reason = "only some documents cause these lints")]
-        #[allow(missing_docs, unreachable_pub, reason = "fields are named after the JSON, and some crates keep their documents private")]
+        #[allow(clippy::allow_attributes, missing_docs, unreachable_pub, reason = "fields are named after the JSON, and some crates keep their documents private")]
         pub struct $name { $($(#[doc = $field_doc])* $(#[serde($($serde)*)])? pub $field: $type,)* }
 
         impl $crate::documents::Schema for $name {
@@ -59,8 +58,7 @@ macro_rules! requests {
         $(#[doc = $doc])*
         #[derive(Clone, Debug, PartialEq, serde::Deserialize)]
         #[serde(deny_unknown_fields)]
-        #[expect(clippy::allow_attributes, reason = "only some documents cause these lints")]
-        #[allow(missing_docs, unreachable_pub, reason = "fields are named after the JSON, and some crates keep their documents private")]
+        #[allow(clippy::allow_attributes, missing_docs, unreachable_pub, reason = "fields are named after the JSON, and some crates keep their documents private")]
         pub struct $name { $($(#[doc = $field_doc])* pub $field: $type,)* }
 
         impl $crate::documents::Schema for $name {

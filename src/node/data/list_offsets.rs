@@ -317,7 +317,7 @@ impl ShardHost {
                 }
                 RequestSender::Peer(peer, request) => {
                     parts.into_iter().for_each(|(_, listed)| {
-                        self.state.respond_to_forwarded_lookup(peer, request, listed)
+                        self.state.respond_to_forwarded_lookup(peer, request, listed);
                     });
                 }
             }

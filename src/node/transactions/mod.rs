@@ -211,7 +211,7 @@ impl ShardHost {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
                 Task::Ask(origin, leader_request) => {
-                    self.route_leader_request(now, origin, leader_request, effects)
+                    self.route_leader_request(now, origin, leader_request, effects);
                 }
                 Task::Answer(origin, answer) => self.route_response(now, origin, answer, effects),
                 Task::NotifyGroups(origin, partition, marker) => {

@@ -106,7 +106,7 @@ impl ShardHost {
     ) {
         match origin {
             Origin::Client(number, position) => {
-                self.handle_response_for_client(now, number, position, answer, effects)
+                self.handle_response_for_client(now, number, position, answer, effects);
             }
             Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
             Origin::Coordinator(id, delivery) => {
@@ -148,7 +148,7 @@ impl ShardHost {
                     self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
                 }
                 TransactionPost::Answer(number, answer) => {
-                    self.transactions.respond_by_number(number, answer)
+                    self.transactions.respond_by_number(number, answer);
                 }
             }
         }

@@ -165,7 +165,7 @@ impl Once {
                 }
                 // A retry recovers the positions by sending under the same producer id, which is therefore not reused.
                 Err(error) => {
-                    tracing::debug!(%error, "cannot record the positions of an idempotency key's records")
+                    tracing::debug!(%error, "cannot record the positions of an idempotency key's records");
                 }
             }
         }
