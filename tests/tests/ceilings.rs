@@ -1,9 +1,9 @@
-//! What a request costs in steady state, in counts that do not depend on how fast the machine is, below the ceilings of
+//! Checks that the steady-state cost of a request, in counts that do not depend on machine speed, stays below the ceilings in
 //! `ci/ceilings.toml`.
 //!
-//! The client of this test allocates nothing, so all that the process allocates is the broker's. Bytes are copied to memory
-//! that is taken for them: how much more of it a larger batch takes says how often it is copied. Whatever else goes on only
-//! adds to a count, so the least of several rounds is the one that holds.
+//! The test's client does not allocate, so all allocations are the broker's. Copying bytes requires memory for them, so the extra memory
+//! allocated for a larger batch shows how often it is copied. Background activity only adds to a count, so the minimum of several rounds is
+//! used.
 #![expect(unsafe_code, reason = "an allocator that counts")]
 #![expect(clippy::unwrap_used, reason = "helpers of a test, which ends where something is missing")]
 
@@ -28,7 +28,7 @@ use tracing_subscriber::prelude::*;
 
 const REQUESTS: u64 = 1_000;
 const ROUNDS: usize = 3;
-/// Values of records: both fit a receive, and their batches differ by whole blocks of the log.
+/// Record value sizes. Both fit in one receive, and their batches differ by whole log blocks.
 const SMALL_BYTES: usize = 1_000;
 const LARGE_BYTES: usize = SMALL_BYTES + DIFFERENCE_BYTES;
 const DIFFERENCE_BYTES: usize = 8 << 10;
@@ -46,11 +46,11 @@ fn count(bytes: usize) {
     ALLOCATED_BYTES.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-// SAFETY: everything is left to the system's allocator, with the arguments as they came.
+// SAFETY: every call is forwarded to the system allocator with unchanged arguments.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         count(layout.size());
-        // SAFETY: what the caller promises is what is promised on.
+        // SAFETY: the caller upholds the same contract that `System` requires.
         unsafe { System.alloc(layout) }
     }
 
@@ -72,7 +72,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// A greeted connection that takes no memory for a request and its answer.
+/// A connection that has completed its handshake and does not allocate for requests or responses.
 struct Connection {
     socket: TcpStream,
     answer: Box<[u8; 64 << 10]>,
@@ -93,7 +93,7 @@ impl Connection {
         connection
     }
 
-    /// Sends a whole request and waits for its whole answer; gives the body.
+    /// Sends a complete request, waits for the complete response, and returns its body.
     fn ask(&mut self, request: &[u8]) -> &[u8] {
         self.socket.write_all(request).unwrap();
         let (head, rest) = self.answer.split_at_mut(HEADER_BYTES);
@@ -119,13 +119,13 @@ fn produce(topic: TopicId, partition: PartitionIndex, value_bytes: usize) -> Vec
     request(Api::Produce, &ProduceRequest { acks: -1, timeout_ms: 30_000, parts: vec![part] }, &batch)
 }
 
-/// Asks for one batch, however large it is.
+/// Builds a fetch for one batch of any size.
 fn fetch(topic: TopicId, partition: PartitionIndex) -> Vec<u8> {
     let part = FetchPart { topic, partition, offset: Offset(0), bytes_max: 1, leader_epoch: LeaderEpoch(-1) };
     request(Api::Fetch, &FetchRequest { wait_ms_max: 0, bytes_min: 1, bytes_max: 1, parts: vec![part] }, &[])
 }
 
-/// What a thousand requests have taken.
+/// The cost of a thousand requests.
 #[derive(Clone, Copy, Debug)]
 struct Taken {
     allocations: u64,
@@ -143,7 +143,7 @@ fn thousand(connection: &mut Connection, request: &[u8]) -> Taken {
     }
 }
 
-/// The least of several rounds.
+/// Returns the minimum cost over several rounds.
 fn least(connection: &mut Connection, request: &[u8]) -> Taken {
     let rounds: Vec<Taken> = (0..ROUNDS).map(|_| thousand(connection, request)).collect();
     let least = |of: fn(&Taken) -> u64| rounds.iter().map(of).min().unwrap();
@@ -156,7 +156,7 @@ fn start(data_dir: &Path) -> Beside {
     Beside::start(options).unwrap()
 }
 
-/// Two partitions, the first with small batches and the second with large ones.
+/// Creates a topic with two partitions, the first with small batches and the second with large ones.
 fn create_topic(node: &Beside) -> TopicId {
     let client = Client::connect(&node.native().to_string(), ClientConfig::default()).unwrap();
     let request = CreateTopicRequest {
@@ -168,7 +168,7 @@ fn create_topic(node: &Beside) -> TopicId {
     client.create_topic(request).unwrap().id
 }
 
-/// Calls of `io_uring_enter` of a whole node that serves so many requests, as its shard tells at the end.
+/// Returns the number of `io_uring_enter` calls of a whole node that serves `requests` requests, as its shard logs on exit.
 fn enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u64) -> u64 {
     let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let node = start(directory.path());
@@ -186,12 +186,12 @@ fn enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u64) ->
     last[..last.find(',').unwrap()].parse().unwrap()
 }
 
-/// The least of several nodes.
+/// Returns the minimum number of calls over several nodes.
 fn least_enters(log: &Path, request_of: impl Fn(TopicId) -> Vec<u8>, requests: u64) -> u64 {
     (0..ROUNDS).map(|_| enters(log, &request_of, requests)).min().unwrap()
 }
 
-/// How often each byte of a larger batch is copied, in thousandths, to half a copy.
+/// Returns how often each byte of a larger batch is copied, in thousandths, rounded to half a copy.
 fn copies(small: Taken, large: Taken) -> u64 {
     let difference = REQUESTS * DIFFERENCE_BYTES as u64;
     (large.bytes.saturating_sub(small.bytes) * 2 + difference / 2) / difference * 500

@@ -1,4 +1,4 @@
-//! The console in a real browser, with real data. Run by `cargo ci --full`; it needs Chromium.
+//! Tests the console in a real browser with real data. Run by `cargo ci --full`; it needs Chromium.
 
 mod browser;
 
@@ -81,7 +81,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
         assert_eq!(is_dark, json!(scheme == "dark"));
     }
 
-    // Records are text, whatever they hold.
+    // Records are rendered as text, whatever they contain.
     browser.open(&format!("{address}#/topics/orders"));
     browser.wait_for("document.querySelectorAll('button.plain').length === 20");
     browser.evaluate("document.querySelector('button.plain').click()");
@@ -94,14 +94,14 @@ fn the_console_works_at_three_widths_light_and_dark() {
         json!("orders · Ringmain")
     );
 
-    // One like this, from the keyboard's point of view: a dialog with a form.
+    // Produce a similar record through a dialog with a form.
     browser.evaluate("[...document.querySelectorAll('tr.open button')].at(-1).click()");
     browser.evaluate("{ const form = document.querySelector('dialog form'); form.elements.value.value = 'from the console'; form.requestSubmit(); }");
     browser.wait_for("document.getElementById('notices').innerText.includes('Stored in partition')");
     let found = http.get("/v1/topics/orders/messages?value=from%20the%20console").json();
     assert_eq!(found["messages"].as_array().map(Vec::len), Some(1));
 
-    // Who follows records sees those, too, that came while the page was hidden.
+    // Tailing also shows the records that arrived while the page was hidden.
     browser.open(&format!("{address}#/topics/orders"));
     browser.wait_for("document.querySelector('label.inline input') !== null");
     browser.evaluate("document.querySelector('label.inline input').click()");
@@ -118,7 +118,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
     browser.evaluate(&hide(false));
     browser.wait_for("document.body.innerText.includes('came unseen')");
 
-    // What stands before the newest records.
+    // Page back to the records before the newest ones.
     assert_eq!(http.post("/v1/topics", &json!({ "name": "many", "partitions": 1 })).status, 201);
     let messages: Vec<_> = (0..250).map(|number| json!({ "value": number })).collect();
     assert_eq!(http.post("/v1/topics/many/messages", &json!({ "messages": messages })).status, 201);
@@ -131,7 +131,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
         json!("0")
     );
 
-    // Tables sort by a column, and stay so while they are followed.
+    // Tables sort by a column, and keep that order during live updates.
     browser.open(&format!("{address}#/topics"));
     browser.wait_for("document.querySelector('tbody tr')?.children[3].textContent === '250'");
     browser.evaluate("document.querySelectorAll('button.sort')[3].click()");
@@ -139,7 +139,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
     let first = "document.querySelector('tbody tr').children[0].textContent";
     assert_eq!(browser.evaluate(first), json!("orders"), "it has the fewest");
 
-    // A topic goes only with its name typed.
+    // Deleting a topic requires typing its name.
     browser.open(&format!("{address}#/topics/orders/settings"));
     browser.wait_for("document.querySelector('button.danger') !== null");
     browser.evaluate("document.querySelector('button.danger').click()");
@@ -212,7 +212,7 @@ fn the_console_shows_all_nodes_of_a_cluster() {
     let rpc = SocketAddr::from((Ipv4Addr::LOCALHOST, peers[0].port));
     let options = ServeOptions::small(directory.path().join("data"), 1);
     let any = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
-    // The others never come.
+    // The other nodes never start.
     let node = Setup::new(options).with_peers(rpc, peers).with_http(any).start().expect("the node starts");
     browser.open(&format!("http://{}/#/nodes", node.http().expect("HTTP was asked for")));
     browser.wait_for("document.body.innerText.includes('cannot be reached')");
@@ -256,7 +256,7 @@ fn people_log_in_at_the_console_and_out_again() {
         browser.evaluate(&log_in("pencil"));
         browser.wait_for("document.querySelector('main h1')?.innerText === 'Topics'");
         browser.wait_for("document.getElementById('person').innerText.includes('ann')");
-        // Event streams have no headers that say who asks.
+        // Event streams cannot send authentication headers.
         browser.open(&format!("{address}#/"));
         browser.wait_for("document.body.innerText.includes('Healthy: 1 shard serves.')");
         let too_wide = browser.evaluate("document.documentElement.scrollWidth > innerWidth");

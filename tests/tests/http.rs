@@ -1,4 +1,4 @@
-//! HTTP as programs use it, against a whole node on real files and sockets.
+//! Tests the HTTP API as applications use it, against a whole node on real files and sockets.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 fn directory() -> tempfile::TempDir {
-    // Not the system's: it may be in memory.
+    // Avoid the system's temporary directory, which may be in memory.
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory")
 }
 
@@ -88,7 +88,7 @@ fn an_order_is_with_its_reader_at_the_first_poll_behind_its_acknowledgement() {
     node.stop().unwrap();
 }
 
-/// What curl prints for a request with that method, and that body if there is one; `None` without curl.
+/// Returns curl's output for a request with the given method and optional body, or `None` if curl is not installed.
 fn curl(http: SocketAddr, method: &str, path: &str, body: &str) -> Option<Value> {
     let mut curl = std::process::Command::new("curl");
     curl.args(["--silent", "--show-error", "--fail-with-body", "-X", method]);
@@ -121,7 +121,7 @@ fn a_group_gets_an_order_works_on_it_and_says_so() {
     for number in 1..=10 {
         let stored = curl(address, "POST", "/v1/topics/orders/messages", order).unwrap();
         assert_eq!(stored["offset"], number);
-        // From the record before.
+        // Poll from the previous record.
         let path = format!("{group}/messages?partition=9&offset={}", number - 1);
         let polled = curl(address, "GET", &path, "").unwrap();
         assert_eq!(polled["messages"][1]["offset"], number, "{polled}");
@@ -130,7 +130,7 @@ fn a_group_gets_an_order_works_on_it_and_says_so() {
         assert_eq!(told, json!({ "partition": 9, "offset": number, "next": number + 1 }));
     }
 
-    // Who does not say from where goes on behind what is done.
+    // Without an explicit offset, polling resumes after the completed records.
     let rest = http.get(&format!("{group}/messages?partition=9")).json();
     assert_eq!((&rest["messages"], &rest["next"][0]["offset"]), (&json!([]), &json!(11)));
     let (_, followed) = http.follow(&format!("{group}/offsets"), &[]).next_event();
@@ -225,7 +225,7 @@ fn whatever_is_sent_comes_back_as_it_was() {
     let enough = http.get(&format!("{path}?value=text&limit=1")).json();
     assert_eq!(enough["next"][0]["offset"], 1, "nobody looks for a second one: {enough}");
 
-    // What counts is the text of an answer: this character takes six of it.
+    // The limit applies to the encoded response, in which this character takes six bytes.
     for _ in 0..2 {
         assert_eq!(http.post(path, &json!({ "value": "\u{1}".repeat(900_000) })).status, 201);
     }
@@ -250,7 +250,7 @@ fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
         let output = command_line(output, words, &node.native().to_string());
         serde_json::from_slice(&output).unwrap()
     };
-    // Only the console shows what topics take.
+    // Only the console shows the disk usage of topics.
     let mut described = http.get("/v1/topics/orders").json();
     assert!(described["bytes_on_disk"].take().is_u64());
     assert_eq!(described, command(&["topic", "describe", "orders"]));
@@ -283,7 +283,7 @@ fn topics_have_the_verbs_and_the_documents_of_the_command_line() {
     node.stop().unwrap();
 }
 
-/// What a command prints as JSON.
+/// Returns the JSON output of a command.
 fn command_line(mut program: std::process::Command, words: &[&str], broker: &str) -> Vec<u8> {
     use std::os::unix::process::CommandExt;
     let output = program
@@ -333,7 +333,7 @@ fn what_is_wrong_is_told_as_a_problem_with_its_status() {
         403,
         "evil.example",
     );
-    // A batch of which some records are stored says which.
+    // A partially stored batch reports which records were stored.
     let mixed = http.post(path, &json!({ "messages": [{ "value": "a" }, { "value": "b", "partition": 3 }] }));
     assert_eq!(mixed.status, 404);
     assert_eq!(mixed.json()["messages"][0], json!({ "partition": 0, "offset": 0 }));
@@ -356,7 +356,7 @@ fn records_are_waited_for_and_followed() {
         std::thread::spawn(move || http.get(&format!("{path}?offset=end&wait_ms=10000")).json())
     };
     let mut events = http.follow(path, &[]);
-    // A comment says that the stream stands.
+    // A comment line signals that the stream is established.
     assert_eq!((events.next_line(), events.next_line()), (":".to_owned(), "id: 0:0,1:0".to_owned()));
     for value in ["one", "two"] {
         assert_eq!(http.post(path, &json!({ "value": value, "partition": 1 })).status, 201);
@@ -364,13 +364,13 @@ fn records_are_waited_for_and_followed() {
     let (first, one) = events.next_event();
     assert_eq!((first.as_str(), &one["value"], &one["partition"]), ("0:0,1:1", &json!("one"), &json!(1)));
     assert_eq!(waiting.join().unwrap()["messages"][0]["value"], "one");
-    // Who comes back goes on behind the event that it saw last.
+    // A client that reconnects resumes after the last event that it saw.
     drop(events);
     let (_, two) = http.follow(path, &[("last-event-id", &first)]).next_event();
     assert_eq!(two["value"], "two");
     let (_, two) = http.follow(&format!("{path}?after={first}"), &[]).next_event();
     assert_eq!(two["value"], "two", "pages of browsers cannot send headers");
-    // Partitions that are added are followed, too.
+    // Partitions that are added later are followed too.
     let mut events = http.follow(path, &[]);
     assert_eq!(http.post("/v1/topics/orders/partitions", &json!({ "partitions": 3 })).status, 200);
     assert_eq!(http.post(path, &json!({ "value": "three", "partition": 2 })).status, 201);
@@ -378,7 +378,7 @@ fn records_are_waited_for_and_followed() {
 
     let (_, topics) = http.follow("/v1/topics", &[]).next_event();
     assert_eq!(topics["topics"][0]["name"], "orders");
-    // Whoever still waits does not keep the node from stopping.
+    // A client that is still waiting does not keep the node from stopping.
     let _events = http.follow(path, &[]);
     node.stop().unwrap();
 }
@@ -434,7 +434,7 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
         let names = generated.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = names
             .filter(|name| ["ringmain_", "kafka_", "process_"].iter().any(|start| name.starts_with(start)))
-            // This node has none.
+            // This node has no certificates.
             .filter(|name| !name.starts_with("ringmain_certificate_"));
         let mut count = 0;
         for name in names {
@@ -482,7 +482,7 @@ fn a_request_with_a_key_is_carried_out_once_also_over_a_restart() {
     assert_eq!(one.header("idempotency-replayed"), None);
     assert_eq!(send(&http, "first", "{\"value\":2}").status, 422);
 
-    // As if the node had died when the records were stored, and their places not yet written down.
+    // Simulate a node that died after storing the records but before recording their offsets.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let (topic, identity, delivered, outdated) = runtime.block_on(async {
         let client =
@@ -491,7 +491,7 @@ fn a_request_with_a_key_is_carried_out_once_also_over_a_restart() {
         let record =
             ringmain_client::ProduceRecord::new("lost").partition(ringmain_client::PartitionIndex(3));
         let delivered = producer.send("orders", &record).await.unwrap().await.unwrap();
-        // Another one, whose id was used for something else since.
+        // Another such entry, whose producer id has since been used for something else.
         let former = client.producer(Default::default());
         former.send("orders", &record).await.unwrap().await.unwrap();
         let outdated = former.identity().await.unwrap();
@@ -532,7 +532,7 @@ fn a_request_with_a_key_is_carried_out_once_also_over_a_restart() {
     node.stop().unwrap();
 }
 
-/// Deletes all records of the first partition of a topic, as retention does in time.
+/// Deletes all records of the first partition of a topic, as retention eventually does.
 fn delete_records(kafka: SocketAddr, topic: &str) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
     let topics = vec![DeleteRecordsTopic { name: topic, partitions }];
@@ -559,7 +559,7 @@ fn keys_work_after_lines_are_gone_that_nobody_has_read() {
         http.send("POST", path, &[("idempotency-key", key)], b"{\"value\":1}")
     };
     assert_eq!(send("first").status, 201);
-    // More than is fetched ahead, as other nodes write it while nobody comes to this one with a key.
+    // Write more than is prefetched, as other nodes would while this one gets no requests with a key.
     for _ in 0..4 {
         let line = json!({ "value": "x".repeat(900_000) });
         assert_eq!(http.post("/v1/topics/__idempotency_keys/messages", &line).status, 201);
@@ -568,7 +568,7 @@ fn keys_work_after_lines_are_gone_that_nobody_has_read() {
     let second = send("second");
     assert_eq!((second.status, &second.json()["offset"]), (201, &json!(1)), "{second:?}");
 
-    // Whoever deletes all topics deletes this one, too.
+    // A user who deletes all topics deletes this one too.
     assert_eq!(http.send("DELETE", "/v1/topics/__idempotency_keys", &[], b"").status, 200);
     assert_eq!([send("third").status, send("third").status], [503, 201]);
     assert_eq!(send("second").status, 409, "nobody knows where its record is, and it must not land twice");

@@ -1,4 +1,4 @@
-//! HTTP at the nodes of a cluster: all of them answer alike, and one that is cut off says so.
+//! Tests HTTP on the nodes of a cluster: all nodes respond alike, and a disconnected node reports that it is.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 const ANY: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 fn directory() -> tempfile::TempDir {
-    // Not the system's: it may be in memory.
+    // Avoid the system's temporary directory, which may be in memory.
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory")
 }
 
@@ -22,12 +22,12 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Three nodes that know each other.
+/// Starts three nodes that know each other.
 fn start_three(place: &Path, ports: &LoopbackPorts) -> Vec<(Beside, Http)> {
     (1..).zip(ports.addresses()).map(|(node, rpc)| start_one(place, ports, node, rpc)).collect()
 }
 
-/// One of them.
+/// Starts one of the three nodes.
 fn start_one(place: &Path, ports: &LoopbackPorts, node: u32, rpc: SocketAddr) -> (Beside, Http) {
     let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
         node: NodeId(node),
@@ -48,7 +48,7 @@ fn start(setup: Setup) -> (Beside, Http) {
     (node, http)
 }
 
-/// Asks until there is an answer, for as long as a cluster may need.
+/// Retries until `ask` returns a value, for as long as a cluster may need.
 fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
@@ -74,10 +74,10 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
         let path = "/v1/topics/orders/messages";
         let body = format!("{{\"messages\":[{{\"value\":\"{key}\"}},{{\"key\":\"k\",\"value\":1}}]}}");
         let sent = || http.send("POST", path, &[("idempotency-key", key)], body.as_bytes());
-        // Nodes hear of a topic one after the other.
+        // Nodes learn of a new topic at different times.
         wait_for("an answer", || Some(sent()).filter(|answer| ![404, 503].contains(&answer.status)))
     };
-    // Each has met keys before, and hears of others only through the cluster.
+    // Make each node handle a key first, so that it learns of later keys only through the cluster.
     let early: Vec<Value> =
         https.iter().zip(["a", "b", "c"]).map(|(http, key)| send(http, key).json()).collect();
     for http in &https {
@@ -89,18 +89,18 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
         sending.into_iter().map(|sent| sent.join().expect("an answer")).collect()
     });
     assert!(at_once[0]["messages"].is_array() && at_once.iter().all(|one| *one == at_once[0]), "{at_once:?}");
-    // Leaders spread over the nodes in the first moments, and in between a partition has none.
+    // Leadership spreads over the nodes shortly after startup, and a partition briefly has no leader.
     let read = || https[2].get("/v1/topics/orders/messages");
     let stored = wait_for("the records", || Some(read()).filter(|answer| answer.status != 503)).json();
     assert_eq!(stored["messages"].as_array().map(Vec::len), Some(8), "{stored}");
 
-    // Whoever deletes all topics deletes that of the keys, too. Its lines do not come back with the next one.
+    // A user who deletes all topics also deletes the keys topic. Its entries do not reappear when it is recreated.
     assert_eq!(https[0].send("DELETE", "/v1/topics/__idempotency_keys", &[], b"").status, 200);
     assert_eq!(send(https[0], "e").status, 201);
     let again = send(https[0], "b");
     assert_eq!((again.status, &again.json()["code"]), (409, &json!("places_unknown")), "{again:?}");
 
-    // Whoever is asked names the same leaders.
+    // Every node reports the same leaders.
     let leaders = |http: &Http| -> Vec<String> {
         let scraped = http.get("/metrics");
         let lines = scraped.text().lines().filter(|line| line.starts_with("kafka_topic_partition_leader{"));
@@ -194,7 +194,7 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     });
     write();
 
-    // On an empty disk it serves before its replicas vote. Stopping another node then would leave no majority for good.
+    // On an empty disk the node serves before its replicas vote. Stopping another node then would lose the majority permanently.
     nodes.push(start_one(new_disk.path(), &ports, 3, ports.addresses().nth(2).expect("there are three")));
     wait_for("its replicas", || (status(&nodes[2].1, IN_SYNC) == 200).then_some(()));
     nodes.remove(1).0.stop().unwrap();

@@ -1,4 +1,4 @@
-//! What Kafka clients are told by the nodes of a cluster: the same by all of them, and nobody who does not lead serves.
+//! Tests that all nodes of a cluster give Kafka clients the same metadata, and that only leaders serve them.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -28,7 +28,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Asks until there is an answer, for as long as a cluster may need.
+/// Retries until `ask` returns a value, for as long as a cluster may need.
 fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let began = now();
     loop {
@@ -40,7 +40,7 @@ fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Three nodes that know each other.
+/// Starts three nodes that know each other.
 fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
     let peer = |(node, rpc): (u32, SocketAddr)| PeerAddress {
         node: NodeId(node),
@@ -59,7 +59,7 @@ fn start(place: &Path, ports: &LoopbackPorts) -> Vec<Beside> {
     (1..).zip(ports.addresses()).map(start).collect()
 }
 
-/// One question to a broker, and its answer for [`Response::decode`].
+/// Sends one request to a broker and returns the response for [`Response::decode`].
 fn ask<'a>(broker: SocketAddr, version: i16, request: &impl Request<'a>) -> Vec<u8> {
     answer(send(broker, version, request))
 }
@@ -82,8 +82,8 @@ fn answer(mut connection: TcpStream) -> Vec<u8> {
 /// Brokers with their ports, and the leader and epoch of each partition.
 type Described = (BTreeSet<(i32, i32)>, Vec<(i32, i32)>);
 
-/// What a broker says of the cluster: brokers with their ports, and the leader and epoch of each partition of a topic, -1 where
-/// nobody is known to lead; `None` while the topic is unknown.
+/// Returns a broker's view of the cluster: the brokers with their ports, and the leader and epoch of each partition of a topic, with -1 for
+/// an unknown leader. Returns `None` while the topic is unknown.
 fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
     let topics = Some(vec![MetadataRequestTopic { name: Some(topic), ..Default::default() }]);
     let answer = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
@@ -102,7 +102,7 @@ fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
     Some((brokers, leaders))
 }
 
-/// What all nodes say, once they agree on it.
+/// Waits until all nodes report the same view, and returns it.
 fn agreed(nodes: &[SocketAddr]) -> Described {
     wait_for("the nodes agree", || {
         let told: Option<Vec<_>> = nodes.iter().map(|&node| cluster(node, "orders")).collect();
@@ -129,7 +129,7 @@ fn produce(broker: SocketAddr, index: i32) -> ErrorCode {
     part.error_code
 }
 
-/// What a consumer hears that knows the leader's epoch and wants to read from an offset on.
+/// Returns the error code of a fetch with the given leader epoch and offset.
 fn fetch(broker: SocketAddr, partition: i32, current_leader_epoch: i32, fetch_offset: i64) -> ErrorCode {
     let request = fetch_request(partition, current_leader_epoch, fetch_offset, 100);
     fetched(&ask(broker, 12, &request))
@@ -157,7 +157,7 @@ fn fetched(answer: &[u8]) -> ErrorCode {
     response.responses[0].partitions[0].error_code
 }
 
-/// A partition that another node leads and of which the first has the second copy; with its leader.
+/// Returns a partition that another node leads and whose second replica is on the first node, together with its leader.
 fn followed_by_first(broker: SocketAddr) -> Option<(i32, i32)> {
     let topics = Some(vec![MetadataRequestTopic { name: Some("orders"), ..Default::default() }]);
     let answer = ask(broker, 12, &MetadataRequest { topics, ..Default::default() });
@@ -180,13 +180,13 @@ fn coordinator(broker: SocketAddr, group: &str) -> i32 {
 
 #[test]
 fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
-    // Not the system's place for temporary files: it may be in memory.
+    // Avoid the system's temporary directory, which may be in memory.
     let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let ports = LoopbackPorts::reserve(3).expect("free ports");
     let mut nodes = start(place.path(), &ports);
     let mut brokers: Vec<SocketAddr> = nodes.iter().filter_map(Beside::kafka).collect();
 
-    // With two copies there is a node for each partition that has none, and is told who leads.
+    // With two replicas, each partition has one node without a replica, which must be notified of the leader.
     let topic = CreatableTopic {
         name: "orders",
         num_partitions: PARTITIONS,
@@ -214,7 +214,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
                 // There is one record.
                 assert_eq!(fetch(broker, index, epoch, 1), ErrorCode::None);
                 assert_eq!(fetch(broker, index, epoch, 2), ErrorCode::OffsetOutOfRange);
-                // Many clients name no epoch.
+                // Many clients send no epoch.
                 assert_eq!(fetch(broker, index, -1, 1), ErrorCode::None);
                 assert_eq!(fetch(broker, index, -1, 2), ErrorCode::OffsetOutOfRange);
             }
@@ -225,7 +225,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
         assert_eq!(found.len(), 1, "{group}");
     }
 
-    // A consumer there waits for longer than this test does.
+    // A consumer on that leader waits for longer than this test does.
     let (index, leader) = wait_for("it leads", || followed_by_first(brokers[0]));
     let leader = brokers[usize::try_from(leader - 1).expect("nodes are counted from 1")];
     let waiting = send(leader, 12, &fetch_request(index, -1, 1, 60_000));
@@ -233,7 +233,7 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     nodes.remove(0).stop().expect("it stops in order");
     brokers.remove(0);
     assert_eq!(fetched(&answer(waiting)), ErrorCode::NotLeaderOrFollower, "it is told at once");
-    // Of two copies both are needed, so some partitions are led by nobody now: that is told, not the one that is gone.
+    // Both of two replicas are needed, so some partitions now have no leader. Metadata must report that, not the stopped node.
     wait_for("the node that is gone is told of no more", || {
         let told: Option<Vec<_>> = brokers.iter().map(|&node| cluster(node, "orders")).collect();
         let is_over =

@@ -1,6 +1,6 @@
-//! A few seeds of each simulator; thousands are `cargo sim`.
+//! Runs a few seeds of each simulator. Use `cargo sim` for thousands.
 //!
-//! They stand here because unit tests would compile both simulators, the largest part of the library, once more.
+//! These are integration tests because unit tests would compile both simulators, the largest part of the library, a second time.
 
 use ringmain_tests::sim::cluster::scenarios::SCENARIOS;
 use ringmain_tests::sim::{Coverage, cluster, run};
@@ -49,7 +49,7 @@ fn what_others_lost_is_kept() {
 
 #[test]
 fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
-    // The last ones have broken a promise before.
+    // The last seeds have found violations in the past.
     for seed in (0..8).chain([2665, 2893, 12085, 15604, 22092, 43188]) {
         let outcome = cluster::run_growing(seed);
         assert_eq!(outcome.failure, None, "seed {seed}");
@@ -59,7 +59,7 @@ fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
 
 #[test]
 fn transactions_are_whole_or_absent() {
-    // In 160 a node is asked for offsets before it has heard of the topic that keeps them.
+    // In seed 160 a node is asked for offsets before it knows the topic that stores them.
     for seed in (0..8).chain([160]) {
         let outcome = cluster::run_transactions(seed);
         assert_eq!(outcome.failure, None, "seed {seed}");

@@ -1,4 +1,5 @@
-//! One rotten bit: what is told of it, held against what a start makes of it. All in this process, and nothing is written.
+//! Checks one flipped bit by comparing what verification reports with the result of recovery. Everything runs in-process, and nothing is
+//! written.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,46 +24,46 @@ use super::overlay::Overlay;
 use super::stored::Stored;
 use super::workload::{TOPICS, Written, WrittenPartition};
 
-/// What became of a bit.
+/// The effect of a flipped bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
-    /// Nothing is told, and a start finds what it found before.
+    /// Nothing is reported, and recovery finds the same data as before.
     MeansNothing,
-    /// It is told, and everything is served all the same.
+    /// The damage is reported, and everything is still served.
     ToldAllServed,
-    /// It is told, and what is hit is not served.
+    /// The damage is reported, and the affected data is not served.
     ToldPartRefused,
-    /// It is told, and no start serves anything.
+    /// The damage is reported, and the node refuses to start.
     ToldStartRefused,
 }
 
-/// All of them.
+/// All outcomes.
 pub(super) const OUTCOMES: [Outcome; 4] =
     [Outcome::MeansNothing, Outcome::ToldAllServed, Outcome::ToldPartRefused, Outcome::ToldStartRefused];
 
-/// Knows what the directory held before anything rotted.
+/// Classifies flips, using the directory's contents from before any corruption.
 #[derive(Debug)]
 pub(super) struct Judge {
     root: PathBuf,
     written: Written,
     before: Started,
-    /// How many bytes count, by segment and by index.
+    /// Number of meaningful bytes in each segment and index file.
     counted_bytes: BTreeMap<String, u64>,
 }
 
-/// What a start found.
+/// The result of recovery.
 #[derive(Debug, PartialEq)]
 struct Started {
     catalog: Catalog,
-    /// Of each partition all but its records: they are held against what was written.
+    /// The state of each partition, without its records. Those are compared with what was written.
     states: BTreeMap<PartitionId, PartitionState>,
     damaged: Vec<PartitionId>,
-    /// Records served of what was acknowledged.
+    /// Number of acknowledged records that are served.
     records: u64,
 }
 
 impl Judge {
-    /// Of the directory `root`, which nothing has happened to yet and which must be sound.
+    /// Takes the baseline from the directory `root`, which must still be intact.
     pub(super) fn of(root: &Path, written: &Written) -> Result<Self, CorruptionError> {
         let findings = look_through(root)?;
         if !findings.is_empty() {
@@ -78,13 +79,13 @@ impl Judge {
         Ok(Self { root: root.to_owned(), written: written.clone(), before, counted_bytes })
     }
 
-    /// All indexes, and how many bytes of each count.
+    /// Returns all index files with their number of meaningful bytes.
     pub(super) fn indexes(&self) -> impl Iterator<Item = (&str, u64)> {
         let all = self.counted_bytes.iter().map(|(path, bytes)| (path.as_str(), *bytes));
         all.filter(|(path, _)| path.ends_with(".index"))
     }
 
-    /// What became of the bit that has been flipped.
+    /// Determines the effect of the flipped bit.
     pub(super) fn judge(&self, flip: &Flip) -> Result<Outcome, CorruptionError> {
         let violation = |what: String| CorruptionError::Violation { flip: flip.to_string(), what };
         let findings = look_through(&self.root)?;
@@ -114,7 +115,7 @@ impl Judge {
         }
     }
 
-    /// What must hold of that kind of file beyond what must hold of all.
+    /// Checks the additional invariants for the kind of file that was hit.
     fn judge_kind(&self, flip: &Flip, findings: &[Finding], after: &Started) -> Result<(), String> {
         match flip.kind {
             FileKind::Segment | FileKind::Index
@@ -132,12 +133,12 @@ impl Judge {
         }
     }
 
-    /// How many bytes of a segment or of an index count.
+    /// Returns the number of meaningful bytes in a segment or index file.
     fn counted_bytes(&self, path: &str) -> Result<u64, String> {
         self.counted_bytes.get(path).copied().ok_or_else(|| format!("no partition names {path}"))
     }
 
-    /// All batches of topics that lie in segments.
+    /// Returns all topic batches that are stored in segments.
     pub(super) fn segment_batches(&self) -> Result<Vec<SegmentBatch>, CorruptionError> {
         let mut batches = Vec::new();
         for (id, state) in &self.before.states {
@@ -167,13 +168,13 @@ impl Judge {
     }
 }
 
-/// A batch that lies in a segment.
+/// A batch stored in a segment.
 #[derive(Clone, Debug)]
 pub(super) struct SegmentBatch {
     pub(super) partition: WrittenPartition,
     /// The segment, relative to the data directory.
     pub(super) path: String,
-    /// Where it lies there, in bytes.
+    /// The batch's byte range in the segment.
     pub(super) range: Range<u64>,
     pub(super) base: Offset,
 }
@@ -190,12 +191,12 @@ fn look_through(root: &Path) -> Result<Vec<Finding>, CorruptionError> {
     Ok(findings)
 }
 
-/// What a start finds, or why there is none. An error of its own is a record served that was never written so.
+/// Runs recovery. The inner error says why the node cannot start. The outer error means that a served record differs from what was written.
 fn start(root: &Path, written: &Written) -> Result<Result<Started, String>, String> {
     let options = BootOptions {
         node: NodeId(0),
         shards: SHARDS,
-        // Nothing is settled.
+        // Prevents flushing.
         tail_bytes_max: usize::MAX,
         now: TimestampMs(0),
         entropy: Entropy { cluster_id: [0; 16], disk_id: [0; 16], salt: LogSalt(0) },
@@ -235,9 +236,9 @@ fn start(root: &Path, written: &Written) -> Result<Result<Started, String>, Stri
     Ok(Ok(started))
 }
 
-/// How many bytes count of every segment and of every index beside one.
+/// Returns the number of meaningful bytes in every segment and its index file.
 fn count_bytes(root: &Path, started: &Started) -> io::Result<BTreeMap<String, u64>> {
-    /// As `wal/src/segment/index/` has it: a header, its last field the number of entries, and the entries.
+    /// The layout from `wal/src/segment/index/`: a header whose last field is the entry count, followed by the entries.
     const HEADER_BYTES: usize = 48;
     const ENTRY_BYTES: u64 = 24;
     let mut counted = BTreeMap::new();

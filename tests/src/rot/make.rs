@@ -1,5 +1,5 @@
-//! Makes the data directory: a real broker, started and stopped well a few times, producers that wait for every
-//! acknowledgement, and a reader of everything, after whom sealed segments have index files.
+//! Creates the data directory by starting and cleanly stopping a real broker a few times. Producers wait for every acknowledgement. A
+//! reader then reads everything, so that sealed segments get index files.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,14 +19,14 @@ use crate::broker::{Broker, BrokerOptions};
 use crate::crash::clock::Stopwatch;
 use crate::crash::place;
 
-/// Shards of every start.
+/// Number of shards in every run.
 pub(super) const SHARDS: u16 = 2;
 /// Small batches, so that there are many.
 const BATCH_BYTES: usize = 8 * 1024;
-/// Index files are written at idle priority: on a busy host that takes its time.
+/// Index files are written at idle priority, which can be slow on a busy host.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(60);
 
-/// Makes it, and says what was acknowledged.
+/// Creates the directory and returns what was acknowledged.
 pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, CorruptionError> {
     let mut written = Written::default();
     for topic in TOPICS {
@@ -53,8 +53,8 @@ pub(super) fn make_directory(data_dir: &Path, log: &Path) -> Result<Written, Cor
     Ok(written)
 }
 
-/// Where index files belong that are not there. A segment of a former start grows no more: once it has been read from
-/// anywhere but its start, it gets its own, unless it is small.
+/// Returns the paths of index files that are expected but missing. A segment from a previous run no longer grows, so it gets an index once
+/// it is read from anywhere but its start, unless it is small.
 fn missing_indexes(data_dir: &Path) -> Result<Vec<PathBuf>, CorruptionError> {
     const SMALL_BYTES: u64 = 300 << 10;
     if !data_dir.exists() {
@@ -67,7 +67,7 @@ fn missing_indexes(data_dir: &Path) -> Result<Vec<PathBuf>, CorruptionError> {
     Ok(large.map(|path| path.with_extension("index")).filter(|path| !path.exists()).collect())
 }
 
-/// Waits until no file is named that is not there yet.
+/// Waits until `missing` reports no more missing files.
 pub(super) fn await_files(
     broker: &Broker,
     missing: impl Fn() -> Option<String>,

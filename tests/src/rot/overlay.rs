@@ -1,4 +1,4 @@
-//! A data directory that is started on without being changed: what is written stays in memory.
+//! An in-memory overlay that lets recovery run on a data directory without modifying it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -10,18 +10,18 @@ use super::error::CorruptionError;
 
 const BLOCK_BYTES: u64 = 4096;
 
-/// The directory, and what has been written since.
+/// The underlying directory and the changes made to it.
 #[derive(Debug)]
 pub(crate) struct Overlay {
     below: StoppedDirectory,
-    /// Size of a file that was written, cut or removed; none if it is gone.
+    /// The size of each file that was written, truncated or removed. `None` means removed.
     sizes: BTreeMap<String, Option<u64>>,
     /// Blocks that were written, by file and number.
     blocks: BTreeMap<(String, u64), Vec<u8>>,
 }
 
 impl Overlay {
-    /// Over the directory `root`.
+    /// Creates an overlay over the directory `root`.
     pub(crate) fn over(root: &Path) -> Result<Self, CorruptionError> {
         let below = StoppedDirectory::lock(root)
             .map_err(|error| CorruptionError::Unsound(format!("it cannot be read: {error:?}")))?;

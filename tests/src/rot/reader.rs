@@ -1,4 +1,4 @@
-//! Reads from a broker, knowing nothing of the client's code.
+//! Reads from a broker without using any code of the client library.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -27,7 +27,7 @@ pub(crate) struct Reader {
 }
 
 impl Reader {
-    /// Of the broker at that address.
+    /// Connects to the broker at `address`.
     pub(crate) fn connect(address: SocketAddr) -> Result<Self, CorruptionError> {
         let (mut session, greeting) = Session::connect(address)?;
         let (metadata, _): (MetadataResponse, _) =
@@ -36,7 +36,7 @@ impl Reader {
         Ok(Self { address, ports, topics: metadata.topics, sessions: BTreeMap::new() })
     }
 
-    /// A reader of one partition, from offset 0 on.
+    /// Opens a reader for one partition, starting at offset 0.
     pub(crate) fn open(
         &mut self,
         topic: &str,
@@ -66,14 +66,14 @@ pub(crate) struct PartitionReader<'a> {
     topic: TopicId,
     index: PartitionIndex,
     session: &'a mut Session,
-    /// The offset that comes next.
+    /// The next offset to read.
     pub(crate) next: Offset,
-    /// Whether the broker calls it damaged.
+    /// Whether the broker reports the partition as damaged.
     pub(crate) damaged: bool,
 }
 
 impl PartitionReader<'_> {
-    /// Its log start and its end.
+    /// Returns the partition's log start and end offsets.
     pub(crate) fn ends(&mut self) -> Result<(Offset, Offset), CorruptionError> {
         Ok((self.list(TIMESTAMP_START)?, self.list(TIMESTAMP_END)?))
     }
@@ -88,8 +88,8 @@ impl PartitionReader<'_> {
         }
     }
 
-    /// Reads on by one answer, and hands over every record in it; says whether it was given. A batch is given whole, also
-    /// where the first of its records were had before.
+    /// Fetches once and passes on every record in the response. Returns whether the fetch was served. Batches arrive whole, so their first
+    /// records may have been seen before.
     pub(crate) fn fetch(
         &mut self,
         take: &mut dyn FnMut(Offset, Content) -> Result<(), String>,

@@ -1,4 +1,4 @@
-//! What a run found.
+//! The report of a corruption test run.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -11,19 +11,19 @@ use super::judge::{OUTCOMES, Outcome};
 use super::served::Served;
 use super::workload::Written;
 
-/// From so many flips on, every kind of file must have been hit where it counts.
+/// With at least this many flips, every kind of file must have been hit in meaningful bytes.
 const PROVES_SOMETHING: u64 = 100;
 
-/// So many rotten batches of segments have to be asked for.
+/// Minimum number of corrupt segment batches that must be fetched.
 const SWEEPS_ENOUGH: u64 = 50;
 
-/// How many bits of which files became what.
+/// The number of flips by kind of file and outcome.
 #[derive(Debug)]
 pub struct CorruptionReport {
     options: CorruptionOptions,
     records: u64,
     partitions: u64,
-    /// Files of each kind, and their bytes.
+    /// Number and total size of the files of each kind.
     files: BTreeMap<FileKind, (u64, u64)>,
     flips: BTreeMap<(FileKind, Outcome), u64>,
     served_all: u64,
@@ -75,7 +75,7 @@ impl CorruptionReport {
         self.flips.get(&(kind, outcome)).copied().unwrap_or(0)
     }
 
-    /// Whether enough was hit to prove something.
+    /// Checks that the flips covered enough for the run to be meaningful.
     pub(super) fn check_proof(&self) -> Result<(), CorruptionError> {
         if self.options.flips < PROVES_SOMETHING {
             return Ok(());
@@ -98,7 +98,7 @@ impl CorruptionReport {
         if refused == 0 { too_little("no bit took anything") } else { Ok(()) }
     }
 
-    /// As one JSON document.
+    /// Returns the report as a JSON document.
     #[must_use]
     pub fn to_json(&self) -> String {
         let flips = KINDS.iter().map(|&kind| {

@@ -1,4 +1,4 @@
-//! A real broker on a directory with a rotten bit, asked for everything.
+//! Starts a real broker on a directory with a flipped bit and reads everything from it.
 
 use std::fs;
 use std::path::Path;
@@ -13,24 +13,24 @@ use super::workload::{Written, WrittenPartition};
 use crate::broker::{Broker, BrokerError, BrokerOptions, BrokerProblem};
 use crate::crash::place;
 
-/// Records between two places at which reading begins: at least one in every large segment.
+/// Number of records between two read start offsets. Every large segment contains at least one such offset.
 const HERE_AND_THERE: i64 = 500;
-/// What the broker's log says of damage, whatever it is.
+/// Phrases with which the broker's log reports any kind of damage.
 const NAMED_AS: &[&str] = &["damaged", "rotted", "is gone"];
 
-/// What a broker made of it.
+/// What a broker served from the corrupt directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Served {
     /// Everything that was acknowledged.
     All,
-    /// Less, and its log or an answer names the damage.
+    /// Only part of the data, and its log or a response reports the damage.
     Part,
-    /// It does not start, and says why.
+    /// The broker does not start, and reports why.
     Nothing,
 }
 
 impl Served {
-    /// Whether that is what was found without a broker.
+    /// Checks that this matches the outcome found without a broker.
     pub(super) fn check(self, outcome: Outcome) -> Result<(), CorruptionError> {
         let expected = match outcome {
             Outcome::MeansNothing | Outcome::ToldAllServed => Self::All,
@@ -44,7 +44,7 @@ impl Served {
     }
 }
 
-/// Starts a broker and reads everything from it; stops it.
+/// Starts a broker, reads everything from it, and stops it.
 pub(super) fn serve_and_read(
     data_dir: &Path,
     log: &Path,
@@ -79,7 +79,7 @@ pub(super) fn is_named(log: &Path) -> Result<bool, CorruptionError> {
     Ok(NAMED_AS.iter().any(|word| text.contains(word)))
 }
 
-/// Reads a partition, here and there and then from its start to its end; says whether anything of it is refused.
+/// Reads a partition at scattered offsets and then from start to end. Returns whether any read was refused.
 pub(super) fn read_partition(
     reader: &mut Reader,
     expected: &WrittenPartition,
@@ -88,7 +88,7 @@ pub(super) fn read_partition(
     let mut check = |offset, content| expected.check(offset, &content);
     let (_, end) = reader.ends()?;
     let mut refused = false;
-    // Index files are looked into only by who begins somewhere.
+    // Index files are used only by reads that start in the middle of a segment.
     for place in (HERE_AND_THERE / 2..end.get()).step_by(HERE_AND_THERE as usize) {
         reader.next = Offset(place);
         refused |= !reader.fetch(&mut check)?;
@@ -110,7 +110,7 @@ pub(super) fn read_partition(
     Err(CorruptionError::Unsound(what))
 }
 
-/// Asks for the records from one of them on; says whether that is refused.
+/// Fetches from the given record on, and returns whether the fetch is refused.
 pub(super) fn is_refused(
     reader: &mut Reader,
     expected: &WrittenPartition,

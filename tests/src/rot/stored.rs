@@ -1,4 +1,4 @@
-//! What a start would serve of a partition, read from its segments and its memory with nothing of the broker's reader.
+//! Reads what a recovered partition would serve directly from its segments and memory, without using the broker's read path.
 
 use ringmain::boot::directory::ReadDirectory;
 use ringmain_shard::partition::Partition;
@@ -7,10 +7,10 @@ use ringmain_wal::segment::shared::{TRAILER_BYTES, Table};
 use ringmain_wire::batch::{BatchError, BatchHeader, RecordReader, check};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-/// Most that one batch may decompress to.
+/// Maximum decompressed size of one batch.
 const DECOMPRESSED_BYTES_MAX: usize = 1 << 20;
 
-/// A record as a producer gives it and a reader gets it.
+/// A record as a producer sends it and a reader receives it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Content {
     pub(crate) timestamp: TimestampMs,
@@ -20,10 +20,10 @@ pub(crate) struct Content {
     pub(crate) headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
-/// The records of a batch.
+/// Decodes the records of a batch.
 ///
 /// # Errors
-/// When they cannot be read.
+/// Returns an error if the records cannot be decoded.
 pub(crate) fn read_batch(batch: &[u8]) -> Result<Vec<(Offset, Content)>, BatchError> {
     let owned = |bytes: Option<&[u8]>| bytes.map(<[u8]>::to_vec);
     let mut records = Vec::new();
@@ -40,20 +40,20 @@ pub(crate) fn read_batch(batch: &[u8]) -> Result<Vec<(Offset, Content)>, BatchEr
     Ok(records)
 }
 
-/// What is left of a partition.
+/// The surviving contents of a partition.
 #[derive(Debug, Default)]
 pub(crate) struct Stored {
     /// The records of its intact batches, oldest first.
     pub(crate) records: Vec<(Offset, Content)>,
-    /// Whether something of it is damaged or missing.
+    /// Whether any part of the partition is damaged or missing.
     pub(crate) damaged: bool,
 }
 
 impl Stored {
-    /// All of `partition`, as it was found in `directory`.
+    /// Reads all of `partition` as recovered from `directory`.
     ///
     /// # Errors
-    /// When what is shown as intact cannot be read.
+    /// Returns an error if data that is marked as intact cannot be read.
     pub(crate) fn of(directory: &mut dyn ReadDirectory, partition: &Partition) -> Result<Self, String> {
         let mut stored = Self { damaged: partition.is_damaged(), ..Self::default() };
         for extent in partition.segments().extents() {

@@ -1,5 +1,5 @@
-//! Many rotten bits at a time, and one broker that is asked for everything: a batch with one is never served, and one in an
-//! index changes nothing.
+//! Flips many bits at once and reads everything from one broker. A corrupt batch must never be served, and a corrupt index must have no
+//! effect.
 
 use std::fs;
 use std::ops::Range;
@@ -18,17 +18,17 @@ use crate::broker::{Broker, BrokerOptions};
 use crate::crash::dice::Dice;
 use crate::crash::place;
 
-/// What rots in a sweep.
+/// The inputs of a sweep.
 pub(super) struct Sweep<'a> {
-    /// The directory as it was made.
+    /// The original, intact data directory.
     pub(super) made: &'a Path,
-    /// Where the run keeps its data.
+    /// The working directory of the run.
     pub(super) directory: &'a Path,
     pub(super) judge: &'a Judge,
     pub(super) written: &'a Written,
 }
 
-/// A broker on a rotten copy.
+/// A broker running on a corrupted copy.
 struct Serving {
     broker: Broker,
     reader: Reader,
@@ -37,7 +37,7 @@ struct Serving {
 }
 
 impl Sweep<'_> {
-    /// Lets a bit rot in one of every `one_in` batches, and asks a broker for each of them. Says how many those were.
+    /// Flips a bit in one of every `one_in` batches and fetches each of them from a broker. Returns their count.
     pub(super) fn batches(&self, one_in: u64, dice: &mut Dice) -> Result<u64, CorruptionError> {
         let batches = self.judge.segment_batches()?;
         let mut rotten = Vec::new();
@@ -66,8 +66,8 @@ impl Sweep<'_> {
         Ok(rotten.len() as u64)
     }
 
-    /// Lets a bit that counts rot in every index: a broker serves everything, and makes them again as they were. Says how
-    /// many indexes those were.
+    /// Flips a meaningful bit in every index. The broker must serve everything and rebuild the indexes as they were. Returns the number of
+    /// indexes.
     pub(super) fn indexes(&self, dice: &mut Dice) -> Result<u64, CorruptionError> {
         let flips = self.judge.indexes().map(|(path, bytes)| flip(FileKind::Index, path, 0..bytes, dice));
         let flips: Vec<Flip> = flips.collect();
@@ -96,7 +96,7 @@ impl Sweep<'_> {
         let copy = self.directory.join("swept");
         copy_directory(self.made, &copy)?;
         for flip in flips {
-            // It stays rotten.
+            // The bit is not restored.
             drop(flip.apply(&copy)?);
         }
         let log = self.directory.join("swept.log");
@@ -112,7 +112,7 @@ impl Sweep<'_> {
     }
 }
 
-/// A bit of a batch: every second time of its header.
+/// Chooses a bit of a batch, half of the time in its header.
 fn choose(batch: &SegmentBatch, dice: &mut Dice) -> Flip {
     let Range { start, end } = batch.range;
     let end = if dice.once_in(2) { start + HEADER_BYTES as u64 } else { end };

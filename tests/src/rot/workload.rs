@@ -1,23 +1,23 @@
-//! What is written: records that follow from their place alone.
+//! The test workload: records that are derived from their position alone.
 
 use ringmain_wire::batch::Codec;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 
 use super::stored::Content;
 
-/// A topic.
+/// The plan for one topic.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct TopicPlan {
     pub(super) name: &'static str,
     pub(super) partitions: u32,
     pub(super) codec: Codec,
-    /// Most bytes of a value's filler.
+    /// Maximum number of filler bytes in a value.
     pub(super) filler_bytes_max: u64,
-    /// Records that each partition gets in each start of the broker.
+    /// Number of records that each partition gets in each run of the broker.
     pub(super) records: &'static [u64],
 }
 
-/// All topics. What the first two starts write is settled in part; what the last one writes stays in its logs.
+/// All topics. Data from the first two runs is partly flushed; data from the last run stays in the logs.
 pub(super) const TOPICS: &[TopicPlan] = &[
     TopicPlan {
         name: "orders",
@@ -35,35 +35,35 @@ pub(super) const TOPICS: &[TopicPlan] = &[
     },
     TopicPlan { name: "rare", partitions: 2, codec: Codec::None, filler_bytes_max: 40, records: &[3, 0, 2] },
 ];
-/// Of every topic: segments so small that some are full, and nothing that goes because it is old.
+/// Settings of every topic: segments small enough that some fill up, and no time-based retention.
 pub(super) const SETTINGS: &[(&str, &str)] = &[("segment.bytes", "1048576"), ("retention.ms", "-1")];
-/// Starts of the broker.
+/// Number of broker runs.
 pub(super) const STARTS: usize = 3;
 
-/// What was acknowledged: in each partition the records from 0 up to a number, each at the offset that is its number.
+/// The acknowledged records. In each partition they are numbered from 0, and each record's offset equals its number.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Written {
     pub(super) partitions: Vec<WrittenPartition>,
 }
 
-/// One partition of it.
+/// The acknowledged records of one partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WrittenPartition {
     pub(super) topic: TopicPlan,
     pub(super) index: PartitionIndex,
-    /// Records acknowledged.
+    /// Number of acknowledged records.
     pub(super) records: u64,
 }
 
 impl Written {
-    /// Records acknowledged.
+    /// Returns the number of acknowledged records.
     pub(super) fn records(&self) -> u64 {
         self.partitions.iter().map(|partition| partition.records).sum()
     }
 }
 
 impl WrittenPartition {
-    /// Record `number`.
+    /// Returns the content of record `number`.
     pub(super) fn content(&self, number: u64) -> Content {
         let Self { topic, index, .. } = self;
         let mixed = (number ^ u64::from(index.get()) << 40).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
@@ -75,7 +75,7 @@ impl WrittenPartition {
         Content { timestamp, key, value: Some(value), headers: Vec::new() }
     }
 
-    /// Whether the record found at an offset is the one that was acknowledged there.
+    /// Checks that the record found at an offset is the one that was acknowledged there.
     pub(super) fn check(&self, offset: Offset, found: &Content) -> Result<(), String> {
         let expected = u64::try_from(offset.get()).ok().filter(|number| *number < self.records);
         match expected.map(|number| self.content(number)) {

@@ -1,4 +1,4 @@
-//! Clients that all come back at once, as after a restart: each agrees on keys and logs in, and nobody else is held up for that.
+//! Reconnects many clients at once, as after a restart. Each does a TLS handshake and authenticates, which must not delay other clients.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -23,26 +23,26 @@ const USER: &str = "ann";
 const PASSWORD: &str = "correct horse";
 const SCRAM_SHA_256: u8 = 1;
 const ROUNDS: u32 = 4_096;
-/// No turn of a shard's loop is to take longer, in milliseconds.
+/// Goal for the longest event loop iteration of a shard, in milliseconds.
 const TURN_GOAL: Goal = Goal::BelowWhenQuiet(5.0);
-/// Whoever waits longer has been forgotten.
+/// A client that waits longer than this counts as never served.
 const ARRIVED_WITHIN: Duration = Duration::from_secs(120);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct ArrivalsOptions {
-    /// How many clients.
+    /// Number of clients.
     pub clients: usize,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a client was not let in or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a client was rejected, a goal was missed, or the run could not continue.
 pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     raise_open_files()?;
     let runtime = Builder::new_current_thread().enable_all().build();
@@ -58,7 +58,7 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     let broker = place.start()?;
     let tls = Tls::trusting_file(certificates.join(BrokerOptions::AUTHORITY)).map_err(refused)?;
     let security = Security::from(tls).with_login(Login::new(USER, PASSWORD));
-    // Clients have machines of their own, and theirs is most of the work.
+    // Real clients run on their own machines, and they do most of the work.
     stand_elsewhere()?;
     let before = runtime.block_on(longest_turn(&native, &security)).map_err(refused)?;
     let began = Stopwatch::start();
@@ -88,7 +88,7 @@ async fn make_user(broker: &str) -> Result<(), ClientError> {
     client.alter_user(AlterUserRequest { name, is_super: Some(true), logins, ..Default::default() }).await
 }
 
-/// An authority, and what it has issued for the broker.
+/// Writes a CA and a broker certificate issued by it.
 fn write_certificates(directory: &Path) -> std::io::Result<()> {
     let broken = std::io::Error::other::<rcgen::Error>;
     let (authority_key, key) = (KeyPair::generate().map_err(broken)?, KeyPair::generate().map_err(broken)?);
@@ -103,7 +103,7 @@ fn write_certificates(directory: &Path) -> std::io::Result<()> {
     fs::write(directory.join(BrokerOptions::CERTIFICATE), own.pem() + &key.serialize_pem())
 }
 
-/// Connects all of them at the same time, and keeps them.
+/// Connects all clients concurrently and keeps them open.
 fn arrive(
     runtime: &Runtime,
     clients: usize,
@@ -124,7 +124,7 @@ fn arrive(
     Ok(connected)
 }
 
-/// Of the last one or two minutes, in milliseconds.
+/// Returns the longest event loop iteration of the last one or two minutes, in milliseconds.
 async fn longest_turn(broker: &str, security: &Security) -> Result<f64, ClientError> {
     let client = Client::connect_with(broker, ClientConfig::default(), security.clone()).await?;
     let stats = client.stats().await?;

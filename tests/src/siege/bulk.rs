@@ -1,5 +1,5 @@
-//! Far more data than memory: written over many partitions, then all of it read back, byte for byte, beside a client that
-//! goes on producing and consuming.
+//! Writes far more data than fits in memory to many partitions and reads it all back byte for byte, while another client keeps producing
+//! and consuming.
 
 use core::fmt;
 use std::fs;
@@ -25,42 +25,42 @@ use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
 
 const PARTITIONS: u32 = 100;
-/// Records of a batch, and bytes of a record.
+/// Records per batch, and bytes per record.
 const BATCH_RECORDS: usize = 64;
 const RECORD_BYTES: usize = 1024;
-/// Batches sent and not yet answered; each of another partition.
+/// Maximum number of unacknowledged batches, each for a different partition.
 const BATCHES_IN_FLIGHT: usize = 16;
-/// Before a batch is sent again that found the broker busy settling.
+/// Delay before resending a batch that was rejected because the broker was busy flushing.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 const FETCH_BYTES: u32 = 1 << 20;
-/// What the broker may have beside its memory for records.
+/// Memory that the broker may use in addition to its record memory.
 const OTHER_BYTES_MAX: u64 = 64 << 20;
-/// What a shard's log may have beside its configured size: a file that is being made.
+/// Amount by which a shard's log may exceed its configured size: one file that is being created.
 const LOG_EXCESS_BYTES: u64 = 8 << 20;
-/// Between two looks at the broker's memory and at its log.
+/// Interval between samples of the broker's memory and log size.
 const EVERY: Duration = Duration::from_millis(20);
-/// Bytes of a batch in front of those that are as they were produced: base offset, length and leader epoch.
+/// Length of the batch prefix that the broker may rewrite: base offset, length and leader epoch.
 const STAMPED_BYTES: usize = 16;
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct BulkOptions {
     /// Bytes of records to be written.
     pub bytes: u64,
-    /// Memory of each shard for records.
+    /// Record memory of each shard.
     pub memory_bytes: usize,
-    /// Bytes of each shard's log.
+    /// Size of each shard's log.
     pub log_bytes: u64,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// What was seen.
+/// The results of a run.
 #[derive(Debug)]
 struct BulkReport {
     bytes: u64,
     batches: u64,
-    /// Batches that were sent again because the broker had no room before it had settled.
+    /// Number of batches resent because the broker had no capacity until it had flushed.
     pushed_back: u64,
     writing: Duration,
     reading: Duration,
@@ -71,17 +71,17 @@ struct BulkReport {
     healthy: Seen,
 }
 
-/// The most that was seen of the broker.
+/// The broker's peak resource usage.
 #[derive(Clone, Copy, Debug, Default)]
 struct Highs {
     resident_bytes: u64,
     log_bytes: u64,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
     let mut place = Place::make(options.directory.as_deref(), "bulk")?;
     place.options.memory_bytes = options.memory_bytes;
@@ -124,10 +124,10 @@ pub fn run(options: &BulkOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// Writes the batches, in turn to all partitions. Gives how many had to be sent again.
+/// Writes the batches round-robin to all partitions. Returns how many had to be resent.
 fn write(session: &mut Session, topic: TopicId, maker: &BatchMaker, batches: u64) -> Result<u64, SiegeError> {
     let (mut pushed_back, mut next) = (0, 0);
-    // Each of another partition; those that found no room go first, alone, so that every partition keeps its order.
+    // Each batch is for a different partition. Rejected batches are resent first, on their own, so that every partition keeps its order.
     let mut round: Vec<u64> = Vec::new();
     while next < batches || !round.is_empty() {
         if round.is_empty() {
@@ -156,7 +156,7 @@ fn write(session: &mut Session, topic: TopicId, maker: &BatchMaker, batches: u64
     Ok(pushed_back)
 }
 
-/// Reads every partition from its start, and compares each batch with what was produced. Gives how many bytes that were.
+/// Reads every partition from its start and compares each batch with what was produced. Returns the number of bytes read.
 fn read_back(
     broker: SocketAddr,
     topic: TopicId,
@@ -186,7 +186,7 @@ fn read_back(
     Ok(bytes)
 }
 
-/// Checks that the batches from the one in that place on are those that were produced; gives how many there are.
+/// Checks that the batches from the given index on are those that were produced, and returns their count.
 fn check_batches(
     partition: PartitionIndex,
     first: u64,
@@ -210,13 +210,13 @@ fn check_batches(
     Ok(place - first)
 }
 
-/// The partition of a batch, and its place there.
+/// Returns the partition of a batch and its index within that partition.
 fn place_of(number: u64) -> (PartitionIndex, u64) {
     let partitions = u64::from(PARTITIONS);
     (PartitionIndex((number % partitions) as u32), number / partitions)
 }
 
-/// Makes batches that are told apart, of values that no filesystem could shrink.
+/// Builds distinguishable batches with incompressible values.
 struct BatchMaker {
     noise: Vec<u8>,
 }
@@ -241,9 +241,9 @@ impl BatchMaker {
     }
 }
 
-/// Looks at the broker's memory and its log again and again, on a thread of its own.
+/// Periodically samples the broker's memory and log size on a separate thread.
 struct Watch {
-    /// Dropped, it ends the watch.
+    /// Dropping this stops the sampling.
     stop: Sender<()>,
     thread: JoinHandle<Result<Highs, SiegeError>>,
 }
@@ -270,7 +270,7 @@ impl Watch {
     }
 }
 
-/// What the files in a directory hold together. One that goes meanwhile holds nothing.
+/// Returns the total size of the files in a directory. A file that is removed meanwhile counts as empty.
 fn bytes_in(directory: &Path) -> Result<u64, SiegeError> {
     let entries = fs::read_dir(directory).map_err(SiegeError::io("listing the log"))?;
     let length = |entry: fs::DirEntry| entry.metadata().map_or(0, |metadata| metadata.len());
@@ -278,7 +278,7 @@ fn bytes_in(directory: &Path) -> Result<u64, SiegeError> {
 }
 
 impl BulkReport {
-    /// Memory and log must have stayed within their bounds.
+    /// Checks that memory and log size stayed within their bounds.
     fn check(&self) -> Result<(), SiegeError> {
         let Highs { resident_bytes, log_bytes } = self.highs;
         if resident_bytes > self.memory_bytes_max {

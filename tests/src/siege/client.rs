@@ -1,4 +1,4 @@
-//! Requests that sieges make of the broker, each answered before the next.
+//! Synchronous broker requests for the stress tests.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -15,11 +15,11 @@ use super::run::pause;
 use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
 
-/// When every in-sync replica has it.
+/// Acknowledge once every in-sync replica has the batch.
 const ACKS_ALL: i8 = -1;
 const TIMEOUT_MS: u32 = 30_000;
 
-/// Creates a topic and gives its id. Its records stay however old they say that they are: those of sieges are of 2023.
+/// Creates a topic and returns its id. Time-based retention is off, because the tests' records are dated 2023.
 pub(crate) fn create_topic(
     session: &mut Session,
     name: &str,
@@ -36,21 +36,21 @@ pub(crate) fn create_topic(
     Ok(created.id)
 }
 
-/// A new producer id.
+/// Requests a new producer id.
 pub(crate) fn init_producer(session: &mut Session) -> Result<ProducerId, SessionError> {
     let request = InitProducerRequest { transactional_id: None };
     let (given, _): (InitProducerResponse, _) = session.request(Api::InitProducer, &request)?;
     Ok(given.producer)
 }
 
-/// A request with one batch.
+/// Builds a produce request with one batch.
 pub(crate) fn produce_request(topic: TopicId, partition: PartitionIndex, batch: &[u8]) -> ProduceRequest {
     let length = u32::try_from(batch.len()).expect("batches are bounded");
     let part = ProducePart { topic, partition, length };
     ProduceRequest { acks: ACKS_ALL, timeout_ms: TIMEOUT_MS, parts: vec![part] }
 }
 
-/// Appends one batch; gives the offset of its first record.
+/// Appends one batch and returns the offset of its first record.
 pub(crate) fn produce(
     session: &mut Session,
     topic: TopicId,
@@ -61,7 +61,7 @@ pub(crate) fn produce(
     receive_produced(session, number)
 }
 
-/// The answer to a produce request with one batch.
+/// Receives the response to a produce request with one batch.
 pub(crate) fn receive_produced(session: &mut Session, number: u32) -> Result<Offset, SessionError> {
     let (answer, _): (ProduceResponse, _) = session.receive(Api::Produce, number)?;
     let part = answer.parts.into_iter().next().ok_or(SessionError::WrongAnswer)?;
@@ -71,7 +71,7 @@ pub(crate) fn receive_produced(session: &mut Session, number: u32) -> Result<Off
     Ok(part.base_offset)
 }
 
-/// Where to read one partition.
+/// Builds the part of a fetch request for one partition.
 pub(crate) fn fetch_part(
     topic: TopicId,
     partition: PartitionIndex,
@@ -81,7 +81,7 @@ pub(crate) fn fetch_part(
     FetchPart { topic, partition, offset, bytes_max, leader_epoch: LeaderEpoch(-1) }
 }
 
-/// Reads partitions; gives the batches of each, in the order of the parts.
+/// Fetches from partitions and returns the batches of each, in the order of the request's parts.
 pub(crate) fn fetch(session: &mut Session, request: &FetchRequest) -> Result<Vec<Vec<u8>>, SessionError> {
     let (answer, payload): (FetchResponse, _) = session.request(Api::Fetch, request)?;
     let mut rest = &payload[..];
@@ -97,17 +97,17 @@ pub(crate) fn fetch(session: &mut Session, request: &FetchRequest) -> Result<Vec
     Ok(batches)
 }
 
-/// Bytes of a batch that [`fill`] writes.
+/// Size of a batch that [`fill`] writes.
 pub(super) const FILL_BATCH_BYTES: usize = 512 * 1024;
-/// Records of it.
+/// Number of records in such a batch.
 pub(super) const FILL_BATCH_RECORDS: usize = 64;
-/// Batches under way.
+/// Maximum number of batches in flight.
 const FILLS_IN_FLIGHT: usize = 8;
-/// Before a batch is sent again that found the broker busy.
+/// Delay before resending a batch that was rejected because the broker was busy.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// Writes at least as many bytes, in turn to all partitions; where the broker is busy settling it is waited for. Gives how
-/// many batches that were.
+/// Writes at least the given number of bytes round-robin to all partitions, waiting while the broker is busy flushing. Returns the number
+/// of batches.
 pub(crate) fn fill(
     session: &mut Session,
     topic: TopicId,
@@ -138,7 +138,7 @@ pub(crate) fn fill(
     }
 }
 
-/// A batch of so many records with values of whole words that no filesystem could shrink.
+/// Builds a batch of `records` records with incompressible values made of whole words.
 pub(super) fn filler(records: usize, value_bytes: usize) -> Vec<u8> {
     let mut dice = Dice::new(1, 0);
     let mut builder = BatchBuilder::new(Codec::None);

@@ -1,5 +1,5 @@
-//! Old data read while new data arrives: how fast segments are read through the broker, beside the files themselves, and what
-//! that does to a client that produces meanwhile.
+//! Reads old data while new data arrives. Compares the speed of reading segments through the broker with reading the files directly, and
+//! measures the effect on a concurrent producer.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
@@ -26,32 +26,32 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const PARTITIONS: u32 = 4;
-/// Memory of each shard for records: a small part of what is read.
+/// Record memory of each shard: a small fraction of the data that is read.
 const MEMORY_BYTES: usize = 64 << 20;
-/// Bytes asked of each partition at a time, and of the files, as consumers are used to.
+/// Size of each read from a partition or a file, as is typical for consumers.
 const READ_BYTES: u32 = 1 << 20;
 /// Alignment of memory for reads that bypass the page cache.
 const BLOCK_BYTES: usize = 4096;
-/// All is read as often, in turn with the files; medians count.
+/// Number of times that everything is read, alternating between broker and files. The medians are used.
 const ROUNDS: usize = 3;
-/// How long the producing client is alone first.
+/// How long the producer first runs alone.
 const CALM: Duration = Duration::from_secs(10);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct ColdOptions {
     /// Bytes of records to be read.
     pub bytes: u64,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
     let mut place = Place::make(options.directory.as_deref(), "cold")?;
     place.options.memory_bytes = MEMORY_BYTES;
@@ -89,7 +89,7 @@ pub fn run(options: &ColdOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// Reads every segment file past the page cache; gives MiB a second.
+/// Reads every segment file, bypassing the page cache. Returns the throughput in MiB/s.
 fn read_files(partitions: &Path) -> Result<f64, SiegeError> {
     let failed = || SiegeError::io("reading the segment files");
     let mut memory = vec![0; READ_BYTES as usize + BLOCK_BYTES];
@@ -100,7 +100,7 @@ fn read_files(partitions: &Path) -> Result<f64, SiegeError> {
     for directory in fs::read_dir(partitions).map_err(failed())? {
         for entry in fs::read_dir(directory.map_err(failed())?.path()).map_err(failed())? {
             let path = entry.map_err(failed())?.path();
-            // Partitions may share a file.
+            // A linked segment may belong to several partitions.
             let is_segment =
                 path.extension().is_some_and(|extension| extension == "log" || extension == "shared");
             if is_segment && seen.insert(fs::metadata(&path).map_err(failed())?.ino()) {
@@ -118,14 +118,14 @@ fn read_file(path: &Path, buffer: &mut [u8]) -> std::io::Result<u64> {
     loop {
         let read = file.read(buffer)?;
         bytes += read as u64;
-        // Short only at the end.
+        // A short read happens only at the end of the file.
         if read < buffer.len() {
             return Ok(bytes);
         }
     }
 }
 
-/// Reads all partitions from their start through the ports of the shards that own them; gives MiB a second.
+/// Reads all partitions from their start through the ports of the shards that own them. Returns the throughput in MiB/s.
 fn read_through(broker: SocketAddr, topic: TopicId, batches: u64) -> Result<f64, SiegeError> {
     let (mut session, greeting) = Session::connect(broker)?;
     let request = DescribeTopicRequest { name: "cold".to_owned() };
@@ -150,7 +150,7 @@ fn read_through(broker: SocketAddr, topic: TopicId, batches: u64) -> Result<f64,
     Ok(mebibytes_a_second(bytes, started.elapsed()))
 }
 
-/// What of a partition is still to be read.
+/// The part of a partition that remains to be read.
 #[derive(Clone, Copy, Debug)]
 struct Due {
     partition: PartitionIndex,
@@ -159,7 +159,7 @@ struct Due {
 }
 
 impl Due {
-    /// All of a partition's share of the `batches` of a fill.
+    /// Returns a partition's whole portion of the `batches` written by a fill.
     fn all(partition: PartitionIndex, batches: u64) -> Self {
         let its = (batches + u64::from(PARTITIONS - 1 - partition.get())) / u64::from(PARTITIONS);
         let end = i64::try_from(its * FILL_BATCH_RECORDS as u64).expect("a run has fewer records");
@@ -167,7 +167,7 @@ impl Due {
     }
 }
 
-/// A consumer of the partitions of one shard, which copies nothing.
+/// A zero-copy consumer for the partitions of one shard.
 struct Reader {
     socket: TcpStream,
     topic: TopicId,
@@ -184,7 +184,7 @@ impl Reader {
         Ok(Self { socket: session.into_socket(), topic, due, fetches: 1 << 16, bytes: 0, buffer })
     }
 
-    /// Asks for what comes next of each partition.
+    /// Sends a fetch for the next data of each partition.
     fn ask(&mut self) -> Result<(), SessionError> {
         if self.due.is_empty() {
             return Ok(());
@@ -199,7 +199,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Takes the answer, which must be what comes next.
+    /// Receives the response and checks that it contains the next data.
     fn take(&mut self) -> Result<(), SiegeError> {
         let mut filled = 0;
         let answer = loop {
@@ -237,7 +237,7 @@ impl Reader {
     }
 }
 
-/// Checks that batches follow without a hole and are whole; gives the offset behind them.
+/// Checks that the batches are complete and contiguous, and returns the offset after them.
 fn check_batches(due: &Due, batches: &[u8]) -> Result<Offset, SiegeError> {
     let mut next = due.next;
     for batch in Batches::new(batches) {

@@ -1,5 +1,5 @@
-//! Clients that ask very much of one shard at the same time: its loop has to serve others in between. For each kind of crowd it is told
-//! how many turns of the loop took too long.
+//! Sends many expensive requests to one shard at once; its event loop must serve other clients in between. For each kind of crowd, reports
+//! how many loop iterations took too long.
 
 use core::ops::Range;
 use std::io::{self, Read, Write};
@@ -35,16 +35,16 @@ use super::run::{Place, pause};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
-/// As many turns of more than 10 ms are too many.
+/// The number of iterations longer than 10 ms must be below this.
 const LONG_TURNS: f64 = 1.0;
 const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const COORDINATED_WITHIN: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long it is watched what follows when a topic is gone.
+/// How long to keep measuring after a topic is deleted.
 const AFTERMATH: Duration = Duration::from_secs(3);
 const REBALANCE_MS: i32 = 60_000;
 const CLIENT_ID: &str = "siege";
-/// Versions that are asked in.
+/// The API versions used for requests.
 const COMMIT: i16 = 8;
 const DELETE: i16 = 2;
 const DESCRIBE: i16 = 5;
@@ -54,34 +54,34 @@ const LIST_OFFSETS: i16 = 7;
 const METADATA: i16 = 12;
 const OFFSET_DELETE: i16 = 0;
 const OFFSET_FETCH: i16 = 8;
-/// What stands for the end of a partition where a time is asked for.
+/// The timestamp that requests the end offset of a partition.
 const TIMESTAMP_END: i64 = -1;
-/// Requests that are sent before the first answer is read.
+/// Number of requests sent before the first response is read.
 const IN_FLIGHT: usize = 200;
-/// One topic has many partitions, the others have one each.
+/// The topic with many partitions. All others have one each.
 const WIDE: &str = "wide";
-/// Consumers that read all topics by a pattern, and clients that ask for all metadata.
+/// Number of consumers that subscribe to all topics by pattern, and of clients that request all metadata.
 const BY_PATTERN: usize = 30;
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct CrowdsOptions {
-    /// Topics, and partitions of one further topic.
+    /// Number of topics, and also the number of partitions of one additional wide topic.
     pub topics: u32,
-    /// Consumers of that one.
+    /// Number of consumers of the wide topic.
     pub members: usize,
-    /// Groups that have an offset of it.
+    /// Number of groups with a committed offset for the wide topic.
     pub groups: usize,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when somebody was refused or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a request was rejected, a goal was missed, or the run could not continue.
 pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     let CrowdsOptions { topics, members, groups, .. } = *options;
     let mut place = Place::make(options.directory.as_deref(), "crowds")?;
@@ -100,7 +100,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     let native = place.options.native;
     let mut starts = Vec::new();
     let mut measure = |name: &'static str, crowd: &dyn Fn(&mut Crowd) -> Result<(), SiegeError>| {
-        // Each has a node of its own: what the one before has left to do would count.
+        // Restart the node for each crowd, so that leftover work from the previous one is not measured.
         let broker = place.start()?;
         let mut told = Crowd::connect(broker.kafka_address())?;
         told.commit("first", 0..1)?;
@@ -111,7 +111,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
         let took = begun.elapsed();
         let (longest, long) = turns(native)?;
         figures.add(name, (long - long_before) as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
-        // One that was shorter than the longest of the start is not told.
+        // The longest iteration is reported only if it exceeds the longest one during startup.
         if longest > longest_before {
             figures.add("  the longest took", longest as f64, "ms", Goal::Told);
         }
@@ -194,7 +194,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
             let (mut session, _) = Session::connect(native)?;
             let request = DeleteTopicRequest { name: topic.to_owned() };
             let _: (DeleteTopicResponse, _) = session.request(Api::DeleteTopic, &request)?;
-            // Their offsets go with it, though nobody waits for that.
+            // The committed offsets are deleted with the topic, but no request waits for that.
             pause(AFTERMATH);
             Ok(())
         })?;
@@ -206,7 +206,7 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// The longest turn of a node that has just started, in milliseconds, and how many took more than 10.
+/// Returns the longest loop iteration of a newly started node in milliseconds, and the number of iterations above 10 ms.
 fn turns(native: SocketAddr) -> Result<(u64, u64), SiegeError> {
     let (mut session, _) = Session::connect(native)?;
     let (stats, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
@@ -218,7 +218,7 @@ fn turns(native: SocketAddr) -> Result<(u64, u64), SiegeError> {
     Ok((told("turn_longest_ms")?, told("turns_long_total")?))
 }
 
-/// Clients that ask at the same time, through one connection.
+/// Simulates many concurrent clients on one connection.
 struct Crowd {
     socket: TcpStream,
     asked: i32,
@@ -235,7 +235,7 @@ impl Crowd {
         connect().map_err(SiegeError::io("connecting a crowd"))
     }
 
-    /// Asks all of that, and reads on once many are under way: the answers in their order.
+    /// Sends all requests pipelined, reading responses once many are in flight. Returns the responses in order.
     fn ask_all<'a, R: Request<'a>>(
         &mut self,
         requests: impl IntoIterator<Item = R>,
@@ -267,7 +267,7 @@ impl Crowd {
         Ok(answer)
     }
 
-    /// Commits an offset of each of these partitions, once somebody coordinates the group.
+    /// Commits an offset for each of `partitions`, once the group has a coordinator.
     fn commit(&mut self, group: &str, partitions: Range<i32>) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
@@ -286,7 +286,7 @@ impl Crowd {
         }
     }
 
-    /// Lists all groups, once their coordinators have read them.
+    /// Lists all groups, once their coordinators have loaded them.
     fn list(&mut self) -> Result<(), SiegeError> {
         let started = Stopwatch::start();
         loop {
@@ -300,7 +300,7 @@ impl Crowd {
         }
     }
 
-    /// Members join all at once and go on until each partition has one of them.
+    /// Has all members join at once and heartbeat until every partition is assigned.
     fn join(
         &mut self,
         group: &str,
@@ -341,7 +341,7 @@ fn unreadable(error: DecodeError) -> SiegeError {
     SiegeError::broken(format!("answers can be read: {error}"))
 }
 
-/// What a member says: all when it joins, and then what it was told.
+/// Builds a member's heartbeat: all fields when it joins, and afterwards what it last received.
 fn beat<'a>(
     group: &'a str,
     member: &'a str,
@@ -386,7 +386,7 @@ mod tests {
 
     #[test]
     fn members_of_a_crowd_share_all_partitions() {
-        // Not the system's: it may be in memory.
+        // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

@@ -1,4 +1,4 @@
-//! Why a siege did not end well: a promise was broken, or the run itself could not go on.
+//! Errors of the stress tests: a guarantee was violated, or the run could not continue.
 
 use core::fmt;
 use std::io;
@@ -7,32 +7,32 @@ use crate::broker::BrokerError;
 use crate::crash::error::CrashError;
 use crate::crash::session::SessionError;
 
-/// Why a siege failed.
+/// Why a stress test failed.
 #[derive(Debug)]
 pub enum SiegeError {
-    /// A promise was broken.
+    /// A guarantee was violated.
     Broken {
-        /// Which, and how.
+        /// The guarantee and how it was violated.
         promise: String,
     },
-    /// The broker did not come up, ended by itself, or did not stop.
+    /// The broker did not start, exited unexpectedly, or did not stop.
     Broker(BrokerError),
-    /// The client that means well met an error.
+    /// The well-behaved client got an error.
     Healthy {
         /// What it was doing.
         during: &'static str,
-        /// What it met.
+        /// The error that it got.
         error: SessionError,
     },
-    /// A request of the run's own failed.
+    /// One of the test's own requests failed.
     Session(SessionError),
-    /// The run's directory or ports cannot be had.
+    /// The run's directory or ports are unavailable.
     Place(CrashError),
-    /// Files, processes or sockets cannot be had.
+    /// An operation on a file, process or socket failed.
     Io {
-        /// While doing what.
+        /// The operation that failed.
         during: &'static str,
-        /// What the operating system said.
+        /// The error from the operating system.
         error: io::Error,
     },
 }

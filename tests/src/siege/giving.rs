@@ -1,4 +1,4 @@
-//! How much of what it asks for a connection is given at once, of a whole node on a real disk.
+//! Tests how much of the requested data a connection gets per fetch response, using a whole node on a real disk.
 
 use ringmain::serve::{Beside, ServeOptions};
 use ringmain_wire::batch::BatchHeader;
@@ -10,9 +10,9 @@ use crate::crash::session::Session;
 
 const MEBIBYTE: usize = 1 << 20;
 
-/// A node of one shard with this much memory, and two partitions.
+/// Starts a single-shard node with `memory_bytes` of memory and two partitions.
 fn start(memory_bytes: usize) -> (tempfile::TempDir, Beside, Session, TopicId) {
-    // Not the system's: it may be in memory.
+    // Avoid the system's temporary directory, which may be in memory.
     let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
     let options = ServeOptions {
         memory_bytes: Some(memory_bytes),
@@ -24,14 +24,14 @@ fn start(memory_bytes: usize) -> (tempfile::TempDir, Beside, Session, TopicId) {
     (directory, node, session, topic)
 }
 
-/// Appends `batch` to partition 0 again and again, so many bytes in all.
+/// Appends `batch` to partition 0 repeatedly, `bytes` bytes in total.
 fn append(session: &mut Session, topic: TopicId, batch: &[u8], bytes: usize) {
     for _ in 0..bytes / batch.len() {
         produce(session, topic, PartitionIndex(0), batch).unwrap();
     }
 }
 
-/// Reads both partitions from these offsets on, in this order, as much as there is.
+/// Fetches as much as possible from both partitions, at the given offsets and in the given order.
 fn fetch_both(session: &mut Session, topic: TopicId, places: [(u32, Offset); 2]) -> [Vec<u8>; 2] {
     let bytes_max = 8 * MEBIBYTE as u32;
     let parts = places.map(|(index, offset)| fetch_part(topic, PartitionIndex(index), offset, bytes_max));
@@ -74,10 +74,10 @@ fn a_large_batch_does_not_wait_for_a_busy_partition_to_be_quiet() {
 #[test]
 fn new_records_do_not_wait_for_old_ones_to_be_read() {
     let (_directory, node, mut session, topic) = start(32 * MEBIBYTE);
-    // Two of these fill the first answer, and one of those more than any of the first three.
+    // Two of `batch` fill the first response, and `large` exceeds each of the first three.
     let (batch, large) = (filler(64, 2_000), filler(64, 16_000));
     append(&mut session, topic, &large, large.len());
-    // More than memory holds, so that what comes first lies in a segment.
+    // Write more than fits in memory, so that the oldest data is in a segment.
     append(&mut session, topic, &batch, 64 * MEBIBYTE);
     let behind_large = Offset(64);
 

@@ -1,4 +1,4 @@
-//! What a run measured, each figure beside its goal, and whether that is good enough.
+//! Collects a run's measurements, prints each next to its goal, and checks whether the goals are met.
 
 use core::fmt;
 
@@ -6,30 +6,30 @@ use serde_json::{Value, json};
 
 use super::error::SiegeError;
 
-/// How many times its goal a figure may be where a run is not strict: machines are shared, and a defect of the kind that
-/// goals are there to find is larger.
+/// Factor by which a figure may exceed its goal in a non-strict run. Machines are shared, and the defects that goals are meant to catch
+/// have a larger effect.
 const LENIENT_FACTOR: f64 = 5.0;
 
 /// How a report is printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// A line a figure.
+    /// One line per figure.
     Text,
-    /// One JSON object a run.
+    /// One JSON object per run.
     Json,
 }
 
-/// How figures are printed, and how strictly they are held against their goals.
+/// How figures are printed, and how strictly their goals are enforced.
 #[derive(Clone, Copy, Debug)]
 pub struct Judgement {
-    /// How they are printed.
+    /// The output format.
     pub format: Format,
-    /// Whether goals are held to the letter: only where nothing else runs on the machine.
+    /// Whether goals are enforced exactly. Use this only on an otherwise idle machine.
     pub strict: bool,
 }
 
 impl Judgement {
-    /// Prints what is for people to read: beside a JSON object, to stderr.
+    /// Prints a human-readable report. With JSON output it goes to stderr.
     pub(super) fn tell(&self, report: &impl fmt::Display) {
         match self.format {
             Format::Text => println!("{report}"),
@@ -38,18 +38,18 @@ impl Judgement {
     }
 }
 
-/// What may be of a figure.
+/// The goal for a figure.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Goal {
-    /// There is none: it is told.
+    /// No goal: the figure is only reported.
     Told,
-    /// It is below this; up to [`LENIENT_FACTOR`] times as much where a run is not strict.
+    /// The figure must be below this value, or below [`LENIENT_FACTOR`] times this value in a non-strict run.
     Below(f64),
-    /// It is below this in a strict run, and only told in others: it compares latencies, which are noisy.
+    /// The figure must be below this value in a strict run, and is otherwise only reported. Used for latency comparisons, which are noisy.
     BelowWhenQuiet(f64),
 }
 
-/// Something measured.
+/// One measurement.
 #[derive(Clone, Debug)]
 struct Figure {
     name: &'static str,
@@ -66,17 +66,17 @@ pub(crate) struct Figures {
 }
 
 impl Figures {
-    /// Those of a run that is described like this.
+    /// Creates an empty set of figures for the run described by `run`.
     pub(crate) fn of(run: String) -> Self {
         Self { run, figures: Vec::new() }
     }
 
-    /// Adds one.
+    /// Adds a figure.
     pub(crate) fn add(&mut self, name: &'static str, value: f64, unit: &'static str, goal: Goal) {
         self.figures.push(Figure { name, value, unit, goal });
     }
 
-    /// Prints all, and fails where one misses its goal.
+    /// Prints all figures, and fails if any misses its goal.
     pub(crate) fn finish(&self, Judgement { format, strict }: Judgement) -> Result<(), SiegeError> {
         match format {
             Format::Text => println!("{self}"),

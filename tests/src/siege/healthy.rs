@@ -1,4 +1,4 @@
-//! The client that means well: it produces, consumes and asks at a light rate all the while, and must see no error.
+//! The well-behaved client. It produces, consumes and requests metadata at a low rate throughout a run, and must see no error.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const TOPIC: &str = "healthy";
-/// Both shards have one of them.
+/// One partition for each of the two shards.
 const PARTITIONS: u32 = 2;
-/// From the beginning of one record, or question, to that of the next.
+/// Interval between the starts of consecutive records or requests.
 const EVERY: Duration = Duration::from_millis(4);
 const RECORD_BYTES: usize = 256;
 const FETCH_BYTES: u32 = 1 << 20;
 const FETCH_WAIT_MS: u32 = 100;
 
-/// The client, with threads that produce, consume, and ask what needs no disk.
+/// The client, with threads that produce, consume, and send requests that need no disk.
 #[derive(Debug)]
 pub(super) struct Healthy {
     shared: Arc<Shared>,
@@ -38,34 +38,34 @@ pub(super) struct Healthy {
     asker: JoinHandle<Result<Vec<Latencies>, SiegeError>>,
 }
 
-/// What its threads are told and tell.
+/// State shared with the client's threads.
 #[derive(Debug, Default)]
 struct Shared {
-    /// Which part of the run samples belong to.
+    /// The part of the run to which new samples belong.
     part: AtomicUsize,
     stop: AtomicBool,
     acknowledged: AtomicU64,
 }
 
-/// What the client saw.
+/// The client's measurements.
 #[derive(Debug)]
 pub(super) struct Seen {
     /// Latencies of produce requests, by part of the run.
     pub(super) parts: Vec<Latencies>,
-    /// Latencies of requests for metadata likewise: of the shards' loops alone, whatever the disk does.
+    /// Latencies of metadata requests, by part of the run. They measure only the shards' event loops, independently of the disk.
     pub(super) asked: Vec<Latencies>,
-    /// Records that were read back, each once and in order.
+    /// Number of records that were read back, each once and in order.
     pub(super) records: u64,
 }
 
 impl Healthy {
-    /// Begins to produce and consume through the port that all shards share; the run has `parts` parts.
+    /// Starts producing and consuming through the port that all shards share. The run has `parts` parts.
     pub(super) fn start(broker: SocketAddr, parts: usize) -> Result<Self, SiegeError> {
         let (mut session, _) = Session::connect(broker)?;
         let topic = create_topic(&mut session, TOPIC, PARTITIONS)?;
         let producer = init_producer(&mut session)?;
         let (reading, _) = Session::connect(broker)?;
-        // Each shard is asked: a loop that stands still delays nobody but its own clients.
+        // Query every shard, because a stalled event loop delays only its own clients.
         let asking: Result<Vec<Session>, SessionError> =
             ports(broker)?.into_iter().skip(1).map(|own| Ok(Session::connect(own)?.0)).collect();
         let asking = asking?;
@@ -85,12 +85,12 @@ impl Healthy {
         })
     }
 
-    /// Samples belong to this part of the run from now on.
+    /// Attributes further samples to the given part of the run.
     pub(super) fn enter(&self, part: usize) {
         self.shared.part.store(part, Ordering::Relaxed);
     }
 
-    /// Stops, and waits until all that was acknowledged was read.
+    /// Stops the client and waits until all acknowledged records are read.
     pub(super) fn finish(self) -> Result<Seen, SiegeError> {
         self.shared.stop.store(true, Ordering::Relaxed);
         let parts = self.producer.join().expect("the producer does not panic");
@@ -122,13 +122,13 @@ fn run_producer(
         produce(&mut session, topic, partition, &batch(producer, sequence, number))?;
         samples[shared.part.load(Ordering::Relaxed)].add(begun.elapsed());
         shared.acknowledged.store(number + 1, Ordering::Relaxed);
-        // Behind schedule it goes on at its rate: a light client does not catch up in a burst.
+        // When behind schedule, continue at the normal rate instead of catching up in a burst.
         due = (due + EVERY).max(started.elapsed().saturating_sub(EVERY));
     }
     Ok(samples)
 }
 
-/// Asks the shards in turn for metadata, which each has in memory.
+/// Requests metadata from each shard in turn. Every shard serves it from memory.
 fn run_asker(
     mut sessions: Vec<Session>,
     parts: usize,
@@ -149,7 +149,7 @@ fn run_asker(
     Ok(samples)
 }
 
-/// Reads until everything is there that was acknowledged before the stop.
+/// Reads until all records acknowledged before the stop have arrived.
 fn run_consumer(mut session: Session, topic: TopicId, shared: &Shared) -> Result<u64, SiegeError> {
     let failed = |error| SiegeError::Healthy { during: "consuming", error };
     let mut next = [0; PARTITIONS as usize];
@@ -168,14 +168,14 @@ fn run_consumer(mut session: Session, topic: TopicId, shared: &Shared) -> Result
             *next = check_batches(partition, *next, &batches)?;
         }
         let read: u64 = next.iter().sum();
-        // The last record may have been acknowledged after the count was taken: then there is one more to come.
+        // The last record may have been acknowledged after the count was read, in which case one more is to come.
         if is_last && read >= due && read >= shared.acknowledged.load(Ordering::Relaxed) {
             return Ok(read);
         }
     }
 }
 
-/// Checks that the records from `first` on are the right ones; gives the offset behind them.
+/// Checks that the records from `first` on are the expected ones, and returns the offset after them.
 fn check_batches(partition: u32, first: u64, batches: &[u8]) -> Result<u64, SiegeError> {
     let mut next = first;
     let wrong =
@@ -198,7 +198,7 @@ fn check_batches(partition: u32, first: u64, batches: &[u8]) -> Result<u64, Sieg
     Ok(next)
 }
 
-/// The partition of a record, and its place there.
+/// Returns the partition of a record and its index within that partition.
 fn place_of(number: u64) -> (PartitionIndex, u64) {
     let partitions = u64::from(PARTITIONS);
     (PartitionIndex((number % partitions) as u32), number / partitions)

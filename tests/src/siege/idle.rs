@@ -1,4 +1,4 @@
-//! What Kafka clients cost that are connected and say nothing: memory of the broker for each, and its processor time.
+//! Measures the cost of idle Kafka connections: broker memory per connection, and CPU time.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
@@ -14,33 +14,33 @@ use super::goals::{Figures, Goal, Judgement};
 use super::process::Process;
 use super::run::{Place, pause, raise_open_files};
 
-/// Connected before anything is measured: the first ones bring along what all share.
+/// Number of connections opened before measuring, because the first ones cause allocations that all share.
 const FIRST: usize = 16;
-/// The broker's memory for 2,000 connections is to be below 32 MiB.
+/// The broker should need less than 32 MiB for 2,000 connections.
 const MEBIBYTES_EACH: f64 = 32.0 / 2_000.0;
-/// How long nothing is asked of the broker.
+/// How long the connections stay idle.
 const IDLE: Duration = Duration::from_secs(5);
 const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 const CLIENT_ID: &str = "siege";
-/// Versions that are asked in.
+/// The API versions used for requests.
 const API_VERSIONS: i16 = 3;
 const METADATA: i16 = 12;
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct IdleOptions {
-    /// How many connections.
+    /// Number of connections.
     pub connections: usize,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a connection was given up or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a connection was closed, a goal was missed, or the run could not continue.
 pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
     let connections = options.connections;
     raise_open_files()?;
@@ -86,7 +86,7 @@ pub fn run(options: &IdleOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// A client that has asked what every one does first.
+/// A client that has sent only the usual initial requests.
 struct IdleClient {
     socket: TcpStream,
     asked: i32,
@@ -115,7 +115,7 @@ impl IdleClient {
         self.exchange(&request.encode(self.asked, CLIENT_ID, API_VERSIONS).into_bytes())
     }
 
-    /// Sends the latest request, and waits for its answer, whatever that says.
+    /// Sends a request and waits for its response, ignoring the contents.
     fn exchange(&mut self, request: &[u8]) -> io::Result<()> {
         self.socket.write_all(request)?;
         let mut size = [0; 4];
@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn a_client_is_answered_however_often_it_asks() {
-        // Not the system's: it may be in memory.
+        // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let any_port = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));

@@ -1,4 +1,4 @@
-//! Latencies of one part of a run, and how those of two parts compare.
+//! Collects the latencies of one part of a run, and compares two parts.
 
 use core::fmt;
 use std::time::Duration;
@@ -16,12 +16,12 @@ impl Latencies {
         self.0.append(&mut other.0);
     }
 
-    /// The smallest latency that `percent` of the samples do not exceed; zero without samples.
+    /// Returns the smallest latency that `percent` percent of the samples do not exceed, or zero without samples.
     pub(crate) fn percentile(&self, percent: usize) -> Duration {
         self.permille(10 * percent)
     }
 
-    /// The smallest latency that `permille` thousandths of the samples do not exceed; zero without samples.
+    /// Returns the smallest latency that `permille` thousandths of the samples do not exceed, or zero without samples.
     pub(crate) fn permille(&self, permille: usize) -> Duration {
         let mut sorted = self.0.clone();
         sorted.sort_unstable();
@@ -37,7 +37,7 @@ impl fmt::Display for Latencies {
     }
 }
 
-/// How many times the 99th percentile of `before` that of `during` is.
+/// Returns the 99th percentile of `during` divided by that of `before`.
 pub(crate) fn ratio(before: &Latencies, during: &Latencies) -> f64 {
     during.percentile(99).as_secs_f64() / before.percentile(99).as_secs_f64().max(f64::EPSILON)
 }

@@ -1,4 +1,4 @@
-//! Watches how much memory the broker has while it is besieged, and holds it against a bound.
+//! Monitors the broker's memory during a stress test and checks it against a bound.
 
 use core::fmt;
 use std::sync::mpsc::{self, RecvTimeoutError, Sender};
@@ -10,25 +10,25 @@ use super::owners::Owners;
 use super::process::Process;
 
 const EVERY: Duration = Duration::from_millis(20);
-/// What the broker may have beside what its owners of memory may hold.
+/// Memory that the broker may use beyond the limits of its memory owners.
 const OTHER_BYTES_MAX: u64 = 96 << 20;
 
-/// Looks at the broker's memory again and again, on a thread of its own.
+/// Periodically samples the broker's memory on a separate thread.
 #[derive(Debug)]
 pub(super) struct MemoryWatch {
     before: u64,
-    /// Dropped, it ends the watch.
+    /// Dropping this stops the sampling.
     stop: Sender<()>,
     thread: JoinHandle<Result<u64, SiegeError>>,
 }
 
-/// What a watch saw, in bytes.
+/// The observed memory usage, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MemorySeen {
     before: u64,
     highest: u64,
     after: u64,
-    /// How much it may be.
+    /// The upper bound.
     bytes_max: u64,
 }
 
@@ -46,7 +46,8 @@ impl MemoryWatch {
         Ok(Self { before, stop, thread })
     }
 
-    /// What was seen. Beside what all `owners` together may hold there may be the program, and what its allocator keeps.
+    /// Stops sampling and returns the result. The bound is the combined limit of all `owners`, plus an allowance for the program and memory
+    /// retained by its allocator.
     pub(super) fn finish(self, process: &Process, owners: &Owners) -> Result<MemorySeen, SiegeError> {
         drop(self.stop);
         let highest = self.thread.join().expect("the watch does not panic")?;
@@ -57,12 +58,12 @@ impl MemoryWatch {
 }
 
 impl MemorySeen {
-    /// The highest, times what it was before.
+    /// Returns the peak usage as a multiple of the initial usage.
     pub(super) fn growth(&self) -> f64 {
         self.highest as f64 / self.before as f64
     }
 
-    /// It must have stayed within its bound.
+    /// Checks that the usage stayed within its bound.
     pub(super) fn check(&self) -> Result<(), SiegeError> {
         if self.highest <= self.bytes_max {
             return Ok(());

@@ -1,9 +1,8 @@
-//! The broker besieged: clients that mean harm or just stall, against a real broker process on a real disk, beside a client
-//! that means well.
+//! Stress tests that run malicious or stalling clients, alongside a well-behaved one, against a real broker process on a real disk.
 //!
-//! What is promised is asserted: the broker lives, answers or closes, keeps its memory within a stated bound, and the
-//! well-meaning client sees no error. Times are noisy: they are printed as ratios within one run, or beside a goal that only a
-//! strict run holds them to; another fails when they miss it by far.
+//! Guarantees are asserted: the broker stays alive, responds or closes the connection, and keeps its memory within a stated bound, and the
+//! well-behaved client sees no error. Timings are noisy, so they are printed as ratios within one run, or next to a goal. Only a strict run
+//! enforces goals exactly; other runs fail only if they miss by a wide margin.
 
 pub mod arrivals;
 pub mod bulk;

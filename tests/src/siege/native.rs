@@ -1,5 +1,5 @@
-//! What the native client costs: processor time a record beside the load generator's loop, which sends as large batches,
-//! and throughput through its two façades.
+//! Measures the native client: its CPU time per record, compared with the load generator sending equally large batches, and the throughput
+//! of its two APIs.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -26,37 +26,37 @@ const TOPIC: &str = "native";
 const PARTITIONS: u32 = 4;
 const RECORD_BYTES: usize = 1024;
 const VALUE: [u8; RECORD_BYTES] = [7; RECORD_BYTES];
-/// Records of the load generator's batches; the client's own fill up to about as many.
+/// Records per load generator batch. The client's own batches grow to about the same size.
 const BATCH_RECORDS: u32 = 125;
 /// How long the load generator runs each time.
 const GENERATOR_TIME: Duration = Duration::from_secs(3);
-/// A broker that settles nothing for so long is done with it.
+/// A broker that has flushed nothing for this long has finished flushing.
 const REST: Duration = Duration::from_millis(300);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct NativeOptions {
-    /// Records that each façade produces and consumes in each round.
+    /// Number of records that each API produces and consumes per round.
     pub records: u64,
-    /// How often all of it is done, in turns; medians are told.
+    /// Number of rounds, with the measurements interleaved. The medians are reported.
     pub rounds: u32,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// What some records took.
+/// The measured cost of a number of records.
 #[derive(Clone, Copy, Debug)]
 struct Cost {
     records_per_second: f64,
     processor_ns_per_record: f64,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] when a figure misses its goal, and the like when the run could not go on.
+/// Returns [`SiegeError::Broken`] if a figure misses its goal, or another error if the run could not continue.
 pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     let records = options.records;
     let mut place = Place::make(options.directory.as_deref(), "native")?;
@@ -70,7 +70,7 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     let runtime = runtime.map_err(SiegeError::io("starting a runtime"))?;
     let mut costs: [Vec<Cost>; 5] = Default::default();
     for _ in 0..options.rounds {
-        // As a program's own tasks: on the runtime's threads.
+        // Run on the runtime's worker threads, as an application's tasks would.
         let produced = runtime.spawn(async move { produce(address, records).await });
         costs[1].push(runtime.block_on(produced).expect("it does not panic").map_err(told)?);
         rest(address)?;
@@ -81,7 +81,7 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
         costs[4].push(consume_blocking(address, records).map_err(told)?);
         rest(address)?;
     }
-    // Last: it deletes its topics, and where removed files are discarded, disks are slow for a while.
+    // The generator runs last: it deletes its topics, and discarding the removed files slows some disks for a while.
     for _ in 0..options.rounds {
         costs[0].push(generate(address)?);
     }
@@ -90,7 +90,7 @@ pub fn run(options: &NativeOptions) -> Result<(), SiegeError> {
     tell(options, costs.map(median))
 }
 
-/// Until the broker has settled what was produced: nobody pays for who was before.
+/// Waits until the broker has flushed what was produced, so that one measurement does not affect the next.
 fn rest(address: SocketAddr) -> Result<(), SiegeError> {
     let mut session = Session::connect(address)?.0;
     let mut flushed_bytes = None;
@@ -186,7 +186,7 @@ fn count(fetched: Fetched) -> Result<u64, ClientError> {
     }
 }
 
-/// The load generator, as `ringmain bench run --saturate` has it, on one connection.
+/// Runs the load generator on one connection, configured as in `ringmain bench run --saturate`.
 fn generate(address: SocketAddr) -> Result<Cost, SiegeError> {
     let url: TargetUrl = format!("ringmain://{address}").parse().expect("an address makes a URL");
     let scenario = Scenario {
@@ -216,7 +216,7 @@ fn generate(address: SocketAddr) -> Result<Cost, SiegeError> {
     Ok(meter.read(run.requests.acknowledged * u64::from(BATCH_RECORDS)))
 }
 
-/// Time that passes, and what of the processors this process takes of it; the broker is another process.
+/// Measures elapsed time and this process's CPU time. The broker is a separate process.
 struct Meter {
     started: Stopwatch,
     processor: Duration,
@@ -241,7 +241,7 @@ fn processor_time() -> Duration {
     Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }
 
-/// That in the middle, by each figure for itself.
+/// Returns the median of each figure, computed separately.
 fn median(costs: Vec<Cost>) -> Cost {
     let middle = |figure: fn(&Cost) -> f64| {
         let mut figures: Vec<f64> = costs.iter().map(figure).collect();

@@ -1,4 +1,4 @@
-//! What the broker itself tells: its memory, by owner, each of which must keep to its bound, and what it has counted.
+//! Reads the broker's own statistics: its counters, and its memory by owner. Each owner must stay within its limit.
 
 use core::fmt;
 use std::collections::BTreeMap;
@@ -9,10 +9,10 @@ use ringmain_wire::native::messages::{Counter, MemoryUse, StatsRequest, StatsRes
 use super::error::SiegeError;
 use crate::crash::session::Session;
 
-/// What an owner may have beyond its bound, on each shard: one largest batch or answer.
+/// Amount by which an owner may exceed its limit on each shard: one maximum-size batch or response.
 const EXCESS_BYTES_MAX: u64 = 9 << 20;
 
-/// What each owner holds, and may hold, on all shards together.
+/// The usage and limit of each memory owner, summed over all shards.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Owners {
     memory: BTreeMap<String, (u64, Option<u64>)>,
@@ -20,7 +20,7 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    /// Asks the broker; every owner must keep to its bound on every shard.
+    /// Queries the broker and checks that every owner is within its limit on every shard.
     pub(super) fn ask(session: &mut Session) -> Result<Self, SiegeError> {
         let (told, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
         let mut owners = Self::default();
@@ -38,17 +38,17 @@ impl Owners {
         Ok(owners)
     }
 
-    /// What all owners together may hold.
+    /// Returns the combined limit of all owners.
     pub(super) fn bytes_max(&self) -> u64 {
         self.memory.values().filter_map(|&(_, bytes_max)| bytes_max).sum()
     }
 
-    /// What one of them holds.
+    /// Returns the number of bytes held by `owner`.
     pub(super) fn held_bytes(&self, owner: &str) -> u64 {
         self.memory.get(owner).map_or(0, |&(bytes, _)| bytes)
     }
 
-    /// A counter of all shards together.
+    /// Returns a counter summed over all shards.
     pub(super) fn count(&self, name: &str) -> u64 {
         self.counters.get(name).copied().unwrap_or(0)
     }

@@ -1,5 +1,4 @@
-//! Many partitions on one node: how long it takes to create them, to start and to stop with them, and what they cost a
-//! broker that has little to do.
+//! Measures a node with many partitions: the time to create them, startup and shutdown times, and their cost under light load.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -21,55 +20,55 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 use crate::fuzz::dice::Dice;
 
-/// What the broker with many is compared with.
+/// Number of partitions of the baseline broker.
 const FEW: u32 = 10;
-/// Memory of each shard for records.
+/// Record memory of each shard.
 pub(super) const MEMORY_BYTES: usize = 64 << 20;
-/// Records of a batch, and bytes of a record.
+/// Records per batch, and bytes per record.
 const BATCH_RECORDS: usize = 4;
 const RECORD_BYTES: usize = 64;
-/// Batches sent and not yet answered while every partition gets its first.
+/// Maximum number of unacknowledged batches while every partition gets its first.
 const BATCHES_IN_FLIGHT: usize = 64;
-/// Before a batch is sent again that found the broker busy.
+/// Delay before resending a batch that was rejected because the broker was busy.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// Partitions read with one request.
+/// Number of partitions per fetch request.
 const PARTS_IN_FETCH: usize = 100;
 const PART_BYTES: u32 = 32 << 10;
 const FETCH_BYTES: u32 = 4 << 20;
-/// How long a fetch may find nothing at all before its partitions are taken for empty.
+/// How long a fetch waits for data before its partitions are considered empty.
 const FETCH_WAIT_MS: u32 = 5_000;
-/// Rounds of light load, in turn on both brokers, and how long each is.
+/// Number and duration of the rounds of light load, which alternate between the two brokers.
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(2);
-/// From the beginning of one request to that of the next.
+/// Interval between the starts of consecutive requests.
 const EVERY: Duration = Duration::from_millis(4);
-/// How long nothing is asked of the broker.
+/// How long the broker is left idle.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct PartitionsOptions {
-    /// How many there are, rounded up to as many in each topic.
+    /// Number of partitions, rounded up so that all topics have the same number.
     pub partitions: u32,
-    /// Over how many topics.
+    /// Number of topics.
     pub topics: u32,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
 /// The partitions, spread evenly over topics.
 pub(super) struct Topics {
     ids: Vec<TopicId>,
-    /// Partitions of each.
+    /// Number of partitions per topic.
     partitions: u32,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     let each = options.partitions.div_ceil(options.topics);
     let total = each * options.topics;
@@ -89,7 +88,7 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     let few = Topics { ids: vec![create_topic(&mut few_session, "few", FEW)?], partitions: FEW };
     produce_everywhere(&mut few_session, &few)?;
 
-    // Only now: until it listens, the port of the first broker is still free.
+    // Pick the second port only now: the first broker's port looks free until that broker listens on it.
     let place = make("partitions")?;
     let broker = place.start()?;
     let (mut session, _) = Session::connect(place.options.native)?;
@@ -114,7 +113,7 @@ pub fn run(options: &PartitionsOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// Stops the broker and starts it, kills it and starts it; every partition has to have its records both times.
+/// Restarts the broker after a clean stop and after a kill. Every partition must have its records both times.
 fn restart(figures: &mut Figures, place: &Place, broker: Broker, topics: &Topics) -> Result<(), SiegeError> {
     let goal = Goal::Below(3.0);
     figures.add("stopped in", broker.stop()?.as_secs_f64(), "s", goal);
@@ -124,7 +123,7 @@ fn restart(figures: &mut Figures, place: &Place, broker: Broker, topics: &Topics
         figures.add(name, started.elapsed().as_secs_f64(), "s", goal);
         let (mut session, _) = Session::connect(place.options.native)?;
         check_everywhere(&mut session, topics)?;
-        // The next start follows a kill, and has this to replay.
+        // Give the next start, which follows a kill, something to replay.
         produce_everywhere(&mut session, topics)?;
         drop(broker);
     }
@@ -138,7 +137,7 @@ pub(super) fn create(session: &mut Session, topics: u32, partitions: u32) -> Res
     Ok(Topics { ids: ids.collect::<Result<_, _>>()?, partitions })
 }
 
-/// Gives every partition a batch; where the broker is busy it is waited for.
+/// Writes one batch to every partition, waiting while the broker is busy.
 pub(super) fn produce_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SessionError> {
     let batch = batch();
     let mut due: VecDeque<_> = topics.places().collect();
@@ -164,12 +163,12 @@ pub(super) fn produce_everywhere(session: &mut Session, topics: &Topics) -> Resu
     Ok(())
 }
 
-/// Reads the first batches of every partition: there have to be some.
+/// Reads the first batches of every partition and checks that none is empty.
 fn check_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SiegeError> {
     let places: Vec<_> = topics.places().collect();
     for places in places.chunks(PARTS_IN_FETCH) {
         let mut left = places.to_vec();
-        // An answer need not have something of every partition: the others are asked for again, on their own.
+        // A response need not have data for every partition, so the remaining ones are fetched again.
         while !left.is_empty() {
             let parts = left.iter().map(|&(topic, index)| fetch_part(topic, index, Offset(0), PART_BYTES));
             let parts = parts.collect();
@@ -190,7 +189,7 @@ fn check_everywhere(session: &mut Session, topics: &Topics) -> Result<(), SiegeE
     Ok(())
 }
 
-/// Light load on random partitions of both brokers in turn.
+/// Applies light load to random partitions, alternating between the two brokers.
 fn measure_latencies(
     figures: &mut Figures,
     (few_session, few): (&mut Session, &Topics),
@@ -231,7 +230,7 @@ pub(super) fn load(
         let begun = Stopwatch::start();
         produce(session, topic, partition, &batch)?;
         latencies.add(begun.elapsed());
-        // Behind schedule it goes on at its rate: light load does not catch up in a burst.
+        // When behind schedule, continue at the normal rate instead of catching up in a burst.
         due = (due + EVERY).max(started.elapsed().saturating_sub(EVERY));
     }
     Ok(latencies)
@@ -247,7 +246,7 @@ fn measure_idle(figures: &mut Figures, broker: &Broker) -> Result<(), SiegeError
 }
 
 impl Topics {
-    /// Every partition.
+    /// Returns every partition.
     fn places(&self) -> impl Iterator<Item = (TopicId, PartitionIndex)> {
         let partitions = self.partitions;
         self.ids
@@ -255,7 +254,7 @@ impl Topics {
             .flat_map(move |&topic| (0..partitions).map(move |index| (topic, PartitionIndex(index))))
     }
 
-    /// The partition that a number stands for.
+    /// Maps a number to a partition.
     fn place(&self, number: u64) -> (TopicId, PartitionIndex) {
         let place = number % (self.ids.len() as u64 * u64::from(self.partitions));
         let (topic, index) = (place / u64::from(self.partitions), place % u64::from(self.partitions));

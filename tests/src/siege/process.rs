@@ -1,4 +1,4 @@
-//! What the kernel knows of a process (proc(5)): its memory, and the time it has had.
+//! Reads a process's memory usage and CPU time from the kernel (proc(5)).
 
 use core::fmt;
 use std::fs;
@@ -10,13 +10,13 @@ use rustix::process::Pid;
 
 use super::error::SiegeError;
 
-/// A clock tick of the kernel's tables on this architecture.
+/// The clock tick that `/proc` uses on this architecture.
 const TICK: Duration = Duration::from_millis(10);
-/// Where user and system time stand behind the name, which may hold anything and ends with the last parenthesis.
+/// Index of the user and system time fields after the process name. The name may contain anything and ends at the last parenthesis.
 const TIMES_PLACE: usize = 11;
 
-/// How long threads ran, and how long they could have run but had no core: the latter is what others on the machine do to
-/// a process, not what it does itself.
+/// How long threads ran, and how long they were runnable but waiting for a core. The latter reflects other load on the machine, not the
+/// process's own work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct CoreTimes {
     pub(super) ran: Duration,
@@ -24,7 +24,7 @@ pub(super) struct CoreTimes {
 }
 
 impl CoreTimes {
-    /// Since an earlier look.
+    /// Returns the difference from an earlier sample.
     pub(super) fn since(self, earlier: Self) -> Self {
         Self { ran: self.ran.saturating_sub(earlier.ran), waited: self.waited.saturating_sub(earlier.waited) }
     }
@@ -37,7 +37,7 @@ impl fmt::Display for CoreTimes {
     }
 }
 
-/// A process that runs.
+/// A running process.
 #[derive(Clone, Debug)]
 pub(crate) struct Process(PathBuf);
 
@@ -46,7 +46,7 @@ impl Process {
         Self(PathBuf::from(format!("/proc/{}", process.as_raw_nonzero())))
     }
 
-    /// Memory that it has in use.
+    /// Returns the process's resident memory.
     pub(crate) fn resident_bytes(&self) -> Result<u64, SiegeError> {
         let text = fs::read_to_string(self.0.join("status"));
         let found =
@@ -54,12 +54,12 @@ impl Process {
         found.map_err(SiegeError::io("reading the broker's memory"))
     }
 
-    /// What the threads that it has now had of the cores, and how long they waited for that.
+    /// Returns how long the process's current threads have run and waited for a core.
     pub(super) fn core_times(&self) -> Result<CoreTimes, SiegeError> {
         let read = || -> io::Result<CoreTimes> {
             let mut all = CoreTimes::default();
             for thread in fs::read_dir(self.0.join("task"))? {
-                // One that has ended meanwhile is no longer counted.
+                // Skip threads that have exited meanwhile.
                 let Ok(text) = fs::read_to_string(thread?.path().join("schedstat")) else { continue };
                 let times = parse_core_times(&text).ok_or(io::ErrorKind::InvalidData)?;
                 all = CoreTimes { ran: all.ran + times.ran, waited: all.waited + times.waited };
@@ -69,7 +69,7 @@ impl Process {
         read().map_err(SiegeError::io("reading the broker's times"))
     }
 
-    /// Time that its threads have had of all cores since it began, in whole ticks.
+    /// Returns the total CPU time of all threads since the process started, in whole ticks.
     pub(crate) fn cpu_time(&self) -> Result<Duration, SiegeError> {
         let text = fs::read_to_string(self.0.join("stat"));
         let found =
@@ -85,7 +85,7 @@ fn parse_cpu_time(stat: &str) -> Option<Duration> {
     TICK.checked_mul(user.checked_add(system)?)
 }
 
-/// Nanoseconds run, nanoseconds waited, and how often (`Documentation/scheduler/sched-stats.rst`).
+/// Parses `schedstat`: nanoseconds running, nanoseconds waiting, and a count (`Documentation/scheduler/sched-stats.rst`).
 fn parse_core_times(schedstat: &str) -> Option<CoreTimes> {
     let mut times = schedstat.split_whitespace().map(|time| time.parse().map(Duration::from_nanos));
     Some(CoreTimes { ran: times.next()?.ok()?, waited: times.next()?.ok()? })

@@ -1,4 +1,4 @@
-//! Many consumer groups that rebalance at the same time, again and again, beside a client that produces.
+//! Rebalances many consumer groups simultaneously and repeatedly, while another client produces.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,38 +19,38 @@ use super::run::{Place, pause, raise_open_files, stand_elsewhere};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
-/// Members of each group.
+/// Number of members per group.
 const MEMBERS: usize = 2;
-/// What they say that they read.
+/// The topic that the members subscribe to.
 const TOPIC: &str = "orders";
-/// From the beginning of one rebalance of all groups to that of the next.
+/// Interval between the starts of consecutive rebalances of all groups.
 const EVERY: Duration = Duration::from_secs(1);
-/// Longer than members are silent.
+/// Longer than any member stays silent.
 const TIMEOUT_MS: u32 = 60_000;
 /// How long the first members wait for a coordinator.
 const COORDINATED_WITHIN: Duration = Duration::from_secs(30);
-/// Before it is asked again.
+/// Delay before a request is retried.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct RebalancesOptions {
-    /// How many groups.
+    /// Number of groups.
     pub groups: usize,
-    /// For how long they rebalance.
+    /// How long the groups keep rebalancing.
     pub time: Duration,
-    /// For how long the client that produces is measured before.
+    /// How long the producer is measured beforehand, as a baseline.
     pub calm: Duration,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     raise_open_files()?;
     let place = Place::make(options.directory.as_deref(), "rebalances")?;
@@ -88,7 +88,7 @@ pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// All groups rebalance again and again for that time; how long they took each time.
+/// Rebalances all groups repeatedly for `time`, and returns the duration of each round.
 fn rebalance_on(groups: &mut [Group], time: Duration) -> Result<Latencies, SiegeError> {
     let mut taken = Latencies::default();
     let started = Stopwatch::start();
@@ -106,7 +106,7 @@ fn rebalance_on(groups: &mut [Group], time: Duration) -> Result<Latencies, Siege
     Ok(taken)
 }
 
-/// All groups at once go to their next generation, and every member gets its assignment.
+/// Moves all groups to their next generation at once, and has every member receive its assignment.
 fn rebalance(groups: &mut [Group], round: u64) -> Result<(), SiegeError> {
     groups.iter_mut().try_for_each(|group| group.request_to_join(round))?;
     groups.iter_mut().try_for_each(Group::join_and_assign)?;
@@ -118,23 +118,23 @@ struct Group {
     members: Vec<Member>,
 }
 
-/// A consumer, as far as its group knows it.
+/// A consumer that implements only the group protocol.
 struct Member {
     session: Session,
-    /// The number of its request that is not answered yet.
+    /// The number of its outstanding request.
     asked: u32,
     id: String,
     generation: i32,
 }
 
 impl Group {
-    /// Connects its members; the coordinator gives each an id.
+    /// Connects the group's members. The coordinator gives each an id.
     fn gather(broker: SocketAddr, name: String) -> Result<Self, SiegeError> {
         let members = (0..MEMBERS).map(|_| Member::introduce(broker, &name)).collect::<Result<_, _>>()?;
         Ok(Self { name, members })
     }
 
-    /// Each member says something new about itself, which takes a new generation.
+    /// Has each member rejoin with changed metadata, which forces a new generation.
     fn request_to_join(&mut self, round: u64) -> Result<(), SiegeError> {
         for member in &mut self.members {
             let request = join(&self.name, &member.id, round);
@@ -143,7 +143,7 @@ impl Group {
         Ok(())
     }
 
-    /// Waits for the generation; whoever leads it assigns.
+    /// Waits for the new generation, whose leader then assigns the partitions.
     fn join_and_assign(&mut self) -> Result<(), SiegeError> {
         let mut leaders = 0;
         for member in &mut self.members {
@@ -197,7 +197,7 @@ impl Group {
 }
 
 impl Member {
-    /// Connects, and asks for an id until somebody coordinates the group.
+    /// Connects and requests a member id, retrying until the group has a coordinator.
     fn introduce(broker: SocketAddr, group: &str) -> Result<Self, SiegeError> {
         let (mut session, _) = Session::connect(broker)?;
         let started = Stopwatch::start();
@@ -251,7 +251,7 @@ fn join(group: &str, member: &str, round: u64) -> JoinGroupRequest {
     }
 }
 
-/// What Kafka's consumers say about themselves, in version 0: topics, and whatever the client likes.
+/// Encodes a Kafka consumer subscription, version 0: the topics and arbitrary user data.
 fn subscription(round: u64) -> Vec<u8> {
     let version = 0_i16.to_be_bytes();
     let topics = 1_i32.to_be_bytes();
@@ -261,7 +261,7 @@ fn subscription(round: u64) -> Vec<u8> {
     [&version[..], &topics, &length, TOPIC.as_bytes(), &own_length, &own].concat()
 }
 
-/// Unlike that of every other member and generation.
+/// Returns an assignment that is unique to the member and generation.
 fn assignment(member: &str, generation: i32) -> Vec<u8> {
     format!("{generation} {member}").into_bytes()
 }
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn every_member_gets_its_assignment_in_each_generation() {
-        // Not the system's: it may be in memory.
+        // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let node = Beside::start(ServeOptions::small(directory.path().to_owned(), 2)).unwrap();
         let gather = |number: u32| Group::gather(node.native(), format!("group-{number}")).unwrap();

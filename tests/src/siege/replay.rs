@@ -1,4 +1,4 @@
-//! A start after `kill -9` with much log to replay: how long it takes until the broker is ready again.
+//! Measures how long the broker takes to become ready after `kill -9` with a large log to replay.
 
 use std::path::PathBuf;
 
@@ -14,25 +14,25 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
 const PARTITIONS: u32 = 100;
-/// Memory of each shard for records, in multiples of what is written: so much that nothing is settled.
+/// Record memory of each shard, as a multiple of the data written. It is large enough that nothing is flushed.
 const MEMORY_TIMES: u64 = 8;
 const FETCH_BYTES: u32 = 1 << 20;
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct ReplayOptions {
     /// Bytes of records in the log.
     pub bytes: u64,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &ReplayOptions) -> Result<(), SiegeError> {
     let mut figures = Figures::of(format!("a start with {} MiB of log", options.bytes >> 20));
     for shards in [1, 2] {
@@ -53,7 +53,7 @@ fn replay(options: &ReplayOptions, place: &Place, figures: &mut Figures) -> Resu
     let (mut session, _) = Session::connect(place.options.native)?;
     let topic = create_topic(&mut session, "replayed", PARTITIONS)?;
     let batches = fill(&mut session, topic, PARTITIONS, options.bytes)?;
-    // Dropped, a broker is killed.
+    // Dropping the broker kills it.
     drop(broker);
 
     let started = Stopwatch::start();

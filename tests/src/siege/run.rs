@@ -1,4 +1,4 @@
-//! What every siege begins and ends with: a directory on a real disk, a broker in it, and ports to reach it.
+//! Setup and teardown for all stress tests: a directory on a real disk, a broker in it, and the broker's ports.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -14,24 +14,24 @@ use crate::broker::{Broker, BrokerOptions, Upkeep};
 use crate::crash::place;
 use crate::crash::session::Session;
 
-/// Shards of the besieged broker, unless a siege says otherwise.
+/// Default number of shards of the broker under test.
 pub(super) const SHARDS: u16 = 2;
-/// Memory for records, a shard: the least that the command line allows.
+/// Record memory per shard: the minimum that the command line allows.
 pub(super) const MEMORY_BYTES: usize = 32 << 20;
-/// Bytes of each shard's log, unless a siege says otherwise.
+/// Default size of each shard's log.
 pub(super) const LOG_BYTES: u64 = 256 << 20;
 
-/// Where a run has its broker.
+/// The directory and options of a run's broker.
 #[derive(Debug)]
 pub(super) struct Place {
     directory: PathBuf,
-    /// Whether the directory was chosen, and so stays.
+    /// Whether the user chose the directory, in which case it is kept.
     chosen: bool,
     pub(super) options: BrokerOptions,
 }
 
 impl Place {
-    /// A directory and a free port for a siege called `name`.
+    /// Creates a directory and picks a free port for the test called `name`.
     pub(super) fn make(chosen: Option<&Path>, name: &str) -> Result<Self, SiegeError> {
         let directory = place::make_directory(chosen, &format!("siege-{name}-{}", std::process::id()))?;
         let stays = if chosen.is_some() { "stay there" } else { "go when all was well" };
@@ -52,12 +52,12 @@ impl Place {
         Ok(Self { directory, chosen: chosen.is_some(), options })
     }
 
-    /// Starts the broker there.
+    /// Starts the broker in this directory.
     pub(super) fn start(&self) -> Result<Broker, SiegeError> {
         Ok(Broker::start(&self.options, &self.directory.join("broker.log"))?)
     }
 
-    /// All is well: what was stored is removed, unless the directory was chosen.
+    /// Removes the data after a successful run, unless the user chose the directory.
     pub(super) fn remove(self) -> Result<(), SiegeError> {
         if self.chosen {
             return Ok(());
@@ -66,31 +66,31 @@ impl Place {
     }
 }
 
-/// Every native port: the one that all shards share, and then each shard's own.
+/// Returns every native port: first the one that all shards share, then each shard's own.
 pub(super) fn ports(native: SocketAddr) -> Result<Vec<SocketAddr>, SiegeError> {
     let (_, greeting) = Session::connect(native)?;
     let own = greeting.shards.iter().map(|endpoint| SocketAddr::new(native.ip(), endpoint.port));
     Ok([native].into_iter().chain(own).collect())
 }
 
-/// Lets this process have as many connections open as it may: a shell usually allows a thousand.
+/// Raises the open file limit to its maximum. A shell's default is usually about a thousand.
 pub(super) fn raise_open_files() -> Result<(), SiegeError> {
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })
         .map_err(|error| SiegeError::Io { during: "raising the limit of open files", error: error.into() })
 }
 
-/// Makes the calling thread, and those that it starts, behave as if it had a machine of its own: it has what broker and
-/// well-meaning clients leave of these cores, and is off them at once when they want them.
+/// Gives the calling thread, and those that it starts, idle priority to approximate a separate machine. They get only the CPU time that the
+/// broker and the well-behaved clients leave, and are preempted by them immediately.
 pub(super) fn stand_elsewhere() -> Result<(), SiegeError> {
     become_idle().map_err(SiegeError::io("taking idle priority"))
 }
 
-/// Most bytes that who stands elsewhere hands to the kernel at once: some kernels take no core from a thread that is in
-/// one, and megabytes keep it there for milliseconds.
+/// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system
+/// call, and megabytes keep it there for milliseconds.
 pub(super) const HANDED_BYTES_MAX: usize = 16 * 1024;
 
-/// Lets time pass.
+/// Sleeps for `time`.
 pub(crate) fn pause(time: Duration) {
     let (_nobody_sends, receiver) = mpsc::channel::<()>();
     let _ = receiver.recv_timeout(time);

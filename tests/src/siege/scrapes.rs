@@ -1,5 +1,5 @@
-//! What it costs to be watched: scrapes of `/metrics` with many partitions beside a client that produces, and HTTP that
-//! nobody uses.
+//! Measures the cost of monitoring: the effect of `/metrics` scrapes with many partitions on a producer, and the cost of an unused HTTP
+//! listener.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -20,28 +20,28 @@ use crate::fuzz::dice::Dice;
 use crate::http_client::Http;
 
 const TOPICS: u32 = 100;
-/// Rounds of light load, in turn without scrapes and beside them.
+/// Number of rounds of light load, alternating without and with scrapes.
 const ROUNDS: usize = 10;
-/// From the beginning of one scrape to that of the next.
+/// Interval between the starts of consecutive scrapes.
 const EVERY: Duration = Duration::from_secs(1);
-/// How long nothing is asked of the brokers.
+/// How long the brokers are left idle.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct ScrapesOptions {
-    /// How many partitions there are, rounded up to as many in each of 100 topics.
+    /// Number of partitions, rounded up so that each of 100 topics has the same number.
     pub partitions: u32,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken or a goal missed, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated, a goal was missed, or the run could not continue.
 pub fn run(options: &ScrapesOptions) -> Result<(), SiegeError> {
     let start = |name: &str, http: Option<SocketAddr>| {
         let directory = options.directory.as_ref().map(|directory| directory.join(name));
@@ -70,7 +70,7 @@ pub fn run(options: &ScrapesOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// What a broker that serves HTTP takes more than one that does not, while nobody asks either for anything.
+/// Measures the extra resources that an idle broker uses when HTTP is enabled.
 fn measure_unused(figures: &mut Figures, without: &Broker, with: &Broker) -> Result<(), SiegeError> {
     let [without, with] = [without, with].map(|broker| Process::of(broker.process_id()));
     let before = [without.core_times()?, with.core_times()?];
@@ -80,12 +80,12 @@ fn measure_unused(figures: &mut Figures, without: &Broker, with: &Broker) -> Res
     let percent = ran_with.saturating_sub(ran_without).as_secs_f64() / IDLE.as_secs_f64() * 100.0;
     let more = with.resident_bytes()?.saturating_sub(without.resident_bytes()?) as f64 / f64::from(1 << 20);
     figures.add("memory of HTTP that nobody uses", more, "MiB", Goal::Below(8.0));
-    // What others do on the machine moves it by less than that.
+    // Noise from other processes is smaller than this goal.
     figures.add("CPU of it, of one core", percent, "%", Goal::BelowWhenQuiet(0.1));
     Ok(())
 }
 
-/// The same light load without scrapes and beside them.
+/// Measures the same light load without and with scrapes.
 fn measure_scraped(
     figures: &mut Figures,
     http: &Http,
@@ -93,7 +93,7 @@ fn measure_scraped(
     session: &mut Session,
     topics: &Topics,
 ) -> Result<(), SiegeError> {
-    // The first one connects the gateway to the shards.
+    // The first scrape connects the gateway to the shards.
     scrape(http, partitions)?;
     let mut dice = Dice::new(1, 0);
     let [mut without, mut beside, mut taken] = core::array::from_fn(|_| Latencies::default());
@@ -119,7 +119,7 @@ fn measure_scraped(
     Ok(())
 }
 
-/// Scrapes every second until there is nobody left who could stop it; how long each took.
+/// Scrapes every second until the sender of `stopped` is dropped. Returns the duration of each scrape.
 fn scrape_on(http: &Http, partitions: usize, stopped: Receiver<()>) -> Result<Latencies, SiegeError> {
     stand_elsewhere()?;
     let mut taken = Latencies::default();
@@ -132,7 +132,7 @@ fn scrape_on(http: &Http, partitions: usize, stopped: Receiver<()>) -> Result<La
     }
 }
 
-/// Scrapes once; how long that took. Every partition has to be told of.
+/// Scrapes once and returns the duration. The response must cover every partition.
 fn scrape(http: &Http, partitions: usize) -> Result<Duration, SiegeError> {
     let begun = Stopwatch::start();
     let scraped = http.get("/metrics");
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_scrape_that_leaves_partitions_out_is_none() {
-        // Not the system's: it may be in memory.
+        // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));
         let node = setup.with_http(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).start().unwrap();

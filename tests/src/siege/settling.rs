@@ -1,5 +1,5 @@
-//! What settling costs those who produce meanwhile: latencies of a steady load while records move out of the log into
-//! segments, beside those of a broker that has so much memory and log that none has to.
+//! Measures the effect of flushing on producers. Compares the latencies of a steady load while records are flushed from the log to segments
+//! with those of a broker that has enough memory and log never to flush.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -18,32 +18,32 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
 const PARTITIONS: u32 = 10;
-/// Clients, each with one request under way.
+/// Number of clients, each with one request in flight.
 const PRODUCERS: u32 = 4;
-/// Records of a batch, and bytes of a record.
+/// Records per batch, and bytes per record.
 const BATCH_RECORDS: usize = 16;
 const RECORD_BYTES: usize = 1024;
-/// Memory and log of a shard that settles all the while, and of one that never has to.
+/// Memory and log size of a shard that flushes constantly, and of one that never has to.
 const LITTLE: (usize, u64) = (64 << 20, 256 << 20);
 const MUCH: (usize, u64) = (8 << 30, 16 << 30);
 
-/// What a run does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct SettlingOptions {
-    /// MiB produced in a second.
+    /// Produce rate in MiB/s.
     pub rate_mebibytes: u32,
-    /// How long each broker is loaded.
+    /// How long each broker is under load.
     pub time: Duration,
-    /// What becomes of the figures.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// Does a run.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
     let SettlingOptions { rate_mebibytes, time, .. } = *options;
     let mut figures =
@@ -74,7 +74,7 @@ pub fn run(options: &SettlingOptions) -> Result<(), SiegeError> {
     figures.finish(options.judgement)
 }
 
-/// Produces at the rate asked for, over all producers.
+/// Produces at the configured total rate, spread over all producers.
 fn load(broker: SocketAddr, topic: TopicId, options: &SettlingOptions) -> Result<Latencies, SiegeError> {
     let batch = filler(BATCH_RECORDS, RECORD_BYTES);
     let per_second = f64::from(options.rate_mebibytes) * f64::from(1 << 20) / batch.len() as f64;
@@ -95,7 +95,7 @@ fn load(broker: SocketAddr, topic: TopicId, options: &SettlingOptions) -> Result
     Ok(all?)
 }
 
-/// An open loop: each latency counts from when its request was due.
+/// Produces in an open loop: each latency is measured from when its request was due.
 fn produce_steadily(
     broker: SocketAddr,
     topic: TopicId,
@@ -107,7 +107,7 @@ fn produce_steadily(
     let (mut session, _) = Session::connect(broker)?;
     let mut latencies = Latencies::default();
     let started = Stopwatch::start();
-    // Not all at once.
+    // Stagger the producers.
     let mut due = every * number / PRODUCERS;
     let mut turn = number;
     while due < time {

@@ -1,4 +1,4 @@
-//! Clients that stall in the middle of a large frame, and clients that ask for much and never read.
+//! Tests clients that stall in the middle of a large frame, and clients that request a lot of data and never read it.
 
 use core::fmt;
 use std::io::{self, ErrorKind, Read, Write};
@@ -24,66 +24,66 @@ use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
 const PARTITIONS: u32 = 2;
-/// What a frame that stalls announces; half of it is sent.
+/// Announced size of a stalled frame. Only half of it is sent.
 const FRAME_BYTES: usize = 8 << 20;
-/// Bytes that a fetch asks for.
+/// Number of bytes that a fetch requests.
 const FETCH_BYTES: u32 = 8 << 20;
-/// Fetches that each client sends and takes no answer of.
+/// Number of fetches that each client sends without reading a response.
 const FETCHES: u32 = 4;
-/// Places of a partition that one fetch reads from.
+/// Number of positions in a partition that one fetch reads from.
 const FETCH_PARTS: u32 = 4;
-/// Between two looks at whether sockets take more.
+/// Interval between attempts to write more to the sockets.
 const EVERY: Duration = Duration::from_millis(5);
 const GREETED_AT_MOST: Duration = Duration::from_secs(30);
 
-/// While clients arrive and all that they ask for is done at once; figures of it stand apart.
+/// The initial period, in which clients connect and all their requests are served at once. It is measured separately.
 const ONSET: Duration = Duration::from_secs(2);
 /// After so long nobody is waited for any more who does not take an answer, and all that was lent is back
 /// (`src/node/host/connection.rs`, `src/node/host/slow_clients.rs`).
 const CUT_OFF_AFTER: Duration = Duration::from_secs(42);
-/// What a client that means well may have been lent at any moment.
+/// Memory that the well-behaved client's responses may be borrowing at any moment.
 const LENT_BYTES_REST: u64 = 2 << 20;
 
-/// What a siege does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct StalledOptions {
-    /// Clients of each kind.
+    /// Number of clients of each kind.
     pub clients: usize,
-    /// For how long they stall.
+    /// How long they stall.
     pub stalled: Duration,
-    /// The broker's memory for records, a shard.
+    /// The broker's record memory per shard.
     pub memory_bytes: usize,
-    /// Bytes that are there to be fetched.
+    /// Number of bytes available to fetch.
     pub data_bytes: u64,
-    /// For how long the client that means well is measured before.
+    /// How long the well-behaved client is measured beforehand, as a baseline.
     pub calm: Duration,
-    /// How figures with goals are printed and judged.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// What was seen.
+/// The results of a run.
 #[derive(Debug)]
 struct StalledReport {
     clients: usize,
     stalled: Duration,
-    /// What the broker and its sockets took of half frames.
+    /// Bytes of partial frames that the broker and its sockets accepted.
     taken_bytes: u64,
-    /// When all had arrived.
+    /// Memory usage once all clients had connected.
     early: Owners,
-    /// At the end.
+    /// Memory usage at the end.
     late: Owners,
     memory: MemorySeen,
-    /// What the broker had of the cores while they stalled.
+    /// The broker's CPU times while the clients stalled.
     cores: CoreTimes,
     healthy: Seen,
 }
 
-/// Lays the siege.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     let mut place = Place::make(options.directory.as_deref(), "stalled")?;
     place.options.memory_bytes = options.memory_bytes;
@@ -141,7 +141,7 @@ impl StalledReport {
         Ok(())
     }
 
-    /// What others notice of it.
+    /// Returns the figures for the effect on other clients.
     fn figures(&self) -> Figures {
         let mut figures = Figures::of("stalled: others meanwhile, times that before".to_owned());
         let Seen { parts, asked, .. } = &self.healthy;
@@ -155,14 +155,14 @@ impl StalledReport {
     }
 }
 
-/// Of all parts but the first.
+/// Merges the latencies of all parts but the first.
 fn all_behind(parts: &[Latencies]) -> Latencies {
     let mut all = Latencies::default();
     parts[1..].iter().for_each(|part| all.append(part.clone()));
     all
 }
 
-/// Lets the clients send what their sockets take until so long after the start.
+/// Has the clients send whatever their sockets accept, up to the time `until` after `started`.
 fn stall(clients: &mut [Stalled], started: Stopwatch, until: Duration) -> Result<(), SiegeError> {
     while started.left_of(until).is_some() {
         clients.iter_mut().try_for_each(Stalled::send_on)?;
@@ -171,7 +171,7 @@ fn stall(clients: &mut [Stalled], started: Stopwatch, until: Duration) -> Result
     Ok(())
 }
 
-/// Connects as many clients of either kind, over all ports.
+/// Connects the given number of clients of each kind, spread over all ports.
 fn besiege(
     ports: &[SocketAddr],
     topic: TopicId,
@@ -182,7 +182,7 @@ fn besiege(
     let mut stalled = Vec::new();
     for (number, port) in (0..clients).zip(ports.iter().cycle()) {
         stalled.push(Stalled::connect(*port, half_frame.clone())?);
-        // Behind a request that is whole: only what follows it is left untaken.
+        // These clients send complete requests: only the responses are left unread.
         let places = batches / u64::from(PARTITIONS) * FILL_BATCH_RECORDS as u64;
         let offset = places * number as u64 / clients as u64;
         stalled.push(Stalled::connect(*port, fetches(topic, offset, places))?);
@@ -190,7 +190,7 @@ fn besiege(
     Ok(stalled)
 }
 
-/// The first half of a produce request with one large batch.
+/// Returns the first half of a produce request with one large batch.
 fn half_frame(topic: TopicId) -> Vec<u8> {
     let length = u32::try_from(FRAME_BYTES).expect("below 4 GiB");
     let part = ProducePart { topic, partition: PartitionIndex(0), length };
@@ -200,7 +200,7 @@ fn half_frame(topic: TopicId) -> Vec<u8> {
     bytes
 }
 
-/// Fetches from some places at and behind `offset`, so that no two clients are given the same bytes.
+/// Builds fetches for several positions at and after `offset`, so that no two clients get the same bytes.
 fn fetches(topic: TopicId, offset: u64, places: u64) -> Vec<u8> {
     let parts = (0..FETCH_PARTS).flat_map(|part| {
         let offset = (offset + places * u64::from(part) / u64::from(FETCH_PARTS)) % places;
@@ -215,12 +215,12 @@ fn fetches(topic: TopicId, offset: u64, places: u64) -> Vec<u8> {
         .collect()
 }
 
-/// A client that has said hello, sends what it has for as long as its socket takes it, and reads nothing.
+/// A client that completes the handshake, sends its bytes for as long as the socket accepts them, and never reads.
 struct Stalled {
     socket: TcpStream,
     bytes: Vec<u8>,
     sent: usize,
-    /// The broker has cut it off.
+    /// Whether the broker has disconnected the client.
     is_cut: bool,
 }
 
@@ -228,7 +228,7 @@ impl Stalled {
     fn connect(port: SocketAddr, bytes: Vec<u8>) -> Result<Self, SiegeError> {
         let connect = || -> io::Result<TcpStream> {
             let mut socket = TcpStream::connect(port)?;
-            // So little that the kernel keeps nothing of an answer for a client that does not read it.
+            // Use a tiny receive buffer, so that the kernel does not absorb responses that the client does not read.
             rustix::net::sockopt::set_socket_recv_buffer_size(&socket, 4_096)?;
             socket.set_read_timeout(Some(GREETED_AT_MOST))?;
             socket.write_all(&encode(
@@ -255,7 +255,7 @@ impl Stalled {
         Ok(Self { socket, bytes, sent: 0, is_cut: false })
     }
 
-    /// Sends as much as the socket takes now.
+    /// Sends as much as the socket currently accepts.
     fn send_on(&mut self) -> Result<(), SiegeError> {
         while !self.is_cut && self.sent < self.bytes.len() {
             let left = &self.bytes[self.sent..];

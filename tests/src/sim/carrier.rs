@@ -1,4 +1,5 @@
-//! One shard's turns: what arrived is told, then the turn is finished, then effects are started, by the ring's rules.
+//! Simulates a shard's event loop. As in production, each iteration delivers the pending events, finishes the iteration, and then starts
+//! the effects.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,19 +22,19 @@ use super::disk::Inode;
 use super::queue::SimEvent;
 use super::world::{Phase, Step, World};
 
-/// Completions told in one turn.
+/// Maximum number of completions delivered in one iteration.
 const ARRIVALS_PER_TURN_MAX: usize = 64;
 
-/// Something that waits for a shard's next turn.
+/// An event that waits for a shard's next iteration.
 #[derive(Debug)]
 pub(super) enum Arrival {
     /// A client connected.
     Accepted { connection: ConnectionId },
-    /// A receive ended; `into` if the shard gave a buffer.
+    /// A receive completed. `into` is set if the shard supplied a buffer.
     Received { connection: ConnectionId, bytes: Bytes, into: Option<BytesMut> },
-    /// A send is out.
+    /// A send completed.
     Sent { connection: ConnectionId, segments: Vec<Bytes> },
-    /// A file operation ended; after a write or sync that failed the shard must stop.
+    /// A file operation completed. After a failed write or sync the shard must stop.
     File { token: FileToken, result: Result<FileOutcome, FileError>, must_stop: bool },
     /// An inspection ended.
     Inspected { inspected: Inspected },
@@ -41,38 +42,38 @@ pub(super) enum Arrival {
     Compacted { compacted: Compacted },
     /// A computation ended.
     Computed { token: ComputationToken, result: Result<Outcome, ComputationError> },
-    /// The node is to stop.
+    /// The node is asked to shut down.
     Shutdown,
 }
 
-/// One shard and what carries its effects out.
+/// One shard and the state needed to execute its effects.
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) host: ShardHost,
     pub(super) arrivals: VecDeque<Arrival>,
-    /// Connections that came to their end, with what they could not send.
+    /// Connections that have closed, with their unsent data.
     pub(super) closed: VecDeque<(ConnectionId, Vec<Bytes>)>,
-    /// Partitions of which a suffix is to be cut once it is found where.
+    /// Partitions with a pending truncation whose position is still being looked up.
     pub(super) cuts_wanted: Vec<PartitionId>,
-    /// What the host asked for between its turns.
+    /// Effects that the host emitted between iterations.
     pub(super) unasked: Effects<Mail>,
-    /// By sender.
+    /// Incoming cross-shard messages, by sender.
     pub(super) mail: Vec<VecDeque<Mail>>,
     pub(super) files: BTreeMap<FileId, Inode>,
     pub(super) inspections: BTreeMap<InspectionKind, Inspection>,
     pub(super) compaction: Option<Compaction>,
-    /// By kind of inspection under way: bytes of the segment that had rotted when it began.
+    /// For each kind of running inspection, the segment bytes that were corrupt when it began.
     pub(super) rotten: BTreeMap<InspectionKind, Vec<u64>>,
     pub(super) connections: BTreeMap<ConnectionId, u64>,
-    /// By slot: the generation that the next connection there gets.
+    /// For each slot, the generation that its next connection gets.
     generations: Vec<u32>,
     free: Vec<u32>,
     pub(super) accepting: bool,
     pub(super) paused_until: u64,
-    /// The turn that counts, and when it is.
+    /// The currently scheduled iteration and its time.
     turn: Option<(u64, u64)>,
     turns_set: u64,
-    /// A write or sync failed: it may do nothing but stop.
+    /// Set after a failed write or sync. The shard may then only stop.
     pub(super) must_stop: bool,
     pub(super) stopped: Option<StopReason>,
 }
@@ -102,7 +103,7 @@ impl Shard {
         }
     }
 
-    /// A name for a connection.
+    /// Allocates an id for a connection.
     pub(super) fn name_connection(&mut self, link: u64) -> ConnectionId {
         let slot = self.free.pop().unwrap_or_else(|| {
             self.generations.push(0);
@@ -113,7 +114,7 @@ impl Shard {
         id
     }
 
-    /// A connection's name is never used again, its slot is.
+    /// Releases a connection. Its slot is reused, but its id never is.
     pub(super) fn forget_connection(&mut self, id: ConnectionId) {
         self.connections.remove(&id);
         self.generations[id.slot as usize] += 1;
@@ -126,19 +127,19 @@ impl Shard {
 }
 
 impl World {
-    /// Something waits for a shard.
+    /// Queues an event for a shard.
     pub(super) fn arrived(&mut self, shard: u16, arrival: Arrival) {
         self.node.shard(shard).arrivals.push_back(arrival);
         self.wake_shard(shard);
     }
 
-    /// A shard takes a turn soon.
+    /// Schedules an iteration of a shard after a short delay.
     pub(super) fn wake_shard(&mut self, shard: u16) {
         let delay = self.random.schedule.between(1, 20) * MICROSECOND;
         self.set_turn(shard, self.now + delay);
     }
 
-    /// A shard takes a turn at that time, unless it takes one before.
+    /// Schedules an iteration of a shard at `at`, unless an earlier one is scheduled.
     fn set_turn(&mut self, index: u16, at: u64) {
         let start = self.node.start();
         let now = self.now;
@@ -153,7 +154,7 @@ impl World {
         self.after(at - now, SimEvent::Turn { start, shard: index, ticket });
     }
 
-    /// A shard's turn.
+    /// Runs one iteration of a shard's event loop.
     pub(super) fn turn(&mut self, start: u64, index: u16, ticket: u64) -> Step {
         if !self.node.is_up(start) || self.node.shard(index).turn.is_none_or(|(_, set)| set != ticket) {
             return Ok(());
@@ -200,7 +201,7 @@ impl World {
             if shard.has_work() {
                 self.wake_shard(index);
             } else if let Some(deadline) = shard.host.deadline() {
-                // Timers of the kernel are late, never early.
+                // Kernel timers fire late, never early.
                 let late = self.random.schedule.between(1, 60) * MICROSECOND;
                 self.set_turn(index, deadline.0 + late);
             }
@@ -259,7 +260,7 @@ impl World {
         }
     }
 
-    /// Starts what a shard asked for, in order. The node may end before any of it.
+    /// Starts a shard's effects in order. The node may crash before any of them.
     fn start_effects(&mut self, index: u16, effects: Effects<Mail>) -> Step {
         for effect in effects {
             if self.ends_here()? || !self.node.has_shards() {
@@ -330,7 +331,7 @@ impl World {
         Ok(())
     }
 
-    /// What has to hold after every turn.
+    /// Checks the invariants that must hold after every iteration.
     fn check_shard(&mut self, index: u16, effects: &Effects<Mail>) -> Step {
         let shard = self.node.shard(index);
         if core::mem::take(&mut shard.must_stop) {
@@ -348,7 +349,7 @@ impl World {
         Ok(())
     }
 
-    /// The link of a connection that the host may name.
+    /// Returns the link of a connection, which the host must still be allowed to use.
     fn open_link(&mut self, index: u16, connection: ConnectionId) -> Result<u64, Violation> {
         self.link_of(index, connection).ok_or_else(|| Violation {
             invariant: "ring",
@@ -360,7 +361,7 @@ impl World {
         self.node.shard(index).connections.get(&connection).copied()
     }
 
-    /// Counts refusals that clients retry and nobody else sees.
+    /// Counts rejections that clients retry internally and that are otherwise invisible.
     fn watch_refusals(&mut self, segments: &[Bytes]) {
         if self.phase != Phase::Active || !(self.plan.is_tight() || self.plan.disk_full.is_some()) {
             return;

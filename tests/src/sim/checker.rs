@@ -1,9 +1,9 @@
-//! Says whether what was observed keeps the promises. Knows nothing of workload and faults but what it is told.
+//! Checks observations against the broker's guarantees. It knows only what it is notified of about the workload and the faults.
 //!
-//! The invariants are those of a single node: an acknowledged record is there once, with the same bytes, at its
-//! acknowledged offset, after every start (I1); offsets are dense (I7); what was shown never changes (I8); a batch of an
-//! idempotent producer lands once and in order (I11); marks and epochs never fall; deleted topics stay deleted;
-//! a batch has its time from whom its topic says.
+//! The invariants are those of a single node: after every restart, an acknowledged record exists once, with the same bytes, at its
+//! acknowledged offset (I1); offsets are dense (I7); a record that was visible never changes (I8); a batch of an idempotent producer is
+//! stored once and in order (I11); watermarks and epochs never decrease; deleted topics stay deleted; and a batch's timestamp comes from
+//! the source that its topic specifies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,12 +18,12 @@ use ringmain_wire::ids::{
 use super::records::{Values, slot_of, tag_of};
 use super::wishes::TIMED_TOPIC;
 
-/// A broken promise.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// Which promise.
+    /// The name of the invariant.
     pub invariant: &'static str,
-    /// How it was broken.
+    /// How it was violated.
     pub what: String,
 }
 
@@ -38,16 +38,16 @@ macro_rules! ensure {
 
 mod power_loss;
 
-/// What the checker is told before a record is given to a producer.
+/// Describes a record to the checker before it is given to a producer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Intent {
-    /// Where to.
+    /// The target partition.
     pub(super) partition: PartitionId,
-    /// By which producer, over all clients.
+    /// The producer's number, unique across all clients.
     pub(super) producer: u64,
-    /// Whether it may land once only.
+    /// Whether the record may be stored only once.
     pub(super) idempotent: bool,
-    /// Bytes of its value.
+    /// Size of the record's value.
     pub(super) value_bytes: usize,
 }
 
@@ -55,28 +55,28 @@ pub(super) struct Intent {
 struct Sent {
     intent: Intent,
     acknowledged: bool,
-    /// Acknowledged without an offset: it is there, wherever.
+    /// Acknowledged without an offset: the record is stored at an unknown offset.
     somewhere: bool,
 }
 
 /// What is known of one partition.
 #[derive(Debug, Default)]
 struct History {
-    /// What was shown, acknowledged or recovered: it has to stay.
+    /// Records that were consumed, acknowledged or recovered. They must persist.
     shown: BTreeMap<Offset, RecordTag>,
-    /// What could be read until a cut took it: answers from before the cut may still arrive, long after it.
+    /// Records that were readable until a truncation removed them. Responses from before the truncation may arrive long after it.
     cut: BTreeSet<(Offset, RecordTag)>,
-    /// Records below may be gone.
+    /// Records below this offset may be gone.
     log_start_asked: Offset,
     log_start: Offset,
     high_watermark: Offset,
-    /// Whether anything was ever cut, so that gaps in a producer's sequence are explained.
+    /// Whether the partition was ever truncated, which explains gaps in a producer's sequence.
     ever_truncated: bool,
-    /// Reported as damaged: what is lost, is.
+    /// Whether the partition was reported as damaged, which excuses missing records.
     damaged: bool,
-    /// What it held when its node ended.
+    /// The partition's records when its node went down.
     held_at_end: Vec<(Offset, RecordTag)>,
-    /// Power was lost since it was last served.
+    /// Whether power was lost since the partition was last served.
     lost_power: bool,
 }
 
@@ -94,9 +94,9 @@ pub(super) struct Checker {
     records: Vec<Sent>,
     histories: BTreeMap<PartitionId, History>,
     topics: BTreeMap<TopicId, TopicLife>,
-    /// Of which only the last record of each key is kept.
+    /// The compacted topics.
     compacted: BTreeSet<TopicId>,
-    /// By name: deletions asked for whose outcome is not known.
+    /// Number of requested deletions with an unknown outcome, by topic name.
     deletions_open: BTreeMap<String, u64>,
     leader_epoch: Option<LeaderEpoch>,
 }
@@ -116,22 +116,22 @@ impl Checker {
         }
     }
 
-    /// Where values come from.
+    /// Returns the source of record values.
     pub(super) fn values(&self) -> &Values {
         &self.values
     }
 
-    /// The tag of the next record.
+    /// Returns the tag of the next record.
     pub(super) fn next_tag(&self) -> RecordTag {
         RecordTag(self.records.len() as u64)
     }
 
-    /// The record with the next tag was given to a producer.
+    /// Notes that the record with the next tag was given to a producer.
     pub(super) fn handle_sent(&mut self, intent: Intent) {
         self.records.push(Sent { intent, acknowledged: false, somewhere: false });
     }
 
-    /// A record was acknowledged. Gives the partition it was sent to.
+    /// Notes that a record was acknowledged, and returns the partition that it was sent to.
     pub(super) fn handle_acknowledged(
         &mut self,
         tag: RecordTag,
@@ -148,7 +148,7 @@ impl Checker {
         Ok(partition)
     }
 
-    /// A producer was told that its sequence does not fit.
+    /// Checks a producer's out-of-order sequence error.
     pub(super) fn handle_sequence_refused(&mut self, tag: RecordTag) -> Checked {
         let partition = self.records[tag.0 as usize].intent.partition;
         let history = self.histories.entry(partition).or_default();
@@ -161,7 +161,7 @@ impl Checker {
         Ok(())
     }
 
-    /// A producer was told that the partition is damaged.
+    /// Checks a produce error which says that the partition is damaged.
     pub(super) fn handle_refused_as_damaged(&mut self, tag: RecordTag) -> Checked {
         let partition = self.records[tag.0 as usize].intent.partition;
         ensure!(
@@ -173,12 +173,12 @@ impl Checker {
         Ok(())
     }
 
-    /// Whether a start has ever called a partition damaged.
+    /// Returns whether any recovery has reported the partition as damaged.
     pub(super) fn is_damaged(&self, partition: PartitionId) -> bool {
         self.histories.get(&partition).is_some_and(|history| history.damaged)
     }
 
-    /// A consumer was given a record.
+    /// Checks a record that a consumer received.
     pub(super) fn handle_consumed(
         &mut self,
         partition: PartitionId,
@@ -190,8 +190,8 @@ impl Checker {
         self.show(partition, offset, tag, "consumed")
     }
 
-    /// A cut was asked for: records of the partition from `end` on may be gone, or come back after a crash. `readable` is
-    /// what could be read just before.
+    /// Notes a requested truncation: the partition's records from `end` on may be gone, or may reappear after a crash. `readable` is what
+    /// could be read just before.
     pub(super) fn handle_truncation(
         &mut self,
         partition: PartitionId,
@@ -205,13 +205,13 @@ impl Checker {
         history.high_watermark = history.high_watermark.min(end);
     }
 
-    /// Records below `offset` are no longer wanted.
+    /// Notes that records below `offset` may be deleted.
     pub(super) fn handle_log_start(&mut self, partition: PartitionId, offset: Offset) {
         let history = self.histories.entry(partition).or_default();
         history.log_start_asked = history.log_start_asked.max(offset);
     }
 
-    /// A topic was created.
+    /// Notes that a topic was created.
     pub(super) fn handle_created(&mut self, topic: TopicId, name: &str) -> Checked {
         let life = self.topics.entry(topic).or_default();
         ensure!(!life.created, "topics", "topic {topic} was created twice");
@@ -219,12 +219,12 @@ impl Checker {
         Ok(())
     }
 
-    /// Somebody wants the topic of that name deleted, whichever it will be.
+    /// Notes a request to delete whichever topic has this name when the request is executed.
     pub(super) fn handle_deletion_asked(&mut self, name: &str) {
         *self.deletions_open.entry(name.to_owned()).or_default() += 1;
     }
 
-    /// The broker answered a deletion: this topic is gone, or none.
+    /// Notes the response to a deletion: `topic` was deleted, or no topic was.
     pub(super) fn handle_deletion_answered(&mut self, name: &str, topic: Option<TopicId>) {
         *self.deletions_open.entry(name.to_owned()).or_default() -= 1;
         if let Some(topic) = topic {
@@ -232,12 +232,12 @@ impl Checker {
         }
     }
 
-    /// Whether a topic of that name was deleted.
+    /// Returns whether a topic of that name was deleted.
     pub(super) fn was_deleted(&self, name: &str) -> bool {
         self.topics.values().any(|life| life.gone && life.name == name)
     }
 
-    /// The marks of a partition as its shard has them at any time.
+    /// Checks a partition's current watermarks. May be called at any time.
     pub(super) fn check_marks(&mut self, partition: &Partition) -> Checked {
         let id = partition.id();
         let (log_start, high_watermark, end) =
@@ -271,7 +271,7 @@ impl Checker {
         Ok(())
     }
 
-    /// A node has started, and leads under this epoch.
+    /// Checks the leader epoch of a node that has started.
     pub(super) fn handle_started(&mut self, epoch: LeaderEpoch) -> Checked {
         ensure!(
             self.leader_epoch.is_none_or(|before| before < epoch),
@@ -283,7 +283,7 @@ impl Checker {
         Ok(())
     }
 
-    /// The topics that a node knows while no change is on its way.
+    /// Checks the topics that a node knows while no change is in progress.
     pub(super) fn check_topics(&mut self, topics: &BTreeSet<TopicId>) -> Checked {
         for (topic, life) in &mut self.topics {
             let there = topics.contains(topic);
@@ -303,7 +303,7 @@ impl Checker {
         Ok(())
     }
 
-    /// The whole of a partition, with all its shown batches, as a start has recovered it or as it is when all is at rest.
+    /// Checks a whole partition with all its visible batches, after recovery or when the system is quiescent.
     pub(super) fn check_contents(
         &mut self,
         partition: &Partition,
@@ -324,7 +324,7 @@ impl Checker {
         );
         history.damaged |= partition.is_damaged();
         if rot_reported {
-            // The entry that moved the log start may be what rotted; no append can prove that there was none.
+            // The corruption may have hit the entry that moved the log start; no append can prove that there was no such entry.
             history.log_start = history.log_start.min(partition.log_start());
         }
         let checked = self.compare(&history, partition, &found);
@@ -337,7 +337,7 @@ impl Checker {
         checked
     }
 
-    /// Segments of a damaged partition are gone: what let them go may be what rotted.
+    /// Notes that segments of a damaged partition are missing. The corruption may have hit the entry that released them.
     pub(super) fn handle_unreadable(&mut self, partition: &Partition) {
         let history = self.histories.entry(partition.id()).or_default();
         history.damaged = true;
@@ -369,7 +369,7 @@ impl Checker {
         let mut last_of_key = BTreeMap::new();
         if self.is_compacted(id) {
             last_of_key.extend(found.iter().map(|&(offset, tag)| (slot_of(tag), offset)));
-            // What replaced a record may have been cut since.
+            // The record that superseded another one may have been truncated since.
             for &(offset, tag) in &history.cut {
                 let last = last_of_key.entry(slot_of(tag)).or_insert(offset);
                 *last = offset.max(*last);
@@ -405,7 +405,7 @@ impl Checker {
         self.check_order(id, found)
     }
 
-    /// Idempotent producers: each record once, acknowledged ones in the order in which they were given.
+    /// Checks that each record of an idempotent producer appears once, and that acknowledged records are in send order.
     fn check_order(&self, id: PartitionId, found: &[(Offset, RecordTag)]) -> Checked {
         let mut seen = BTreeMap::new();
         let mut newest: BTreeMap<u64, RecordTag> = BTreeMap::new();
@@ -433,7 +433,7 @@ impl Checker {
         Ok(())
     }
 
-    /// The records in some batches of a partition.
+    /// Returns the records in some batches of a partition.
     pub(super) fn records_in(
         &self,
         id: PartitionId,
@@ -454,7 +454,7 @@ impl Checker {
         Ok(found)
     }
 
-    /// Reads a partition's shown records, and checks the format's rules on the way.
+    /// Reads a partition's visible records and validates their format.
     fn read(&self, partition: &Partition, stored: &[Bytes]) -> Result<Vec<(Offset, RecordTag)>, Violation> {
         let id = partition.id();
         let mut found = Vec::new();
@@ -503,17 +503,17 @@ impl Checker {
         Ok(found)
     }
 
-    /// Of a topic only the last record of each key is kept: it is about to get one.
+    /// Notes that a topic is compacted, before it gets a record.
     pub(super) fn note_compacted(&mut self, topic: TopicId) {
         self.compacted.insert(topic);
     }
 
-    /// Whether a partition is one of such a topic.
+    /// Returns whether a partition belongs to a compacted topic.
     pub(super) fn is_compacted(&self, id: PartitionId) -> bool {
         self.compacted.contains(&id.topic)
     }
 
-    /// Whose clock gave a batch its time, where the topic's name is known.
+    /// Checks which clock set a batch's timestamp, if the topic's name is known.
     fn check_time(&self, id: PartitionId, header: BatchHeader) -> Checked {
         let Some(TopicLife { name, created: true, .. }) = self.topics.get(&id.topic) else { return Ok(()) };
         let is_timed = header.timestamp_type() == TimestampType::LogAppendTime;
@@ -527,7 +527,7 @@ impl Checker {
         Ok(())
     }
 
-    /// Which record it is; it must be one that was sent there, with the bytes it was sent with.
+    /// Identifies a record. It must have been sent to this partition, with exactly these bytes.
     fn recognise(
         &self,
         partition: PartitionId,
@@ -557,12 +557,12 @@ impl Checker {
         Ok(tag)
     }
 
-    /// A record was shown at an offset.
+    /// Notes that a record was observed at an offset.
     fn show(&mut self, partition: PartitionId, offset: Offset, tag: RecordTag, how: &str) -> Checked {
         let history = self.histories.remove(&partition).unwrap_or_default();
         let outcome = match history.shown.get(&offset) {
             Some(before) if *before == tag => Ok(false),
-            // The answer was on its way since before the cut; it says nothing of what the node holds now.
+            // The response predates the truncation, so it says nothing about what the node holds now.
             _ if history.cut.contains(&(offset, tag)) => Ok(false),
             None => Ok(true),
             Some(_) if history.may_lack(offset) => Ok(false),
@@ -583,7 +583,7 @@ impl Checker {
 }
 
 impl History {
-    /// Whether what was shown at an offset may be gone although nothing cut it.
+    /// Returns whether a record observed at `offset` may be missing without a truncation.
     fn may_lack(&self, offset: Offset) -> bool {
         offset < self.log_start_asked || self.damaged
     }

@@ -1,4 +1,4 @@
-//! A client: the product's own client core, what it wishes for, and what the checker hears of it.
+//! A simulated client: the production client core, its workload, and its reports to the checker.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use super::queue::SimEvent;
 use super::world::{CLIENTS, Step, World};
 use super::{MICROSECOND, SECOND};
 
-/// The client that reads everything in the end, behind those that work.
+/// Index of the client that reads everything at the end. It follows the workload clients.
 pub(super) const READER: usize = CLIENTS;
 
 /// One client.
@@ -31,41 +31,41 @@ pub(super) struct SimClient {
     pub(super) consumer: ConsumerKey,
     pub(super) reading: BTreeMap<(Arc<str>, PartitionIndex), Reading>,
     pub(super) questions: BTreeMap<RequestId, Question>,
-    /// Looked at nothing until then.
+    /// The client processes nothing until this time.
     pub(super) stalled_until: u64,
     wake_at: Option<u64>,
 }
 
-/// One of its producers.
+/// One of a client's producers.
 #[derive(Debug)]
 pub(super) struct SimProducer {
     pub(super) key: ProducerKey,
-    /// Over all clients.
+    /// The producer's number, unique across all clients.
     pub(super) number: u64,
     pub(super) idempotent: bool,
 }
 
-/// A partition that it reads, and what comes next.
+/// A partition that a client reads, and its read position.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
     pub(super) partition: PartitionId,
     pub(super) next: Offset,
-    /// When it began to.
+    /// When the client started reading it.
     pub(super) since: u64,
 }
 
-/// What it asked.
+/// A client's pending request.
 #[derive(Debug)]
 pub(super) enum Question {
     Create(String),
     AddPartitions,
     Delete(String),
     Offset,
-    /// Where a partition begins, to read it from there.
+    /// Looks up a partition's start offset in order to read from there.
     Begin(&'static str, PartitionIndex),
 }
 
-/// What a client hears of a connection.
+/// A connection event that is delivered to a client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dial {
     Connected,
@@ -97,7 +97,7 @@ impl SimClient {
         }
     }
 
-    /// No more faults of its own.
+    /// Ends the client's own faults.
     pub(super) fn heal(&mut self, now: u64) {
         self.stalled_until = self.stalled_until.min(now);
         for producer in &self.producers {
@@ -105,12 +105,12 @@ impl SimClient {
         }
     }
 
-    /// Whether every question has its answer.
+    /// Returns whether every request has received its response.
     pub(super) fn has_response(&self) -> bool {
         self.questions.is_empty()
     }
 
-    /// Whether every record has its outcome.
+    /// Returns whether every record has an outcome.
     pub(super) fn is_drained(&self) -> bool {
         self.producers.iter().all(|producer| {
             let mark = self.core.flush_mark(producer.key);
@@ -119,9 +119,9 @@ impl SimClient {
     }
 }
 
-// What happens to it.
+// Client events.
 impl World {
-    /// A client looks at what there is soon.
+    /// Schedules a client to run after `delay`.
     pub(super) fn wake_client(&mut self, index: usize, delay: u64) {
         let at = self.now + delay;
         let client = &mut self.clients[index];
@@ -131,7 +131,7 @@ impl World {
         }
     }
 
-    /// A client hears of one of its connections.
+    /// Delivers a connection event to a client.
     pub(super) fn tell_client(&mut self, index: usize, name: ConnectionId, what: Dial) {
         let now = Duration::from_nanos(self.now);
         let core = &mut self.clients[index].core;
@@ -144,7 +144,7 @@ impl World {
         self.wake_client(index, 5 * MICROSECOND);
     }
 
-    /// A client reads what has arrived on one connection.
+    /// Has a client read the bytes that have arrived on one connection.
     pub(super) fn read_by_client(&mut self, index: usize, link: u64) {
         let now = Duration::from_nanos(self.now);
         if let Some((name, bytes)) = self.take_arrived(link) {
@@ -157,7 +157,7 @@ impl World {
         }
     }
 
-    /// A client looks at everything there is for it.
+    /// Has a client process everything that is pending.
     pub(super) fn wake(&mut self, index: usize) -> Step {
         let client = &mut self.clients[index];
         if client.wake_at.is_some_and(|at| at > self.now) {
@@ -241,7 +241,7 @@ impl World {
                 for (place, record) in delivery.records.iter().enumerate() {
                     let offset = stored.offset(place as u32);
                     if offset.is_none() && !idempotent {
-                        // Sent with acks=0: nothing was promised.
+                        // Sent with acks=0, so there is no guarantee.
                         continue;
                     }
                     let partition = self.checker.handle_acknowledged(record.tag, offset)?;
@@ -259,7 +259,7 @@ impl World {
                 let code = error.code();
                 match (error, code) {
                     (ClientError::OrderBroken | ClientError::TimedOut { .. }, _) => Ok(()),
-                    // With acks=0 nothing is sent again.
+                    // With acks=0 nothing is retried.
                     (ClientError::ConnectionLost { .. }, _) if !idempotent => Ok(()),
                     (_, ErrorCode::UnknownTopicOrPartition) => Ok(()),
                     (_, ErrorCode::PartitionDamaged) => {

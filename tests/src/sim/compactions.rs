@@ -1,4 +1,4 @@
-//! What the executor beside a shard's loop does in production for a partition that is compacted, each step on the disk.
+//! Simulates a shard's background executor for compactions. Each step is an operation on the simulated disk.
 
 use ringmain_shard::compaction::{Compaction, CompactionRequest};
 use ringmain_shard::effect::{FileId, FileToken};
@@ -8,18 +8,18 @@ use super::carrier::Arrival;
 use super::checker::Violation;
 use super::world::{Step, World};
 
-/// Steps of compactions have this token, which neither logic nor inspections use.
+/// The token of compaction steps. Neither the shard logic nor inspections use it.
 const TOKEN: FileToken = FileToken(14 << 60 | 2);
-/// Files of compactions, likewise.
+/// The file ids of compactions. Neither the shard logic nor inspections use them.
 const FILES: [FileId; 2] = [FileId(7 << 28 | 2), FileId(7 << 28 | 3)];
 
-/// Whether a file operation belongs to a compaction.
+/// Returns whether a file operation belongs to a compaction.
 pub(super) fn is_its(token: FileToken) -> bool {
     token == TOKEN
 }
 
 impl World {
-    /// A shard wants a partition compacted.
+    /// Starts a compaction that a shard requested.
     pub(super) fn start_compaction(&mut self, shard: u16, request: CompactionRequest) -> Step {
         let compaction = Compaction::new(request, FILES);
         if self.node.shard(shard).compaction.replace(compaction).is_some() {
@@ -29,7 +29,7 @@ impl World {
         self.compact_on(shard)
     }
 
-    /// A step of a compaction has ended.
+    /// Handles the completion of a compaction step.
     pub(super) fn compaction_step_done(
         &mut self,
         shard: u16,

@@ -1,21 +1,21 @@
-//! What a run met, counted: a simulator that never met a thing says nothing about it.
+//! Counts the situations that a run covered. The simulator proves nothing about a situation that never occurred.
 
 /// Declares the counters with their names.
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
-        /// Counts of what was met.
+        /// Counts of the situations that occurred.
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
         pub struct Coverage {
             $($(#[$doc])* pub $name: u64,)*
         }
 
         impl Coverage {
-            /// The counters with their names.
+            /// Returns the counters with their names.
             pub fn rows(&self) -> Vec<(&'static str, u64)> {
                 vec![$(($text, self.$name)),*]
             }
 
-            /// Adds those of another run.
+            /// Adds the counts of another run.
             pub fn add(&mut self, other: &Self) {
                 $(self.$name += other.$name;)*
             }
@@ -24,55 +24,55 @@ macro_rules! counters {
 }
 
 counters! {
-    /// Kills of the process.
+    /// Process kills.
     kills = "kills",
-    /// Losses of power.
+    /// Power losses.
     power_losses = "losses of power",
-    /// Ends with log groups being written.
+    /// Crashes with commit groups in flight.
     crash_with_groups_in_flight = "crash with groups in flight",
-    /// Ends of the process after which what it had begun to write could not be written back.
+    /// Process exits after which started writes could not be written back.
     write_backs_failed = "cache not written back",
-    /// Groups of which the disk kept a part.
+    /// Commit groups that the disk kept only in part.
     torn_groups = "torn group",
-    /// Files that show what files of older generations held.
+    /// Files that expose stale data from files of older generations.
     stale_files = "stale sectors in a file",
     /// Crashes while starting.
     boot_crashes = "crash while starting",
-    /// Starts.
+    /// Node starts.
     starts = "starts",
-    /// Starts with another number of shards.
+    /// Starts with a different number of shards.
     shard_changes = "restart with another shard count",
-    /// Stops in order.
+    /// Graceful shutdowns.
     shutdowns = "stop in order",
     /// Records acknowledged.
     acknowledged = "records acknowledged",
     /// Records consumed.
     consumed = "records consumed",
-    /// Batches recognised that a former start had stored.
+    /// Duplicate batches whose original was stored before a restart.
     dedup_after_restart = "deduplication after restart",
-    /// Batches recognised within a start.
+    /// Duplicate batches whose original was stored since the last start.
     dedup = "deduplication",
-    /// Truncations that cut something.
+    /// Truncations that removed records.
     truncations = "truncation",
-    /// Truncations below what was settled.
+    /// Truncations of flushed records.
     truncations_below_settled = "truncation below what was settled",
-    /// Those whose batch had to be looked for in a segment.
+    /// Truncations whose batch had to be looked up in a segment.
     truncations_in_segments = "truncation looked for in a segment",
-    /// Bytes put into segments.
+    /// Bytes flushed to segments.
     flushed_bytes = "bytes settled",
-    /// Of these, those whose log file has stayed.
+    /// Flushed bytes whose log file was kept as a linked segment.
     shared_bytes = "bytes settled where they stood",
-    /// Such files that became log files again.
+    /// Linked segments that were reused as log files.
     shared_files_reused = "shared file used again",
-    /// Log files without zeroes.
+    /// Log files allocated without zero-filling.
     log_files_allocated = "log file allocated",
     /// Batches relogged.
     carried = "batch carried",
     /// Log files released.
     log_files_recycled = "log file recycled",
-    /// Log files made of former ones.
+    /// Log files created by reusing previous ones.
     log_files_reused = "log file used again",
-    /// Inspections that found a segment sound.
+    /// Inspections that found a segment intact.
     segments_inspected = "segment inspected",
     /// Index files written.
     index_files_written = "index file written",
@@ -82,11 +82,11 @@ counters! {
     inspections_cancelled = "inspection cancelled",
     /// Partitions compacted.
     compactions = "partition compacted",
-    /// Bytes that this has done without.
+    /// Bytes removed by compaction.
     compacted_away_bytes = "bytes compacted away",
     /// Reads from segments.
     segment_reads = "read from a segment",
-    /// Starts that settled while they replayed.
+    /// Starts that flushed during replay.
     boots_relieved = "start settled while replaying",
     /// Crashes before a truncation was durable.
     truncations_interrupted = "truncation interrupted by a crash",
@@ -94,7 +94,7 @@ counters! {
     log_starts = "log start moved",
     /// Torn tails reported.
     cuts = "cut reported",
-    /// Rot reported.
+    /// Corruption reported.
     rot = "rot reported",
     /// Bits flipped.
     flips = "bits flipped",
@@ -104,9 +104,9 @@ counters! {
     index_flips = "bit flipped in an index file",
     /// Reads refused because of a bit flipped in a segment.
     rot_refusals = "read refused for rot",
-    /// Inspections that found rot.
+    /// Inspections that found corruption.
     rot_inspected = "rot found by an inspection",
-    /// Index files with a flipped bit that were made again.
+    /// Index files with a flipped bit that were rebuilt.
     indexes_mended = "rotten index file made again",
     /// Reads of segments that failed.
     segment_reads_failed = "read of a segment failed",
@@ -118,33 +118,33 @@ counters! {
     inspections_failed = "inspection ended by a failing disk",
     /// Starts that ended because the disk failed.
     boots_failed = "start ended by a failing disk",
-    /// Flips within a group that was durable for certain.
+    /// Flips within a commit group that was known to be durable.
     rot_expected = "bit flipped below a mark",
     /// Stops because the disk failed.
     storage_stops = "stop after a disk error",
     /// Operations refused by a full disk.
     disk_full = "disk full",
-    /// Files and directories for which there was no descriptor.
+    /// Opens of files and directories that failed for lack of a descriptor.
     shortages = "no descriptor left",
     /// Produces refused because the disk was full.
     disk_full_refusals = "produce refused, disk full",
-    /// Produces refused for want of memory.
+    /// Produces refused for lack of memory.
     budget = "budget reached",
     /// Batches sent to another shard.
     cross_shard_produce = "produce across shards",
     /// Fetches sent to another shard.
     cross_shard_fetch = "fetch across shards",
-    /// Fetches that waited until others had given memory back.
+    /// Fetches that waited for others to release memory.
     fetches_held_back = "fetch held back for memory",
-    /// Produces that waited until settling had made room.
+    /// Produces that waited for flushing to free capacity.
     produces_held_back = "produce held back for room",
     /// Connections whose client did not read.
     stalled = "stalled connection",
-    /// Connections cut with bytes under way.
+    /// Connections broken with bytes in flight.
     cut_connections = "connection cut with bytes under way",
-    /// Groups in a later file than the first.
+    /// Commit groups in a log file after the first.
     file_rolls = "file roll",
-    /// Groups that only carry a mark.
+    /// Commit groups that carry only the durable LSN.
     mark_groups = "mark-only group",
     /// Large frames received into a buffer of their own.
     large_receives = "large frame received in place",
@@ -158,7 +158,7 @@ counters! {
     partitions_added = "partitions added",
     /// Partitions found damaged.
     damaged = "partition opened read-only",
-    /// Standstills of a shard.
+    /// Shard pauses.
     pauses = "shard paused",
     /// Jumps of the wall clock.
     clock_jumps = "clock jump",

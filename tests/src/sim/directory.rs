@@ -1,4 +1,4 @@
-//! The data directory as booting sees it, over the simulated disk: it may fail, and the process may end at any step.
+//! The data directory as startup sees it, backed by the simulated disk. Operations may fail, and the process may crash at any step.
 
 use ringmain::boot::directory::{Directory, DirectoryError, ReadDirectory};
 use ringmain_shard::event::FileError;
@@ -14,22 +14,22 @@ const ENOSPC: i32 = 28;
 pub(super) struct SimDirectory<'a> {
     disk: &'a mut Disk,
     random: &'a mut Random,
-    /// The process ends at that step.
+    /// Number of steps until the process crashes.
     steps_left: Option<u64>,
-    /// Per thousand steps that fail.
+    /// Failure rate per thousand steps.
     errors: u64,
-    /// What became of the start.
+    /// The injected fault that interrupted the start, if any.
     pub(super) trouble: Option<Trouble>,
 }
 
-/// Why a start could not go on, as far as it is the world's fault.
+/// An injected fault that interrupted a start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Trouble {
-    /// The process ended.
+    /// The process crashed.
     Ended,
     /// The disk failed.
     Failed,
-    /// The disk had no room.
+    /// The disk was full.
     Full,
 }
 
@@ -43,7 +43,7 @@ impl<'a> SimDirectory<'a> {
         Self { disk, random, steps_left, errors, trouble: None }
     }
 
-    /// One step that changes the disk; fails where the process or the disk does.
+    /// Accounts for one step that modifies the disk. Fails if the process crashes or the disk fails.
     fn step(&mut self, path: &str, operation: &'static str) -> Result<(), DirectoryError> {
         match &mut self.steps_left {
             Some(0) => return Err(self.trouble(path, operation, Trouble::Ended)),
@@ -62,7 +62,7 @@ impl<'a> SimDirectory<'a> {
         DirectoryError { path: path.to_owned(), operation, reason: format!("{trouble:?}"), errno }
     }
 
-    /// The disk has refused something, which is the world's fault only if it has no room.
+    /// Converts a disk error. Only a full disk counts as an injected fault.
     fn refused(&mut self, path: &str, operation: &'static str, error: FileError) -> DirectoryError {
         let errno = match error {
             FileError::Full => return self.trouble(path, operation, Trouble::Full),
@@ -78,7 +78,7 @@ impl<'a> SimDirectory<'a> {
         found.ok_or_else(|| self.refused(path, operation, FileError::Failed(ENOENT)))
     }
 
-    /// The file to be written, which is made if it does not exist, if there is room for it up to `end`.
+    /// Returns the file to write, creating it if necessary, provided that there is space for it up to `end`.
     fn file_with_room(&mut self, path: &str, end: u64) -> Result<Inode, DirectoryError> {
         let inode = match self.disk.find(path) {
             Some(inode) if self.disk.full && self.disk.file_bytes(inode) < end => Err(FileError::Full),
@@ -93,8 +93,7 @@ impl<'a> SimDirectory<'a> {
         synced.map_err(|error| self.refused(directory, operation, error))
     }
 
-    /// Does what changes names at `path`, and makes it durable; where the process or the disk fails, it may be done all
-    /// the same.
+    /// Performs a directory change at `path` and makes it durable. The change may take effect even if the process or the disk fails.
     fn change_names(
         &mut self,
         path: &str,
@@ -107,7 +106,7 @@ impl<'a> SimDirectory<'a> {
         }
         stepped?;
         match self.disk.sync_directory(parent(path)) {
-            // What is gone with the directory that it was in is gone.
+            // The parent directory is gone, so the entry is gone too.
             Err(FileError::Failed(ENOENT)) => Ok(()),
             synced => synced.map_err(|error| self.refused(path, operation, error)),
         }
@@ -125,9 +124,9 @@ impl ReadDirectory for SimDirectory<'_> {
 
     fn read(&mut self, path: &str, position: u64, buffer: &mut [u8]) -> Result<usize, DirectoryError> {
         let inode = self.file(path, "open")?;
-        // A start reads so much that it would never come to its end.
+        // Use a lower error rate: a start reads so much that it would otherwise never finish.
         if self.random.chance(self.disk.read_errors / 20) {
-            // It passes: what the device has lost would be rot.
+            // Use a transient error: data that the device has lost would count as corruption.
             return Err(DirectoryError { errno: ENOMEM, ..self.trouble(path, "read", Trouble::Failed) });
         }
         Ok(self.disk.read(inode, position, buffer))
@@ -226,7 +225,7 @@ mod tests {
         directory.write_deferred("partitions/a/0.log", BLOCK as u64, &[2; BLOCK])
     }
 
-    /// Whether a segment is whole after a loss of power, under many seeds.
+    /// Returns, for many seeds, whether a segment is intact after a power loss.
     fn is_kept(more: impl Fn(&mut SimDirectory<'_>)) -> Vec<bool> {
         let whole = [[1; BLOCK], [2; BLOCK]].concat();
         let survives = |seed| {
@@ -298,7 +297,7 @@ mod tests {
             let second = Superblock { generation: Generation(2), ..first.superblock.successor() };
             let inode = disk.find("superblock").unwrap();
             disk.write_cached(inode, (second.slot() * SLOT_BYTES) as u64, &second.encode());
-            // The third one loses power in its second step.
+            // The third start loses power in its second step.
             let mut random = Random::new(seed, 0);
             let mut directory = SimDirectory::new(&mut disk, &mut random, Some(1), 0);
             assert!(boot(&mut directory, options, &mut |_| ()).is_err());

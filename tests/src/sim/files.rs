@@ -1,4 +1,4 @@
-//! A shard's work on files: started as an effect, carried out by the disk after a while, told as an event.
+//! Simulates a shard's file operations: each starts as an effect, runs on the disk after a delay, and completes as an event.
 
 use ringmain_shard::effect::{FileId, FileOperation, FileToken, OpenMode, WriteSync};
 use ringmain_shard::event::{FileError, FileOutcome};
@@ -13,12 +13,12 @@ use super::world::{Phase, Step, World};
 use super::{MICROSECOND, MILLISECOND};
 use super::{compactions, inspections};
 
-/// An operation under way.
+/// An operation in flight.
 #[derive(Debug)]
 pub(super) struct FileWork {
     pub(super) shard: u16,
     token: FileToken,
-    /// The file that it is done on.
+    /// The file that it operates on.
     file: Option<FileId>,
     work: Work,
 }
@@ -41,14 +41,14 @@ enum Work {
 }
 
 impl Work {
-    /// Whether something rests on it that was promised, so that nothing may be promised once it has failed.
+    /// Returns whether durability depends on this operation, so that nothing may be acknowledged after it fails.
     fn is_promised(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Sync { .. } | Self::SyncDirectory { .. })
     }
 }
 
 impl World {
-    /// Starts an operation of a shard.
+    /// Starts a file operation for a shard.
     pub(super) fn start_file(&mut self, shard: u16, token: FileToken, operation: FileOperation) -> Step {
         let mut latency = self.random.disk.between(20 * MICROSECOND, self.plan.disk_latency_max);
         if self.random.disk.chance(self.plan.disk_spikes) && self.phase == Phase::Active {
@@ -105,7 +105,7 @@ impl World {
         Ok(())
     }
 
-    /// The disk has done an operation, unless the node has ended meanwhile.
+    /// Completes a disk operation, unless the node has gone down meanwhile.
     pub(super) fn disk_done(&mut self, operation: u64) -> Step {
         let Some(done) = self.disk_work.remove(&operation) else { return Ok(()) };
         let FileWork { shard, token, work, .. } = done;
@@ -201,7 +201,7 @@ impl World {
         })
     }
 
-    /// A file's number may be given to another, and a file closed, only with nothing under way on it.
+    /// Checks that a file has no operation in flight, which is required before it is closed or its id is reused.
     fn check_unused(&mut self, shard: u16, file: FileId) -> Step {
         let is_open = self.node.shard(shard).files.contains_key(&file);
         let under_way = self.disk_work.values().any(|work| work.shard == shard && work.file == Some(file));
@@ -212,7 +212,7 @@ impl World {
     }
 }
 
-/// The file that an operation is done on; one that is closed is none any more.
+/// Returns the file that an operation uses. A close does not count as a use.
 fn file_of(operation: &FileOperation) -> Option<FileId> {
     match operation {
         FileOperation::Open { file, .. }

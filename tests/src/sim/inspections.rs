@@ -1,4 +1,4 @@
-//! What the executor beside a shard's loop does in production: inspections, each step an operation on the disk.
+//! Simulates a shard's background executor for inspections. Each step is an operation on the simulated disk.
 
 use ringmain_shard::effect::{FileId, FileToken};
 use ringmain_shard::event::{FileError, FileOutcome};
@@ -8,13 +8,13 @@ use super::carrier::Arrival;
 use super::checker::Violation;
 use super::world::{Step, World};
 
-/// Steps of inspections have tokens of this kind, which no logic uses.
+/// Token bits of inspection steps. The shard logic does not use them.
 const TOKENS: u64 = 14 << 60;
-/// Files of inspections have these bits, which no logic uses.
+/// File id bits of inspections. The shard logic does not use them.
 const FILES: u32 = 7 << 28;
 const KINDS: [InspectionKind; 2] = [InspectionKind::Seal, InspectionKind::Scrub];
 
-/// The inspection that a file operation belongs to.
+/// Returns the kind of inspection that a file operation belongs to.
 pub(super) fn kind_of(token: FileToken) -> Option<InspectionKind> {
     KINDS.into_iter().find(|&kind| token == token_of(kind))
 }
@@ -24,7 +24,7 @@ fn token_of(kind: InspectionKind) -> FileToken {
 }
 
 impl World {
-    /// A shard wants a segment inspected.
+    /// Starts a segment inspection that a shard requested.
     pub(super) fn start_inspection(&mut self, shard: u16, request: InspectionRequest) -> Step {
         let kind = request.kind;
         self.note_rotten(shard, &request);
@@ -36,7 +36,7 @@ impl World {
         self.inspect_on(shard, kind)
     }
 
-    /// A step of an inspection has ended.
+    /// Handles the completion of an inspection step.
     pub(super) fn inspection_step_done(
         &mut self,
         shard: u16,

@@ -1,4 +1,4 @@
-//! Log files as an observer sees them: which groups lie where, and up to which one all was durable for certain.
+//! An outside view of the log files: the position of each commit group, and how far each log is known to be durable.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -10,16 +10,16 @@ use ringmain_wal::names::parse_log_file_name;
 
 use super::disk::Disk;
 
-/// All groups of all logs at one moment.
+/// A snapshot of all commit groups in all logs.
 #[derive(Debug)]
 pub(super) struct LogImage {
     /// By file and position.
     groups: BTreeMap<(String, u64), Seen>,
-    /// By log: the highest mark in an intact header.
+    /// For each log, the highest durable LSN in an intact header.
     marks: BTreeMap<(Generation, LogId), Sequence>,
 }
 
-/// A group, by log and place in it.
+/// Identifies a commit group by its log and sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Group {
     log: (Generation, LogId),
@@ -27,13 +27,13 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// The start that wrote it.
+    /// Returns the generation that wrote the group.
     pub(super) fn generation(&self) -> Generation {
         self.log.0
     }
 }
 
-/// Logs of starts before this one are not needed, as far as the checkpoint says.
+/// Returns the oldest generation whose logs are still needed according to the checkpoint.
 pub(super) fn oldest_needed_generation(disk: &Disk) -> Generation {
     let Some(inode) = disk.find("checkpoint") else { return Generation(0) };
     let slot_bytes = disk.file_bytes(inode) / 2;
@@ -53,7 +53,7 @@ struct Seen {
 }
 
 impl LogImage {
-    /// What the disk holds now.
+    /// Takes a snapshot of the disk's current contents.
     pub(super) fn of(disk: &Disk, salt: LogSalt) -> Self {
         let mut image = Self { groups: BTreeMap::new(), marks: BTreeMap::new() };
         for name in disk.list("logs") {
@@ -81,7 +81,7 @@ impl LogImage {
         image
     }
 
-    /// The groups that flips at these places have damaged, as far as what is left says that they were durable.
+    /// Returns the groups damaged by `flips` that the remaining headers show to have been durable.
     pub(super) fn rotten(&self, after: &Self, flips: &[(String, u64)]) -> Vec<Group> {
         let hit = flips.iter().filter_map(|(path, position)| {
             self.groups.iter().find(|((file, start), seen)| {
@@ -93,7 +93,7 @@ impl LogImage {
         damaged.map(|(_, seen)| seen.group).filter(|group| after.tells_durable(group)).collect()
     }
 
-    /// Where intact groups of these starts lie that others say to have been durable: file, and bytes of it.
+    /// Returns the file and byte range of each intact group, from generation `from` on, that other groups show to have been durable.
     pub(super) fn told_durable(&self, from: Generation) -> Vec<(&str, Range<u64>)> {
         let told =
             |seen: &Seen| seen.intact && seen.group.generation() >= from && self.tells_durable(&seen.group);
@@ -101,7 +101,7 @@ impl LogImage {
         groups.map(|((path, start), seen)| (path.as_str(), *start..*start + seen.length)).collect()
     }
 
-    /// Whether some intact header says that a group was durable.
+    /// Returns whether an intact header shows that a group was durable.
     pub(super) fn tells_durable(&self, group: &Group) -> bool {
         self.marks.get(&group.log).is_some_and(|&mark| group.sequence <= mark)
     }

@@ -1,10 +1,10 @@
-//! The simulator: one node of two shards, their mailbox and three clients over a simulated disk, network, clock and
-//! process, all driven by one queue of events.
+//! The single-node simulator: one node with two shards, their mailbox and three clients, on a simulated disk, network, clock and process,
+//! all driven by one event queue.
 //!
-//! A seed decides everything: what clients and operators want, when things happen, which faults there are. The product's
-//! logic runs as it is; what the ring does in production a `World` does here. Checkers are told what is observed and
-//! judge it without knowing the workload. Reading order: `plan` (what a seed may do), `world` (the loop), `node` (starts
-//! and ends), `carrier` (a shard's turn), `network`, `disk`, `rot`, `client`, `wishes`, `operator`, `checker`.
+//! A seed determines everything: the actions of clients and operators, the timing, and the faults. The production logic runs unmodified,
+//! with a `World` in place of the event loop. Checkers receive the observations and verify them without knowing the workload. Reading
+//! order: `plan` (what a seed may do), `world` (the loop), `node` (starts and stops), `carrier` (a shard's loop iteration), `network`,
+//! `disk`, `rot`, `client`, `wishes`, `operator`, `checker`.
 
 mod carrier;
 mod checker;
@@ -37,29 +37,29 @@ pub use checker::Violation;
 pub use coverage::Coverage;
 use world::World;
 
-/// A microsecond of simulated time, in its unit.
+/// A microsecond in simulated time units.
 const MICROSECOND: u64 = 1_000;
 /// A millisecond of simulated time.
 const MILLISECOND: u64 = 1_000_000;
 /// A second of simulated time.
 const SECOND: u64 = 1_000_000_000;
 
-/// What a seed came to.
+/// The result of one seed.
 #[derive(Debug)]
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// Hash over all that happened: the same seed gives the same.
+    /// Hash of all events. The same seed always gives the same hash.
     pub trace_hash: u64,
-    /// How many things happened.
+    /// Number of events.
     pub events: u64,
-    /// What was met.
+    /// The situations that the run covered.
     pub coverage: Coverage,
-    /// The promise that was broken, and the last that happened before.
+    /// The violated invariant, and the last events before the violation.
     pub failure: Option<(Violation, String)>,
 }
 
-/// Runs one seed to its end. Assertions of the product that fail are caught and count as broken promises.
+/// Runs one seed to completion. Failed assertions in the production code are caught and reported as violations.
 #[must_use]
 pub fn run(seed: u64) -> Outcome {
     let mut world = World::new(seed);

@@ -1,8 +1,8 @@
-//! The simulator's own test: known mistakes, as patches, each made in a copy of the workspace that must then be caught.
+//! Mutation tests for the simulator. Each known bug is a patch that is applied to a copy of the workspace and must be detected.
 //!
-//! A mistake of clusters that no seed finds is tried once more by unit tests, above all by the shard's own of three copies, whose messages
-//! come in any order: what nodes say to each other keeps its order, so some of them a whole cluster cannot meet. What those do not notice
-//! either, the scenarios have to. A patch that begins with `scenario: NAME` is tried by that one first.
+//! A cluster bug that no seed finds is tried with unit tests next, mainly the shard's three-replica tests, which deliver messages in any
+//! order. Messages between real nodes stay in order, so a whole cluster cannot hit some of these bugs. The scenarios must catch whatever
+//! the unit tests also miss. A patch that begins with `scenario: NAME` is tried with that scenario first.
 
 use core::fmt;
 use std::fs;
@@ -12,7 +12,7 @@ use std::process::{Command, Output};
 
 use super::cluster::scenarios::SCENARIOS;
 
-/// What of the workspace a mutant is built from.
+/// The parts of the workspace that a mutant is built from.
 const SOURCES: &[&str] = &[
     "Cargo.toml",
     "Cargo.lock",
@@ -29,32 +29,32 @@ const SOURCES: &[&str] = &[
     "docs",
 ];
 
-/// The folder of mutations that only a cluster notices, and the word for `sim`.
+/// The folder of mutations that only a cluster detects, and the matching `sim` argument.
 const CLUSTER: &str = "cluster";
-/// The same of those that only a cluster notices whose nodes and copies come and go.
+/// The folder and `sim` argument for mutations that need a cluster whose nodes and replicas change.
 const GROWTH: &str = "growth";
-/// The same of those that only a cluster notices whose clients have transactions.
+/// The folder and `sim` argument for mutations that need a cluster with transactional clients.
 const TRANSACTIONS: &str = "transactions";
-/// Seeds within which a mutant has to be caught, unless somebody says how many.
+/// Default number of seeds within which a mutant must be caught.
 const SEEDS_MAX: u64 = 10_000;
-/// The same of clusters, each of which takes as long as many single nodes.
+/// Default number of seeds for clusters, each of which takes as long as many single-node seeds.
 const CLUSTERS_MAX: u64 = 2_000;
-/// The same of each scenario.
+/// Default number of seeds for each scenario.
 const SCENES_MAX: u64 = 300;
 
 /// The seeds that mutants run.
 #[derive(Clone, Copy, Debug)]
 pub struct MutantSeeds {
-    /// The first.
+    /// The first seed.
     pub from: u64,
-    /// How many at most; none for as many as each kind of mutation has to be caught within.
+    /// Maximum number of seeds. `None` uses the default for each kind of mutation.
     pub count: Option<u64>,
-    /// How many at a time.
+    /// Number of seeds to run in parallel.
     pub jobs: u64,
 }
 
-/// Builds every mutant, or those of these names, and runs its seeds until one fails; the name of a folder stands for all in it.
-/// Prints which seed that was, and in the end which mutants no seed has found; says whether all were caught.
+/// Builds all mutants, or those in `names`, and runs seeds on each until one fails. A folder name selects all mutants in it. Prints each
+/// failing seed, and finally the mutants that no seed caught. Returns whether all were caught.
 #[must_use]
 pub fn run_all(names: &[String], seeds: MutantSeeds) -> bool {
     match try_run_all(names, seeds) {
@@ -91,7 +91,7 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
     Ok(missed.is_empty())
 }
 
-/// The patches with these names, or all of them; an error for a name that none has.
+/// Selects the patches in `names`, or all if there are no names. Returns an error for an unknown name.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
     let is_called = |patch: &Path, name: &str| {
         name_of(patch) == name || [CLUSTER, GROWTH, TRANSACTIONS].contains(&name) && is_in(patch, name)
@@ -103,7 +103,7 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
     Ok(patches)
 }
 
-/// Whether only a cluster notices a mutation.
+/// Returns whether only a cluster can detect a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
     is_in(patch, CLUSTER) || is_in(patch, GROWTH) || is_in(patch, TRANSACTIONS)
 }
@@ -116,7 +116,7 @@ fn workspace() -> io::Result<PathBuf> {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()
 }
 
-/// All mutations, by name: first those that one node is enough for, then those of clusters.
+/// Returns all mutations sorted by name, single-node mutations before cluster mutations.
 fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     let folder = workspace.join("tests/sim/mutations");
     let mut patches = patches_in(&folder)?;
@@ -134,7 +134,7 @@ fn patches_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(patches)
 }
 
-/// The unit tests that may notice a mutation of clusters: the package that it is made in, and what their names begin with.
+/// Returns the package and name prefix of the unit tests that may detect a cluster mutation.
 fn tests_about(patch: &str) -> [&'static str; 2] {
     if patch.contains("+++ b/shard/") {
         ["ringmain-shard", "store::tests::cluster"]
@@ -143,12 +143,12 @@ fn tests_about(patch: &str) -> [&'static str; 2] {
     }
 }
 
-/// The scenario that a patch names in its first line.
+/// Returns the scenario named in a patch's first line.
 fn scenario_of(patch: &str) -> Option<&str> {
     patch.lines().next()?.strip_prefix("scenario: ")
 }
 
-/// The words with which the simulator runs seeds of what a mutation is about, or of a scenario.
+/// Returns the simulator arguments that run seeds for a mutation's kind, or for a scenario.
 fn words(
     patch: &Path,
     MutantSeeds { from, count, jobs }: MutantSeeds,
@@ -170,21 +170,21 @@ fn words(
     words
 }
 
-/// What became of a mutant.
+/// The result of testing a mutant.
 #[derive(Debug, PartialEq, Eq)]
 enum Outcome {
-    /// A seed broke a promise, and which; behind it the scenario, if it takes one.
+    /// A seed violated an invariant. `seed` is followed by the scenario, if one is needed.
     Seed { seed: String, promise: String },
-    /// No seed did, but a unit test failed.
+    /// No seed failed, but a unit test did.
     Test { name: String },
-    /// Nothing has noticed.
+    /// Nothing detected the mutant.
     Missed { words: String },
-    /// It could not be made, or its run ended in another way.
+    /// The mutant could not be built, or its run ended unexpectedly.
     Unusable { problem: String },
 }
 
 impl Outcome {
-    /// The same of a run of this scenario, if of any.
+    /// Appends the scenario, if any, to a failing seed.
     fn in_scenario(self, name: Option<&str>) -> Self {
         match (self, name) {
             (Self::Seed { seed, promise }, Some(name)) => {
@@ -224,7 +224,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     let words_of = |scenario| words(patch, seeds, scenario);
     let text = fs::read_to_string(patch)?;
     let outcome = simulate(copy, &words_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
-    // Neither those unit tests nor the scenarios have transactions.
+    // Neither those unit tests nor the scenarios use transactions.
     if !is_of_cluster(patch) || is_in(patch, TRANSACTIONS) || !matches!(outcome, Outcome::Missed { .. }) {
         return Ok(outcome);
     }
@@ -245,7 +245,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     Ok(outcome)
 }
 
-/// Runs the mutant's simulator with these words.
+/// Runs the mutant's simulator with the arguments `words`.
 fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
     let run = Command::new(copy.join("target/release/sim")).args(words).output()?;
     if let Some((seed, promise)) = broken_promise(&String::from_utf8_lossy(&run.stdout)) {
@@ -257,27 +257,27 @@ fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
     Ok(Outcome::Missed { words: words.join(" ") })
 }
 
-/// Builds in the copy. Between two mutants a few lines differ, so only what follows from those is compiled again.
+/// Runs cargo in the copy. Mutants differ in only a few lines, so the build is incremental.
 fn cargo(copy: &Path, words: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("cargo");
     command.args(words).current_dir(copy).env("CARGO_TARGET_DIR", copy.join("target"));
     command.env("CARGO_INCREMENTAL", "1").env("CARGO_PROFILE_RELEASE_LTO", "off").output()
 }
 
-/// The first seed that a run tells of, and the promise that it broke.
+/// Returns the first failing seed in a run's output, and the invariant that it violated.
 fn broken_promise(printed: &str) -> Option<(String, String)> {
     let mut lines = printed.lines();
     let seed = lines.find_map(|line| line.strip_prefix("seed ")?.strip_suffix(" broke a promise"))?;
     Some((seed.to_owned(), lines.next().unwrap_or_default().to_owned()))
 }
 
-/// The first test that failed, of those that libtest tells of.
+/// Returns the first failed test in libtest's output.
 fn failed_test(printed: &str) -> Option<String> {
     let mut lines = printed.lines();
     lines.find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED")).map(str::to_owned)
 }
 
-/// Makes the copy's sources those of the workspace. What has not changed keeps its time, so that little is built again.
+/// Syncs the copy's sources with the workspace. Unchanged files keep their timestamps, to minimise rebuilding.
 fn copy_sources(workspace: &Path, copy: &Path) -> io::Result<()> {
     fs::create_dir_all(copy)?;
     for source in SOURCES {
@@ -287,7 +287,7 @@ fn copy_sources(workspace: &Path, copy: &Path) -> io::Result<()> {
         }
     }
     if !copy.join(".git").exists() {
-        // Patches are applied to this folder, not to whatever repository it lies in.
+        // Make patches apply to this folder rather than to an enclosing repository.
         let made = Command::new("git").args(["init", "--quiet"]).current_dir(copy).output()?;
         if !made.status.success() {
             return Err(io::Error::other("git init failed"));

@@ -1,7 +1,7 @@
-//! Connections between clients and shards: bytes move in order, late, in pieces, and may stop in the middle of a frame.
+//! Simulates connections between clients and shards. Bytes arrive in order, delayed and in chunks, and may stop in the middle of a frame.
 //!
-//! The server's end keeps the ring's rules: one receive and one send under way, a connection that failed or closes ends
-//! when both have ended, and its end is told once.
+//! The server side follows the event loop's rules: at most one receive and one send are in flight, a failed or closing connection ends once
+//! both have completed, and its end is reported once.
 
 use std::collections::VecDeque;
 
@@ -16,9 +16,9 @@ use super::queue::{Direction, SimEvent};
 use super::world::{Phase, World};
 use super::{MICROSECOND, MILLISECOND, SECOND};
 
-/// How long a closing connection may take to send what is left.
+/// How long a closing connection may take to send its remaining data.
 const LINGER: u64 = 2 * SECOND;
-/// Bytes lent at a time at most.
+/// Maximum number of received bytes that a shard borrows at a time.
 const LENT_BYTES_MAX: usize = 16 << 10;
 
 /// One connection.
@@ -27,16 +27,16 @@ pub(super) struct Link {
     pub(super) client: usize,
     pub(super) name: ClientConnection,
     client_open: bool,
-    /// The client has given bytes and was not told that they are out.
+    /// Whether the client has a send whose completion it has not been notified of.
     client_sends: bool,
-    /// Cut: nothing that is under way arrives any more.
+    /// Whether the connection is broken, so that nothing in flight arrives.
     cut: bool,
     shard: u16,
     connection: Option<ConnectionId>,
     pub(super) server: ServerPhase,
     receive: Receive,
     sending: Option<Vec<Bytes>>,
-    /// The send's end waits for the shard's turn.
+    /// Whether a send completion is waiting for the shard's next iteration.
     sent: bool,
     unsent: Vec<Bytes>,
     ended: bool,
@@ -45,15 +45,15 @@ pub(super) struct Link {
     habits: Habits,
 }
 
-/// How far the server's end is.
+/// The state of a connection's server side.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ServerPhase {
     /// Not accepted yet.
     Dialled,
     Open,
-    /// The shard has asked for its end.
+    /// The shard has requested a close.
     Closing,
-    /// Cut; the shard does not know yet.
+    /// The connection is broken, and the shard does not know yet.
     Failed,
     Gone,
 }
@@ -62,7 +62,7 @@ pub(super) enum ServerPhase {
 enum Receive {
     Idle,
     UnderWay(Option<BytesMut>),
-    /// Its end waits for the shard's turn.
+    /// The completion is waiting for the shard's next iteration.
     Ended,
 }
 
@@ -70,11 +70,11 @@ enum Receive {
 struct Pipe {
     waiting: VecDeque<Bytes>,
     arrived: BytesMut,
-    /// A delivery is due.
+    /// A delivery is scheduled.
     moving: bool,
     /// The reader's buffer is full.
     blocked: bool,
-    /// The writer sends no more.
+    /// The writer has finished sending.
     finished: bool,
 }
 
@@ -104,9 +104,9 @@ impl Pipe {
     }
 }
 
-// The client's end.
+// The client side.
 impl World {
-    /// A client wants a connection.
+    /// Starts a client's connection attempt.
     pub(super) fn dial(&mut self, client: usize, name: ClientConnection, port: u16) {
         let slow = self.plan.slow_links && self.random.schedule.chance(400);
         let habits = if slow {
@@ -149,7 +149,7 @@ impl World {
         self.after(delay, SimEvent::Arrive { link });
     }
 
-    /// A connection attempt arrives.
+    /// Handles the arrival of a connection attempt.
     pub(super) fn arrive(&mut self, id: u64) {
         let Some(link) = self.links.get(&id) else { return };
         let (client, name, shard) = (link.client, link.name, link.shard);
@@ -170,14 +170,14 @@ impl World {
         if let Some(link) = self.links.get_mut(&id) {
             link.connection = Some(connection);
             link.server = ServerPhase::Open;
-            // Until the shard knows of it, nothing of it is over.
+            // Keep the connection from ending before the shard has learned of it.
             link.receive = Receive::Ended;
         }
         self.arrived(shard, Arrival::Accepted { connection });
         self.tell_client(client, name, Dial::Connected);
     }
 
-    /// A client sends.
+    /// Sends data from a client.
     pub(super) fn send_by_client(&mut self, id: u64, segments: Vec<Bytes>) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.client_sends = true;
@@ -185,7 +185,7 @@ impl World {
         self.move_soon(id, Direction::Up);
     }
 
-    /// A client closes.
+    /// Closes the client side of a connection.
     pub(super) fn close_by_client(&mut self, id: u64) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.client_open = false;
@@ -196,7 +196,7 @@ impl World {
         self.forget_if_over(id);
     }
 
-    /// What has arrived at the client's end.
+    /// Takes the bytes that have arrived at the client side.
     pub(super) fn take_arrived(&mut self, id: u64) -> Option<(ClientConnection, Bytes)> {
         let link = self.links.get_mut(&id)?;
         if link.down.arrived.is_empty() {
@@ -210,7 +210,7 @@ impl World {
         Some((name, bytes))
     }
 
-    /// A client hears that the other end is gone.
+    /// Notifies a client that the server side is gone.
     pub(super) fn client_hears(&mut self, id: u64) {
         let Some(link) = self.links.get(&id) else { return };
         let (client, name, cut) = (link.client, link.name, link.cut);
@@ -229,9 +229,9 @@ impl World {
     }
 }
 
-// Between them.
+// Transfer between the two sides.
 impl World {
-    /// Some bytes of a link move.
+    /// Transfers some bytes over a link.
     pub(super) fn deliver(&mut self, id: u64, direction: Direction) {
         let cuts = self.phase == Phase::Active && self.random.schedule.chance(self.plan.cuts);
         let Some(link) = self.links.get_mut(&id) else { return };
@@ -306,7 +306,7 @@ impl World {
         }
     }
 
-    /// Both directions end at once.
+    /// Breaks both directions at once.
     fn cut(&mut self, id: u64) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.cut = true;
@@ -320,7 +320,7 @@ impl World {
         self.after(delay, SimEvent::ClientHears { link: id });
     }
 
-    /// The node is gone, and with it the server's end of all links.
+    /// Resets the server side of all links after the node has gone down.
     pub(super) fn reset_links(&mut self) {
         let ids: Vec<u64> = self.links.keys().copied().collect();
         for id in ids {
@@ -347,7 +347,7 @@ impl World {
     }
 }
 
-// The server's end.
+// The server side.
 impl World {
     pub(super) fn start_receive(&mut self, id: u64, into: Option<BytesMut>) {
         let Some(link) = self.links.get_mut(&id) else { return };
@@ -394,28 +394,28 @@ impl World {
         self.settle(id);
     }
 
-    /// A closing connection whose client does not read is cut.
+    /// Breaks a closing connection whose client does not read.
     pub(super) fn linger_over(&mut self, id: u64) {
         if self.links.get(&id).is_some_and(|link| link.sending.is_some()) {
             self.cut(id);
         }
     }
 
-    /// The end of a receive is told. Whether it matters to anybody.
+    /// Notes that a receive completion is being delivered. Returns whether the connection is still open.
     pub(super) fn receive_ended(&mut self, id: u64) -> bool {
         let Some(link) = self.links.get_mut(&id) else { return false };
         link.receive = Receive::Idle;
         link.server == ServerPhase::Open
     }
 
-    /// The end of a send is told.
+    /// Notes that a send completion is being delivered.
     pub(super) fn send_ended(&mut self, id: u64) {
         if let Some(link) = self.links.get_mut(&id) {
             link.sent = false;
         }
     }
 
-    /// The end of a connection is to be told once nothing is under way on it.
+    /// Reports the end of a connection once it has no operation in flight.
     pub(super) fn settle(&mut self, id: u64) {
         let Some(link) = self.links.get_mut(&id) else { return };
         let ends = matches!(link.server, ServerPhase::Closing | ServerPhase::Failed);
@@ -428,7 +428,7 @@ impl World {
         }
     }
 
-    /// The shard was told of a connection's end.
+    /// Notes that the shard was notified of a connection's end.
     pub(super) fn server_gone(&mut self, id: u64) {
         let Some(link) = self.links.get_mut(&id) else { return };
         link.server = ServerPhase::Gone;
@@ -475,7 +475,7 @@ impl World {
         self.arrived(shard, Arrival::Received { connection, bytes, into });
     }
 
-    /// A client stops reading for a while.
+    /// Makes a client stop reading for a while.
     pub(super) fn stall_client(&mut self, client: usize) {
         let until = self.now + self.random.workload.between(5, 120) * MILLISECOND;
         self.clients[client].stalled_until = until;

@@ -1,4 +1,4 @@
-//! The node's process: how it starts on what the disk holds, and the ways in which it ends.
+//! Simulates the node's process: starting from the disk's contents, and the ways in which it goes down.
 
 use std::collections::BTreeSet;
 
@@ -28,104 +28,104 @@ use super::world::{Phase, Step, World};
 pub(super) const SHARED_PORT: u16 = 7092;
 /// Port of shard 0; the others follow.
 pub(super) const SHARD_PORT: u16 = 7100;
-/// Shards of a node that nobody gave another number.
+/// Default number of shards.
 const SHARDS: u16 = 2;
 
-/// The one node.
+/// The simulated node.
 #[derive(Debug, Default)]
 pub(super) struct Node {
-    /// None while it is down.
+    /// Empty while the node is down.
     shards: Vec<Shard>,
     starts: u64,
     shards_before: Option<u16>,
     salt: LogSalt,
-    /// Ends at one of the next effects.
+    /// If set, the node goes down in this way at one of its next effects.
     armed: Option<Ending>,
     stopping: bool,
     given_up: bool,
-    /// Bits were flipped.
+    /// Whether bits were flipped.
     flipped: bool,
-    /// In these groups, which were durable for certain: no start may take that for a torn tail.
+    /// Corrupted commit groups that were known to be durable. Recovery must not mistake them for a torn tail.
     rotten: Vec<Group>,
-    /// Partitions that lacked a segment at a start that told of rot. They lack it still when those logs are gone.
+    /// Partitions that lacked a segment at a start that reported corruption. They still lack it after those logs are gone.
     pub(super) unreadable: Vec<PartitionId>,
-    /// A start since the node last served has told of a cut.
+    /// Whether a start has reported a torn tail since the node last served.
     cut_told: bool,
-    /// An operation on the disk has failed in this start.
+    /// Whether a disk operation has failed since the last start.
     pub(super) disk_failed: bool,
-    /// A truncation of that shard may not be durable.
+    /// A shard whose truncation may not be durable yet.
     pub(super) truncating: Option<u16>,
-    /// Partitions whose records this start found in the logs, with the end it found.
+    /// Partitions whose records this start recovered from the logs, with their recovered end offsets.
     recovered: Vec<(PartitionId, i64)>,
 }
 
 impl Node {
-    /// A shard of the node, which is up.
+    /// Returns a shard. The node must be up.
     pub(super) fn shard(&mut self, index: u16) -> &mut Shard {
         &mut self.shards[usize::from(index)]
     }
 
-    /// All shards; none while it is down.
+    /// Returns all shards, or none while the node is down.
     pub(super) fn shards(&self) -> &[Shard] {
         &self.shards
     }
 
-    /// Whether it runs.
+    /// Returns whether the node is running.
     pub(super) fn has_shards(&self) -> bool {
         !self.shards.is_empty()
     }
 
-    /// Whether it does not run.
+    /// Returns whether the node is down.
     pub(super) fn is_down(&self) -> bool {
         self.shards.is_empty()
     }
 
-    /// Whether that start still runs.
+    /// Returns whether the node is still in the run numbered `start`.
     pub(super) fn is_up(&self, start: u64) -> bool {
         self.has_shards() && self.starts == start
     }
 
-    /// Number of this start.
+    /// Returns the number of the current run.
     pub(super) fn start(&self) -> u64 {
         self.starts
     }
 
-    /// Whether it can never start again, and has said so.
+    /// Returns whether the node has reported that it can never start again.
     pub(super) fn is_given_up(&self) -> bool {
         self.given_up
     }
 
-    /// Whether it accepts connections.
+    /// Returns whether the node accepts connections.
     pub(super) fn is_serving(&self) -> bool {
         self.has_shards() && self.shards.iter().all(|shard| shard.host.is_ready() && shard.stopped.is_none())
     }
 
-    /// The data directory's secret.
+    /// Returns the data directory's secret salt.
     pub(super) fn salt(&self) -> LogSalt {
         self.salt
     }
 
-    /// It will end at one of its next effects.
+    /// Makes the node go down at one of its next effects.
     pub(super) fn arm(&mut self, ending: Ending) {
         self.armed = Some(ending);
     }
 
-    /// No more faults.
+    /// Cancels pending faults.
     pub(super) fn heal(&mut self) {
         self.armed = None;
     }
 
-    /// Whether that offset was there when the node started.
+    /// Returns whether `offset` already existed when the node started.
     pub(super) fn had_recovered(&self, partition: PartitionId, offset: i64) -> bool {
         self.recovered.iter().any(|&(id, end)| id == partition && offset < end)
     }
 
-    /// A partition on whichever shard owns it.
+    /// Returns a partition from whichever shard owns it.
     pub(super) fn partition(&self, id: PartitionId) -> Option<&Partition> {
         self.shards.iter().find_map(|shard| shard.host.store().partition(id))
     }
 
-    /// The topics, as shard 0 knows them.
+    /// Returns the topics known to shard 0.
     pub(super) fn topics(&self) -> BTreeSet<TopicId> {
         let catalog = self.shards.first().map(|shard| shard.host.catalog());
         catalog.into_iter().flat_map(|catalog| catalog.topics()).map(|topic| topic.id).collect()
@@ -133,7 +133,7 @@ impl Node {
 }
 
 impl World {
-    /// The node starts.
+    /// Starts the node.
     pub(super) fn boot(&mut self) -> Step {
         if self.node.has_shards() || self.node.given_up {
             return Ok(());
@@ -180,8 +180,8 @@ impl World {
         }
     }
 
-    /// What a look through the directory tells before the start: where nothing rotted, nothing is damaged but what a loss of
-    /// power leaves of a copy that was being written.
+    /// Verifies the directory before a start. Without corruption, the only damage allowed is a redundant copy whose write was interrupted
+    /// by a power loss.
     fn verify(&mut self) -> Step {
         self.rot.forget_told();
         if self.node.flipped || self.has_metadata_rotted() {
@@ -234,7 +234,7 @@ impl World {
         Ok(())
     }
 
-    /// What the logs gave is judged before anybody is served.
+    /// Checks what was recovered from the logs before any client is served.
     fn serve(&mut self, booted: Booted, shards: u16, rot_expected: bool) -> Step {
         self.met.starts += 1;
         self.met.boots_relieved += u64::from(booted.report.settled);
@@ -247,7 +247,7 @@ impl World {
             return Err(Violation { invariant: "I14", what });
         }
         if self.node.flipped && self.node.cut_told {
-            // What rotted may have been above the last mark on disk: gone, and said so.
+            // The corruption may have been above the last durable LSN on disk. That data is lost, and the loss was reported.
             self.node.given_up = true;
             return Ok(());
         }
@@ -347,7 +347,7 @@ impl World {
         }
     }
 
-    /// Something wants the node to end.
+    /// Handles a planned kill, power loss or shutdown.
     pub(super) fn end_wanted(&mut self, index: usize) -> Step {
         let (_, ending) = self.plan.endings[index];
         if self.phase != Phase::Active {
@@ -373,7 +373,7 @@ impl World {
         }
     }
 
-    /// Whether the node ends here, before its next effect; more likely while something is being written.
+    /// Returns whether the node goes down now, before its next effect. That is more likely during a write.
     pub(super) fn ends_here(&mut self) -> Result<bool, Violation> {
         let Some(ending) = self.node.armed else { return Ok(false) };
         let chance = if self.disk.durable_writes_in_flight() > 0 { 200 } else { 10 };
@@ -384,7 +384,7 @@ impl World {
         Ok(ends)
     }
 
-    /// A shard has left its loop.
+    /// Handles a shard's exit from its event loop.
     pub(super) fn shard_stopped(&mut self, index: u16, reason: StopReason) -> Step {
         self.note("shard stopped", [u64::from(index), u64::from(reason == StopReason::Shutdown), 0]);
         match &reason {
@@ -465,14 +465,14 @@ impl World {
         self.start_again();
     }
 
-    /// What relaxed partitions hold: a loss of power may take some of it, and answers from before may still arrive.
+    /// Records the contents of relaxed partitions. A power loss may remove some of them, and earlier responses may still arrive.
     fn note_relaxed(&mut self) {
         for shard in 0..self.node.shards.len() as u16 {
             let partitions = self.node.shards[usize::from(shard)].host.store().partitions();
             let ids: Vec<PartitionId> =
                 partitions.map(Partition::id).filter(|id| self.checker.may_be_relaxed(*id)).collect();
             for id in ids {
-                // What cannot be read is judged where it is served.
+                // Unreadable data is checked when it is served.
                 if let Ok(held) = self.contents(shard, id) {
                     self.checker.handle_ending(id, held);
                 }
@@ -488,7 +488,7 @@ impl World {
         let before = LogImage::of(&self.disk, self.node.salt);
         let loss = self.disk.handle_power_loss(&mut self.random.disk);
         let after = LogImage::of(&self.disk, self.node.salt);
-        // A mark that stood in the cache only is gone with it, and nothing is left that tells the rot from a torn tail.
+        // A durable LSN that was only in the cache is lost, and then nothing distinguishes the corruption from a torn tail.
         self.node.rotten.retain(|group| !before.tells_durable(group) || after.tells_durable(group));
         loss
     }
@@ -520,7 +520,7 @@ impl World {
         self.met.rot_expected += u64::from(!self.node.rotten.is_empty());
     }
 
-    /// One shard stands still for a while.
+    /// Pauses one shard for a while.
     pub(super) fn pause(&mut self) {
         if self.phase != Phase::Active {
             return;
@@ -536,7 +536,7 @@ impl World {
         self.after(gap, SimEvent::Pause);
     }
 
-    /// All partitions, when all is at rest.
+    /// Checks all partitions once the system is quiescent.
     pub(super) fn check_all_partitions(&mut self) -> Step {
         self.checker.check_topics(&self.node.topics())?;
         for shard in &self.node.shards {

@@ -1,4 +1,4 @@
-//! What operators do: cut suffixes and let prefixes go, on whichever shard owns the partition.
+//! Simulates operator actions: truncating a partition or advancing its log start, on the shard that owns it.
 
 use std::collections::BTreeMap;
 
@@ -18,7 +18,7 @@ use super::world::{Phase, Step, World};
 pub(super) type Contents = Vec<(Offset, RecordTag)>;
 
 impl World {
-    /// An operator does something to a partition.
+    /// Performs an operator action on a partition.
     pub(super) fn operate(&mut self) -> Step {
         if self.phase != Phase::Active {
             return Ok(());
@@ -40,7 +40,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets all records go, so that there is memory for more.
+    /// Deletes all records to free memory.
     pub(super) fn make_room(&mut self) {
         for shard in 0..self.node.shards().len() as u16 {
             let host = &mut self.node.shard(shard).host;
@@ -90,7 +90,7 @@ impl World {
         shard_here.unasked.append(&mut effects);
         match cut {
             Ok(Some(cut)) => self.truncated(shard, id, cut, cut < end, contents),
-            // Where it really cuts has to be found out first.
+            // The actual truncation offset has to be looked up first.
             Ok(None) => {
                 shard_here.cuts_wanted.push(id);
                 self.met.truncations_in_segments += 1;
@@ -105,7 +105,7 @@ impl World {
         Ok(())
     }
 
-    /// What partitions hold of which a suffix may be cut in the shard's next turn.
+    /// Returns the contents of the partitions that may be truncated in the shard's next iteration.
     pub(super) fn contents_before_cuts(
         &mut self,
         shard: u16,
@@ -114,7 +114,7 @@ impl World {
         wanted.into_iter().map(|id| Ok((id, self.contents(shard, id)?))).collect()
     }
 
-    /// Cuts that took a while.
+    /// Handles truncations that completed asynchronously.
     pub(super) fn hear_of_truncations(
         &mut self,
         shard: u16,
@@ -136,7 +136,7 @@ impl World {
         Ok(())
     }
 
-    /// Everything that a partition holds, shown or about to be.
+    /// Returns all records of a partition, including those that are not visible yet.
     pub(super) fn contents(&mut self, shard: u16, id: PartitionId) -> Result<Contents, Violation> {
         let Some(partition) = self.node.shards()[usize::from(shard)].host.store().partition(id) else {
             return Ok(Contents::new());

@@ -1,4 +1,4 @@
-//! What a seed may do: a random few of the faults and habits there are, so that each meets the others in many mixtures.
+//! Chooses a random subset of faults and behaviours for each seed, so that they occur in many combinations.
 
 use core::time::Duration;
 
@@ -10,89 +10,89 @@ use ringmain_shard::store::settle::SegmentFlushConfig;
 use super::random::Random;
 use super::{MICROSECOND, MILLISECOND};
 
-/// The faults and habits of one run.
+/// The faults and behaviours of one run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    /// How long faults and work go on, in nanoseconds.
+    /// Duration of the faults and the workload, in nanoseconds.
     pub(super) active: u64,
-    /// Mean time between two wishes of one client.
+    /// Mean time between two actions of one client.
     pub(super) wish_gap: u64,
-    /// Times at which the node is to be ended, and how.
+    /// When and how the node goes down.
     pub(super) endings: Vec<(u64, Ending)>,
-    /// The node comes back with other shard counts.
+    /// Whether the node restarts with different shard counts.
     pub(super) shards_vary: bool,
-    /// Power may also fail while the node starts.
+    /// Whether power may also fail while the node starts.
     pub(super) boot_crashes: bool,
-    /// Per thousand deliveries: the connection is cut.
+    /// Broken connections per thousand deliveries.
     pub(super) cuts: u64,
-    /// Some connections are slow or move bytes in crumbs.
+    /// Whether some connections are slow or deliver tiny chunks.
     pub(super) slow_links: bool,
-    /// Some clients stop reading for a while.
+    /// Whether some clients stop reading for a while.
     pub(super) slow_clients: bool,
-    /// Per thousand writes and syncs that fail.
+    /// Failures per thousand writes and syncs.
     pub(super) disk_errors: u64,
-    /// Per thousand kills after which what was being written cannot be written back.
+    /// Write-back failures per thousand kills.
     pub(super) write_back_errors: u64,
-    /// Times at which the disk is full, until when.
+    /// Start and end of the period in which the disk is full.
     pub(super) disk_full: Option<(u64, u64)>,
-    /// Per thousand files and directories opened for which there is no descriptor.
+    /// Descriptor shortages per thousand opens of files and directories.
     pub(super) shortages: u64,
-    /// Bits rot while the node is down. Loss is allowed then, but has to be reported.
+    /// Whether bits flip while the node is down. Data loss is then allowed, but must be reported.
     pub(super) rot: bool,
-    /// Bits of segments and index files rot. What was not hit is served all the same.
+    /// Whether bits flip in segments and index files. Unaffected data must still be served.
     pub(super) segment_rot: bool,
-    /// Per thousand reads of segments and index files that fail, and succeed when they are done again.
+    /// Transient failures per thousand reads of segments and index files.
     pub(super) read_errors: u64,
-    /// Longest ordinary disk operation.
+    /// Maximum latency of an ordinary disk operation.
     pub(super) disk_latency_max: u64,
-    /// Per thousand disk operations that take much longer.
+    /// Latency spikes per thousand disk operations.
     pub(super) disk_spikes: u64,
-    /// One shard stands still from time to time.
+    /// Whether a shard pauses from time to time.
     pub(super) pauses: bool,
-    /// The wall clock jumps.
+    /// Whether the wall clock jumps.
     pub(super) clock_jumps: bool,
-    /// Suffixes are cut.
+    /// Whether partitions are truncated.
     pub(super) truncations: bool,
-    /// Prefixes are let go.
+    /// Whether log starts are advanced.
     pub(super) log_starts: bool,
     /// Memory for batches, in bytes.
     pub(super) tail_bytes_max: usize,
-    /// The same while a start replays.
+    /// Memory for batches during replay, in bytes.
     pub(super) boot_tail_bytes_max: usize,
-    /// Bytes of each log.
+    /// Size of each log.
     pub(super) log_bytes_max: u64,
-    /// How batches get into segments.
+    /// How batches are flushed to segments.
     pub(super) settle: SegmentFlushConfig,
     /// How often segments are inspected.
     pub(super) upkeep: UpkeepConfig,
-    /// Clients cannot choose the shard they connect to.
+    /// Whether clients use the shared port, and so cannot choose their shard.
     pub(super) shared_port: bool,
-    /// Topics are deleted, too.
+    /// Whether topics are also deleted.
     pub(super) deletions: bool,
-    /// Log groups in flight.
+    /// Maximum number of commit groups in flight.
     pub(super) groups_in_flight_max: usize,
-    /// Memory that a shard lends to answers.
+    /// Memory that responses may borrow from a shard.
     pub(super) lent_bytes_max: usize,
 }
 
-/// How a node ends.
+/// How a node goes down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// The process is killed; what it gave to the disk stays in the disk's cache.
+    /// The process is killed. Its writes stay in the disk's cache.
     Kill,
-    /// So that the cache is gone, too.
+    /// Power fails, so the cache is lost too.
     PowerLoss,
-    /// It is asked to stop.
+    /// The node is asked to stop.
     Shutdown,
 }
 
-/// Memory for batches that is soon used up, but not by metadata alone.
+/// A batch memory limit that is reached quickly, but not by metadata alone.
 const TAIL_BYTES_TIGHT: usize = 512 << 10;
-/// Memory for batches where it is to be no matter.
+/// A batch memory limit that is large enough not to matter.
 const TAIL_BYTES_AMPLE: usize = 64 << 20;
 
 impl Plan {
-    /// The plan of a seed; `random` is the stream of process faults.
+    /// Draws the plan for a seed. `random` is the stream for process faults.
     pub(super) fn draw(random: &mut Random) -> Self {
         let active = random.between(150, 600) * MILLISECOND;
         let endings = if random.chance(850) { random.between(1, 4) } else { 0 };
@@ -151,19 +151,19 @@ impl Plan {
             groups_in_flight_max: random.between(1, 4) as usize,
             lent_bytes_max: *random.pick(&[1, 16 << 10, 64 << 10, LENT_BYTES_MAX_DEFAULT]),
             shortages: if random.chance(200) { random.between(5, 100) } else { 0 },
-            // What rots in logs may take more than can be told apart from this.
+            // Not combined with log corruption, whose losses could not be distinguished from these.
             segment_rot: random.chance(150) && !rot,
             read_errors: if random.chance(150) { random.between(20, 400) } else { 0 },
         }
     }
 
-    /// Whether memory for batches is scarce.
+    /// Returns whether memory for batches is scarce.
     pub(super) fn is_tight(&self) -> bool {
         self.tail_bytes_max < TAIL_BYTES_AMPLE
     }
 }
 
-/// From a store that settles all the time, a batch at a time, to one that hardly ever does.
+/// Draws flush settings, ranging from flushing every batch to hardly ever flushing.
 pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> SegmentFlushConfig {
     SegmentFlushConfig {
         start_bytes: *random.pick(&[32 << 10, 96 << 10, 256 << 10, 16 << 20]),
@@ -179,7 +179,8 @@ pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> Segme
     }
 }
 
-/// Simulated groups are mostly padding: a file stays for a small part of it.
+/// Draws the settings for linked segments. Simulated commit groups are mostly padding, so a file is linked even if only a small fraction of
+/// it is data.
 pub(super) fn draw_sharing(seed: u64) -> Option<SharingConfig> {
     let random = &mut Random::new(seed, 0x54a2_ed00_0001);
     random.chance(500).then(|| SharingConfig {

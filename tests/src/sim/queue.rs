@@ -1,48 +1,48 @@
-//! What is still to happen, in the order of time; what happens at the same time does so in random order.
+//! The queue of future events, ordered by time. Simultaneous events are ordered randomly.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Something that is to happen.
+/// A scheduled event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum SimEvent {
-    /// A shard of that start takes a turn, unless another turn was set meanwhile.
+    /// A shard of the run `start` executes a loop iteration, unless it was rescheduled meanwhile.
     Turn { start: u64, shard: u16, ticket: u64 },
-    /// An operation on the disk ends.
+    /// A disk operation completes.
     DiskDone { operation: u64 },
     /// A connection attempt arrives.
     Arrive { link: u64 },
-    /// Some bytes of a link move.
+    /// Some bytes are transferred over a link.
     Deliver { link: u64, direction: Direction },
-    /// A client hears that its connection is gone.
+    /// A client learns that its connection is gone.
     ClientHears { link: u64 },
-    /// The server has waited long enough for a closing connection's last send.
+    /// The linger timeout for a closing connection's last send expires.
     Linger { link: u64 },
-    /// A client has something to do.
+    /// A client processes its pending work.
     Wake { client: usize },
-    /// A client wants something new.
+    /// A client starts a new action.
     Wish { client: usize },
-    /// The node is ended.
+    /// The node goes down.
     End { index: usize },
     /// The node starts.
     Boot,
-    /// The disk is full, or no longer.
+    /// The disk becomes full, or stops being full.
     Full { full: bool },
-    /// A shard stands still for a while.
+    /// A shard pauses for a while.
     Pause,
     /// The wall clock jumps.
     ClockJump,
-    /// Bits of segments rot.
+    /// Bits flip in segments.
     Corruption,
-    /// An operator cuts or drops records.
+    /// An operator truncates or deletes records.
     Operate,
     /// Faults end.
     Heal,
-    /// It is looked whether all is well again.
+    /// Checks whether the system has recovered.
     CheckHealed,
 }
 
-/// Which way bytes move.
+/// The direction of a transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Direction {
     /// From client to server.
@@ -51,7 +51,7 @@ pub(super) enum Direction {
     Down,
 }
 
-/// The queue.
+/// The event queue.
 #[derive(Debug)]
 pub(super) struct Queue<E> {
     heap: BinaryHeap<Due<E>>,
@@ -60,7 +60,7 @@ pub(super) struct Queue<E> {
 
 #[derive(Debug)]
 struct Due<E> {
-    /// When, what decides among those of the same time, and which it is: no two have the same.
+    /// The sort key: time, tie-breaker and a unique sequence number.
     order: (u64, u64, u64),
     happening: E,
 }
@@ -72,25 +72,25 @@ impl<E> Default for Queue<E> {
 }
 
 impl<E> Queue<E> {
-    /// Adds something; `tie` decides among what happens at the same time.
+    /// Adds an event. `tie` orders events with the same time.
     pub(super) fn push(&mut self, at: u64, tie: u64, happening: E) {
         self.pushed += 1;
         self.heap.push(Due { order: (at, tie, self.pushed), happening });
     }
 
-    /// What happens next, and when.
+    /// Removes the next event and returns it with its time.
     pub(super) fn pop(&mut self) -> Option<(u64, E)> {
         self.heap.pop().map(|Due { order: (at, ..), happening }| (at, happening))
     }
 
-    /// How much was ever added.
+    /// Returns the number of events ever added.
     pub(super) fn pushed(&self) -> u64 {
         self.pushed
     }
 }
 
 impl<E> Ord for Due<E> {
-    /// The heap gives the greatest first, which is the earliest here.
+    /// Reverses the order, so that the max-heap yields the earliest event first.
     fn cmp(&self, other: &Self) -> Ordering {
         other.order.cmp(&self.order)
     }

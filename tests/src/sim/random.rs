@@ -1,4 +1,4 @@
-//! Seeded randomness: one stream a concern, so that a change in one does not shift the others.
+//! Seeded randomness with one stream per concern, so that a change in one does not shift the others.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
@@ -10,37 +10,37 @@ pub(super) struct Random {
 }
 
 impl Random {
-    /// The stream of one concern under `seed`.
+    /// Creates the stream of one concern for `seed`.
     pub(super) fn new(seed: u64, salt: u64) -> Self {
         Self { stream: ChaCha8Rng::seed_from_u64(seed ^ salt) }
     }
 
-    /// Any number.
+    /// Returns a random number.
     pub(super) fn number(&mut self) -> u64 {
         self.stream.next_u64()
     }
 
-    /// A number below `end`, which is not 0.
+    /// Returns a number below `end`, which must not be 0.
     pub(super) fn below(&mut self, end: u64) -> u64 {
         ((u128::from(self.number()) * u128::from(end)) >> 64) as u64
     }
 
-    /// A number from `first` to `last`.
+    /// Returns a number from `first` to `last`, inclusive.
     pub(super) fn between(&mut self, first: u64, last: u64) -> u64 {
         first + self.below(last - first + 1)
     }
 
-    /// True in `per_thousand` of a thousand cases.
+    /// Returns true with a probability of `per_thousand` in 1,000.
     pub(super) fn chance(&mut self, per_thousand: u64) -> bool {
         self.below(1000) < per_thousand
     }
 
-    /// One of them.
+    /// Returns a random element of `of`.
     pub(super) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.below(of.len() as u64) as usize]
     }
 
-    /// Bytes for a name.
+    /// Returns random bytes for an id.
     pub(super) fn bytes(&mut self) -> [u8; 16] {
         let mut bytes = [0; 16];
         self.stream.fill_bytes(&mut bytes);
@@ -51,13 +51,13 @@ impl Random {
 /// The streams of one run.
 #[derive(Debug)]
 pub(super) struct Streams {
-    /// When things happen, and what the network does.
+    /// Event timing and network behaviour.
     pub(super) schedule: Random,
-    /// What the disk does.
+    /// Disk behaviour.
     pub(super) disk: Random,
-    /// What happens to the process and its clock.
+    /// Faults of the process and its clock.
     pub(super) process: Random,
-    /// What clients and operators want.
+    /// Actions of clients and operators.
     pub(super) workload: Random,
 }
 

@@ -1,18 +1,18 @@
-//! Records that can be told apart: a tag names each, and key and value follow from it.
+//! Distinguishable test records. Each has a unique tag, from which its key and value are derived.
 
 use ringmain_client::core::RecordTag;
 
 /// Largest value, in bytes.
 pub(super) const VALUE_BYTES_MAX: usize = 40 * 1024;
 
-/// Where every value is a slice of.
+/// The buffer of which every value is a slice.
 #[derive(Debug)]
 pub(super) struct Values {
     bytes: Vec<u8>,
 }
 
 impl Values {
-    /// The same for every seed.
+    /// Creates the buffer, which is identical for every seed.
     pub(super) fn new() -> Self {
         let mut state = 0x1234_5678_9abc_def0_u64;
         let words = (0..VALUE_BYTES_MAX / 4).flat_map(|_| {
@@ -22,19 +22,19 @@ impl Values {
         Self { bytes: words.collect() }
     }
 
-    /// The value of `length` bytes, at most [`VALUE_BYTES_MAX`], of a record.
+    /// Returns a record's value of `length` bytes, at most [`VALUE_BYTES_MAX`].
     pub(super) fn of(&self, tag: RecordTag, length: usize) -> &[u8] {
         let from = (tag.0 as usize).wrapping_mul(37) % (self.bytes.len() - length + 1);
         &self.bytes[from..from + length]
     }
 }
 
-/// The key of a record.
+/// Returns the key of a record.
 pub(super) fn key_of(tag: RecordTag) -> [u8; 8] {
     tag.0.to_be_bytes()
 }
 
-/// The record that has this key and value, and what of the value is not its tag.
+/// Returns the tag of the record with this key and value, and the value without any embedded tag.
 pub(super) fn tag_of<'a>(
     key: Option<&[u8]>,
     value: Option<&'a [u8]>,
@@ -48,12 +48,12 @@ pub(super) fn tag_of<'a>(
     (key? == [slot_of(named)]).then_some((named, Some(rest)))
 }
 
-/// Key and value of a record that shares its key with others: its tag stands in front of its value.
+/// Returns the key and value of a record that shares its key with others. The tag is prepended to the value.
 pub(super) fn shared_key_of(tag: RecordTag, value: &[u8]) -> (Vec<u8>, Vec<u8>) {
     (vec![slot_of(tag)], [&key_of(tag)[..], value].concat())
 }
 
-/// Which of the shared keys a record has.
+/// Returns which of the shared keys a record has.
 pub(super) fn slot_of(tag: RecordTag) -> u8 {
     (tag.0 % 5) as u8
 }

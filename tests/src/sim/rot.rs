@@ -1,9 +1,8 @@
-//! Rot in segments and their index files, and reads of them that fail: what may be refused because of that, and what has
-//! to be told of it.
+//! Injects corruption and read failures into segments and index files, and checks which refusals they justify and what must be reported.
 //!
-//! The disk knows what was written, so that observers see every record as it was and nothing else is excused. A reader
-//! may be refused the records of a batch in which a bit has flipped, and those behind it in the same segment up to the
-//! next batch that an intact index file knows: there is no way to them but past the damage.
+//! The simulated disk remembers what was written, so the checkers see every original record and excuse nothing else. A read may be refused
+//! for a batch with a flipped bit, and for the following batches of the same segment up to the next one in an intact index file, because
+//! those can only be reached through the damage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,18 +26,18 @@ use super::queue::SimEvent;
 use super::stored::Segment;
 use super::world::{Phase, Step, World};
 
-/// What has rotted so far.
+/// The corruption injected so far.
 #[derive(Debug, Default)]
 pub(super) struct Corruption {
     /// Every batch of a segment that was ever hit.
     hits: Vec<Hit>,
     /// Index files that were ever hit.
     indexes: BTreeSet<String>,
-    /// Files of which a look through the directory told damage before this start.
+    /// Files that verification reported as damaged before this start.
     told: BTreeSet<String>,
-    /// By partition: when a read of one of its files failed last.
+    /// For each partition, the time of the last failed read of one of its files.
     reads_failed: BTreeMap<PartitionId, u64>,
-    /// Index files of which a read failed in this start: it may go on without them.
+    /// Index files that could not be read since this start. The node may continue without them.
     indexes_unread: BTreeSet<String>,
 }
 
@@ -71,35 +70,35 @@ impl Placed {
 }
 
 impl Corruption {
-    /// Whether any segment of a partition was ever hit.
+    /// Returns whether any segment of a partition was ever hit.
     pub(super) fn has_hit(&self, partition: PartitionId) -> bool {
         self.hits.iter().any(|hit| hit.partition == partition)
     }
 
-    /// Whether a bit has ever flipped in that file.
+    /// Returns whether a bit has ever flipped in the file at `path`.
     pub(super) fn has_hit_file(&self, path: &str) -> bool {
         self.indexes.contains(path)
             || self.hits.iter().any(|hit| segment_file_name(hit.partition, hit.segment) == path)
     }
 
-    /// A node has started.
+    /// Notes that the node has started.
     pub(super) fn handle_started(&mut self) {
         self.indexes_unread.clear();
     }
 
-    /// A look through the directory begins.
+    /// Clears the reported damage before a new verification.
     pub(super) fn forget_told(&mut self) {
         self.told.clear();
     }
 
-    /// It tells damage of a file.
+    /// Notes that verification reported a file as damaged.
     pub(super) fn handle_told(&mut self, path: &str) {
         self.told.insert(path.to_owned());
     }
 }
 
 impl World {
-    /// Bits of segments and index files rot while the node is up.
+    /// Corrupts segments and index files while the node is up.
     pub(super) fn rot(&mut self) {
         if self.phase == Phase::Active {
             self.flip_in_segments();
@@ -108,7 +107,7 @@ impl World {
         }
     }
 
-    /// Bits of a few segments and index files flip.
+    /// Flips bits in a few segments and index files.
     pub(super) fn flip_in_segments(&mut self) {
         let files = segment_files(&self.disk);
         for _ in 0..self.random.disk.between(1, 3) {
@@ -118,7 +117,7 @@ impl World {
                 continue;
             }
             let (partition, segment, part) = **self.random.disk.pick(&candidates);
-            // Without its topics a node refuses to start, and nothing more can be seen.
+            // Rarely corrupt the metadata: without its topics the node refuses to start, and nothing more can be tested.
             if partition == PartitionId::METADATA && self.random.disk.chance(950) {
                 continue;
             }
@@ -126,7 +125,7 @@ impl World {
             let path = if is_index { index_file_name } else { segment_file_name }(partition, segment);
             let Some(inode) = self.disk.find(&path) else { continue };
             let found = Segment::find(&self.disk, partition, segment);
-            // Most of an index file is room for more entries.
+            // Most of an index file is unused space for further entries.
             let (disk, random) = (&mut self.disk, &mut self.random.disk);
             let flip =
                 |_| if is_index { disk.flip(inode, random) } else { found.as_ref()?.flip(disk, random) };
@@ -145,7 +144,7 @@ impl World {
         }
     }
 
-    /// A client was told that the record it wants next is damaged. Says where it may go on.
+    /// Checks a response which says that a client's next record is damaged. Returns where the client may resume.
     pub(super) fn judge_refusal(
         &mut self,
         index: usize,
@@ -188,7 +187,7 @@ impl World {
         Ok(excuse.flatten())
     }
 
-    /// Where the record lies that comes next: a client hears nothing of those that compaction took.
+    /// Returns the offset of the next existing record. Clients do not see records that compaction removed.
     fn next_record(&self, partition: PartitionId, offset: Offset) -> Offset {
         let served = self.node.partition(partition);
         let extents = served.map(|served| served.segments().extents()).unwrap_or_default();
@@ -210,7 +209,7 @@ impl World {
         next
     }
 
-    /// Whether an answer that may be old can refuse a record, and where a reader goes on if it is known.
+    /// Returns whether a possibly stale response may refuse a record, and if known, where the reader resumes.
     fn excuse_ever(&self, partition: PartitionId, offset: Offset) -> Option<Option<Offset>> {
         let mut hits = self.rot.hits.iter().filter(|hit| hit.partition == partition);
         let held = hits.clone().find(|hit| hit.batch.holds(offset)).map(|hit| hit.batch.next);
@@ -224,7 +223,7 @@ impl World {
         (held.is_some() || hits.any(is_behind)).then_some(held)
     }
 
-    /// Whether a record can be refused as things are, and where a reader goes on.
+    /// Returns whether a record may be refused in the current state, and where the reader resumes.
     fn excuse_now(&self, partition: PartitionId, offset: Offset) -> Option<Option<Offset>> {
         let served = self.node.partition(partition)?;
         let extents = served.segments().extents();
@@ -240,7 +239,7 @@ impl World {
         (hit.holds(offset) || !is_passed()).then_some(Some(next))
     }
 
-    /// The batches of a segment that read otherwise than they were written, in their order.
+    /// Returns the batches of a segment that currently differ from what was written, in order.
     fn hits_now(&self, partition: PartitionId, extent: SegmentExtent) -> Vec<Placed> {
         let Some(found) = Segment::find(&self.disk, partition, extent.name()) else { return Vec::new() };
         let mut rotten = found.rotten(&self.disk);
@@ -251,11 +250,11 @@ impl World {
         let written = found.written(&self.disk);
         let is_hit = |batch: &Placed| rotten.iter().any(|&place| batch.covers(place));
         let batches = placed(&written, extent.base);
-        // What a truncation has cut off is void.
+        // Ignore batches that a truncation has removed.
         batches.take_while(|batch| batch.base < extent.end).filter(is_hit).collect()
     }
 
-    /// The index file of a segment as it is, if it can be relied on.
+    /// Returns the current index of a segment, if its file is intact.
     fn intact_index(&self, partition: PartitionId, extent: SegmentExtent) -> Option<Index> {
         let path = index_file_name(partition, extent.name());
         let inode = self.disk.find(&path).filter(|_| !self.rot.indexes_unread.contains(&path))?;
@@ -265,8 +264,7 @@ impl World {
         ((footer.segment_bytes, footer.end) == (extent.bytes, extent.end)).then_some(index)
     }
 
-    /// Every rotten batch of the partitions that a start has found has to have been told by the look through the directory
-    /// before.
+    /// Checks that the verification before this start reported every corrupt batch of a recovered partition.
     pub(super) fn check_rot_told(&self, partition: &Partition) -> Step {
         for &extent in partition.segments().extents() {
             let path = segment_file_name(partition.id(), extent.name());
@@ -279,7 +277,7 @@ impl World {
         Ok(())
     }
 
-    /// A read of a segment or an index file failed.
+    /// Notes that a read of a segment or an index file failed.
     pub(super) fn note_read_failed(&mut self, path: &str) {
         self.note("read fails", [0; 3]);
         let named = path.strip_prefix(PARTITIONS_DIRECTORY).and_then(|path| path[1..].split_once('/'));
@@ -295,12 +293,12 @@ impl World {
         }
     }
 
-    /// Whether the metadata log has rotted where it counts.
+    /// Returns whether meaningful bytes of the metadata log were corrupted.
     pub(super) fn has_metadata_rotted(&self) -> bool {
         self.rot.has_hit(PartitionId::METADATA)
     }
 
-    /// An inspection begins: what has rotted by now it has to find.
+    /// Records the corruption that exists when an inspection begins. The inspection must find it.
     pub(super) fn note_rotten(&mut self, shard: u16, request: &InspectionRequest) {
         let hits = self.hits_now(request.partition, request.extent);
         let found = Segment::find(&self.disk, request.partition, request.extent.name());
@@ -309,7 +307,7 @@ impl World {
         self.node.shard(shard).rotten.insert(request.kind, rotten);
     }
 
-    /// What an inspection found, against what has rotted.
+    /// Compares an inspection's findings with the injected corruption.
     pub(super) fn judge_inspected(
         &mut self,
         shard: u16,
@@ -363,7 +361,7 @@ impl World {
         Ok(())
     }
 
-    /// What a truncation came to that had to look for its batch, if it was refused as damaged.
+    /// Checks that a truncation which had to look up its batch was rightly refused as damaged.
     pub(super) fn judge_truncation_refused(&self, partition: PartitionId) -> Step {
         let has_failed = self.rot.reads_failed.contains_key(&partition);
         if has_failed || self.rot.has_hit(partition) || self.checker.is_damaged(partition) {
@@ -374,7 +372,7 @@ impl World {
     }
 }
 
-/// All segments and index files there are, by partition.
+/// Returns all segment and index files with their partitions.
 fn segment_files(disk: &Disk) -> Vec<(PartitionId, SegmentName, SegmentPart)> {
     let mut files = Vec::new();
     for directory in disk.list(PARTITIONS_DIRECTORY) {
@@ -387,13 +385,13 @@ fn segment_files(disk: &Disk) -> Vec<(PartitionId, SegmentName, SegmentPart)> {
     files
 }
 
-/// Whether a record of the batch has that offset or a later one.
+/// Returns whether the batch has a record at or after `offset`.
 fn has_record_from(batch: &[u8], offset: Offset) -> bool {
     let Ok(mut records) = RecordReader::new(batch, 1 << 20) else { return true };
     core::iter::from_fn(|| records.next()?.ok().map(|record| record.offset)).any(|found| found >= offset)
 }
 
-/// The batches of a segment that begins with `base`, as they were written.
+/// Returns the batches, as they were written, of a segment that starts at `base`.
 fn placed(written: &[u8], base: Offset) -> impl Iterator<Item = Placed> {
     let (mut next, mut position) = (base, 0_usize);
     core::iter::from_fn(move || {

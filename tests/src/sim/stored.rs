@@ -1,5 +1,5 @@
-//! All shown batches of a partition as an observer sees them: as they were written to the segments that it names on the
-//! disk, whatever has rotted since, and in its memory.
+//! Reads all visible batches of a partition for the checker, from its memory and from its segments as they were originally written,
+//! ignoring later corruption.
 
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
@@ -12,10 +12,10 @@ use super::checker::Violation;
 use super::disk::{Disk, Inode};
 use super::random::Random;
 
-/// Where the bytes of a segment lie.
+/// The location of a segment's bytes.
 pub(super) struct Segment {
     pub(super) inode: Inode,
-    /// Where it shares its file.
+    /// The segment's part of the file, if it is a linked segment.
     part: Option<Part>,
 }
 
@@ -26,18 +26,19 @@ impl Segment {
         Some(Self { inode, part: if name.is_shared { Some(part()?) } else { None } })
     }
 
-    /// All of it as it was written.
+    /// Returns the whole segment as it was written.
     pub(super) fn written(&self, disk: &Disk) -> Vec<u8> {
         let file = disk.written(self.inode);
         self.part.as_ref().map(|part| part.gather(&file)).unwrap_or(file)
     }
 
-    /// Its bytes that read otherwise.
+    /// Returns the positions of the segment's corrupt bytes.
     pub(super) fn rotten(&self, disk: &Disk) -> Vec<u64> {
         disk.rotten(self.inode).filter_map(|place| self.place_of(place)).collect()
     }
 
-    /// Flips one of its bits, and says where. Not while its file is part of a log: what rots there is judged by itself.
+    /// Flips one bit of the segment and returns its position. Does nothing while the file is part of a log, because log corruption is
+    /// checked separately.
     pub(super) fn flip(&self, disk: &mut Disk, random: &mut Random) -> Option<u64> {
         let Some(part) = &self.part else { return disk.flip(self.inode, random) };
         if disk.paths_of(self.inode).iter().any(|path| path.starts_with("logs/")) {
@@ -49,7 +50,7 @@ impl Segment {
         Some(place)
     }
 
-    /// Which of its bytes this one of its file is.
+    /// Converts a position in the file to a position in the segment.
     fn place_of(&self, place: u64) -> Option<u64> {
         let Some(part) = &self.part else { return Some(place) };
         let before = part.pieces.iter().take_while(|piece| piece.end() <= place);
@@ -58,7 +59,7 @@ impl Segment {
     }
 }
 
-/// Every batch below `end`, oldest first.
+/// Returns every batch below `end`, oldest first.
 pub(super) fn batches(disk: &Disk, partition: &Partition, end: Offset) -> Result<Vec<Bytes>, Violation> {
     let mut batches = Vec::new();
     for extent in partition.segments().extents() {
@@ -89,7 +90,7 @@ pub(super) fn batches(disk: &Disk, partition: &Partition, end: Offset) -> Result
     Ok(batches)
 }
 
-/// Bytes of the batch at `position`, if all of them are there.
+/// Returns the length of the batch at `position`, if the batch is complete.
 fn length_at(bytes: &[u8], position: usize) -> Option<usize> {
     const BEFORE_LENGTH: usize = 8;
     const WITH_LENGTH: usize = 12;

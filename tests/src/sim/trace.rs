@@ -1,9 +1,9 @@
-//! What happened, as a hash over all of it and as the last few lines for people.
+//! Traces a run's events as a hash of all of them, plus the last few in readable form.
 
 use core::fmt;
 use std::collections::VecDeque;
 
-/// Lines kept.
+/// Number of lines kept.
 const LINES_MAX: usize = 60;
 
 /// The trace of one run.
@@ -14,7 +14,7 @@ pub(super) struct Trace {
     lines: VecDeque<Line>,
 }
 
-/// One thing that happened: what, and up to three numbers that tell it from its like.
+/// One event: a description and up to three identifying numbers.
 #[derive(Clone, Copy, Debug)]
 struct Line {
     at: u64,
@@ -23,7 +23,7 @@ struct Line {
 }
 
 impl Trace {
-    /// Takes note.
+    /// Records an event.
     pub(super) fn note(&mut self, at: u64, what: &'static str, numbers: [u64; 3]) {
         self.events += 1;
         for number in
@@ -37,12 +37,12 @@ impl Trace {
         self.lines.push_back(Line { at, what, numbers });
     }
 
-    /// Same seed, same hash.
+    /// Returns the hash of all events. The same seed gives the same hash.
     pub(super) fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// How many things happened.
+    /// Returns the number of events.
     pub(super) fn events(&self) -> u64 {
         self.events
     }

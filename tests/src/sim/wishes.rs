@@ -1,4 +1,4 @@
-//! What clients wish for, from a stream of its own; and in the end a client that reads everything.
+//! Generates the clients' actions from a dedicated random stream, and runs the final client that reads everything.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -18,22 +18,22 @@ use super::queue::SimEvent;
 use super::records::{VALUE_BYTES_MAX, key_of, shared_key_of};
 use super::world::{Phase, Step, World};
 
-/// Names of topics: few, so that they are created again.
+/// Topic names. There are few, so that topics get recreated.
 const TOPICS: &[&str] = &["a", "b", "c", "d", "e"];
-/// The one whose records have their time from the node.
+/// The topic whose records are timestamped by the broker.
 pub(super) const TIMED_TOPIC: &str = "c";
-/// The one whose records count once they are written.
+/// The topic whose records are acknowledged once written, without a sync.
 pub(super) const RELAXED_TOPIC: &str = "d";
-/// Of which a loss of power takes fewer than so many.
+/// A power loss must remove fewer than this many records from a partition of the relaxed topic.
 pub(super) const RELAXED_RECORDS: i64 = 20;
-/// The one of which only the last record of each key is kept.
+/// The compacted topic.
 pub(super) const COMPACTED_TOPIC: &str = "e";
-/// Partitions of a topic at most.
+/// Maximum number of partitions of a topic.
 const PARTITIONS_MAX: u32 = 4;
-/// Producers of one client at most.
+/// Maximum number of producers of one client.
 const PRODUCERS_MAX: usize = 3;
 
-/// How topics of that name are kept; always the same, so that who only knows the name knows that too.
+/// Returns the settings for a topic name. They never vary, so the name alone determines them.
 fn configs_of(name: &str) -> Vec<ConfigEntry> {
     let config = |key: &str, value: &str| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
     match name {
@@ -50,9 +50,9 @@ fn configs_of(name: &str) -> Vec<ConfigEntry> {
     }
 }
 
-// What it wishes for.
+// Client actions.
 impl World {
-    /// A client wants something new.
+    /// Has a client start a new action.
     pub(super) fn wish(&mut self, index: usize) -> Step {
         if self.phase != Phase::Active {
             return Ok(());
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// One of its producers, or another one.
+    /// Returns one of the client's producers, or creates a new one.
     fn any_producer(&mut self, index: usize) -> usize {
         let count = self.clients[index].producers.len();
         if count > 0 && (count == PRODUCERS_MAX || self.random.workload.chance(950)) {
@@ -216,9 +216,9 @@ impl World {
     }
 }
 
-// The end.
+// The final phase.
 impl World {
-    /// Reads every partition from where it begins.
+    /// Reads every partition from its log start.
     pub(super) fn read_everything(&mut self, index: usize) {
         for &name in TOPICS {
             let client = &mut self.clients[index];
@@ -245,8 +245,8 @@ impl World {
         }
     }
 
-    /// Whether every producer's records have their outcome, and every partition is read to its end, by a client that
-    /// comes when the others are done.
+    /// Returns whether every produced record has an outcome and the final reader, which starts when the others are done, has read every
+    /// partition to its end.
     pub(super) fn clients_are_done(&mut self) -> bool {
         let drained = self.clients.iter().all(SimClient::is_drained);
         if self.clients.len() == READER {
@@ -260,7 +260,7 @@ impl World {
         drained && self.node.is_serving() && self.unread().is_empty()
     }
 
-    /// What keeps a run from coming to rest.
+    /// Describes what keeps a run from becoming quiescent.
     pub(super) fn what_is_left(&self) -> String {
         let undrained: Vec<usize> =
             (0..self.clients.len()).filter(|&index| !self.clients[index].is_drained()).collect();
@@ -276,7 +276,7 @@ impl World {
         let Some(SimClient { reading, core, consumer, .. }) = self.clients.get(READER) else {
             return BTreeSet::new();
         };
-        // The last batches of a compacted topic may hold no record any more.
+        // The last batches of a compacted topic may no longer contain any records.
         let has_passed =
             |id, end| core.position(*consumer, id).is_some_and(|position| position.offset >= end);
         let is_read = |id: PartitionId, end: Offset| {

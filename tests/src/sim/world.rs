@@ -1,4 +1,4 @@
-//! All there is in one run, and the loop that lets it happen.
+//! The complete state of one simulation run, and its main loop.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,23 @@ use super::rot::Corruption;
 use super::trace::Trace;
 use super::{MILLISECOND, SECOND};
 
-/// How many clients there are.
+/// Number of clients.
 pub(super) const CLIENTS: usize = 3;
 /// Wall clock at the start, in milliseconds.
 const WALL_BEGINS: i64 = 1_700_000_000_000;
-/// Things that may happen before a run counts as stuck.
+/// Maximum number of events before a run counts as stuck.
 const EVENTS_MAX: u64 = 3_000_000;
 
-/// How far a run has come.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Work and faults.
+    /// The workload runs and faults are injected.
     Active,
-    /// Faults are off: everything has to come to rest by this time.
+    /// Faults are off. The system must become quiescent by this time.
     Healing { until: u64 },
-    /// All is at rest; the node stops in order by this time and is started once more.
+    /// The system is quiescent. The node must shut down gracefully by this time, and is then started once more.
     Stopping { until: u64 },
-    /// It is over.
+    /// The run is over.
     Done,
 }
 
@@ -100,7 +100,7 @@ impl World {
         &self.met
     }
 
-    /// Lets everything happen.
+    /// Runs the simulation to its end.
     pub(super) fn run(&mut self) -> Step {
         self.begin();
         while self.phase != Phase::Done {
@@ -116,18 +116,18 @@ impl World {
         Ok(())
     }
 
-    /// Lets something happen in a while.
+    /// Schedules an event after `delay`.
     pub(super) fn after(&mut self, delay: u64, happening: SimEvent) {
         let tie = self.random.schedule.number();
         self.queue.push(self.now + delay, tie, happening);
     }
 
-    /// Takes note of something that happened.
+    /// Records an event in the trace.
     pub(super) fn note(&mut self, what: &'static str, numbers: [u64; 3]) {
         self.trace.note(self.now, what, numbers);
     }
 
-    /// What the wall clock shows.
+    /// Returns the current wall clock time.
     pub(super) fn wall(&self) -> TimestampMs {
         TimestampMs(WALL_BEGINS + (self.now / MILLISECOND) as i64 + self.wall_offset)
     }
@@ -219,7 +219,7 @@ impl World {
         self.after(gap, SimEvent::ClockJump);
     }
 
-    /// Faults end; from here on everything must come to rest.
+    /// Ends all faults. From here on the system must become quiescent.
     fn heal(&mut self) -> Step {
         self.note("faults end", [0; 3]);
         self.phase = Phase::Healing { until: self.now + 60 * SECOND };

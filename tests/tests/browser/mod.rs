@@ -1,4 +1,4 @@
-//! Chromium without a window, told what to do over a pipe (Chrome DevTools Protocol).
+//! Drives a headless Chromium over a pipe, using the Chrome DevTools Protocol.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-/// What a page may take until it shows what is waited for.
+/// Time limit for a page to show the expected content.
 const SHOWN_WITHIN: Duration = Duration::from_secs(20);
 /// Interval between two checks.
 const POLLED_EVERY: Duration = Duration::from_millis(50);
@@ -20,19 +20,19 @@ pub(crate) struct Browser {
     answers: BufReader<ChildStdout>,
     session: Option<String>,
     next_id: u64,
-    /// What the page complained of.
+    /// The errors that the page reported.
     complaints: Vec<String>,
 }
 
 impl Browser {
-    /// Starts it with a profile of its own; `None` where there is no Chromium.
+    /// Starts the browser with its own profile. Returns `None` if Chromium is not installed.
     pub(crate) fn start(profile: &Path) -> Option<Self> {
         let find =
             |name: &&str| Command::new("which").arg(name).output().is_ok_and(|found| found.status.success());
         let program = ["chromium", "chromium-browser", "google-chrome"].into_iter().find(find)?;
-        // Root has no sandbox to start it in.
+        // Chromium's sandbox is unavailable when running as root.
         let sandbox = if rustix::process::geteuid().is_root() { "--no-sandbox" } else { "" };
-        // It reads commands from descriptor 3 and answers on 4, and talks to nobody but the page.
+        // Chromium reads commands from descriptor 3 and responds on 4. It makes no connections other than the page's.
         let line = format!(
             "exec {program} --headless {sandbox} --disable-gpu --disable-quic --no-first-run \
              --disable-background-networking --disable-component-update --disable-sync --remote-debugging-pipe \
@@ -59,7 +59,7 @@ impl Browser {
         Some(browser)
     }
 
-    /// Makes the page so wide, and light or dark.
+    /// Sets the page's width and its light or dark colour scheme.
     pub(crate) fn look_like(&mut self, width: u32, scheme: &str) {
         let metrics = json!({ "width": width, "height": 850, "deviceScaleFactor": 1, "mobile": width < 600 });
         self.command("Emulation.setDeviceMetricsOverride", metrics);
@@ -67,14 +67,14 @@ impl Browser {
         self.command("Emulation.setEmulatedMedia", features);
     }
 
-    /// Goes to an address.
+    /// Navigates to an address.
     pub(crate) fn open(&mut self, address: &str) {
-        // An address that differs behind its # alone is no new page.
+        // Go to a blank page first: changing only the fragment would not load a new page.
         self.command("Page.navigate", json!({ "url": "about:blank" }));
         self.command("Page.navigate", json!({ "url": address }));
     }
 
-    /// The value of an expression in the page.
+    /// Evaluates an expression in the page and returns its value.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
         let wish = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
         let mut answer = self.command("Runtime.evaluate", wish);
@@ -82,7 +82,7 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
-    /// What keeps people from using the page, as axe-core finds it: all that it takes for serious or worse.
+    /// Returns the accessibility violations that axe-core rates as serious or worse.
     pub(crate) fn obstacles(&mut self, axe: &str) -> Value {
         self.evaluate(&format!("{axe};0"));
         let found = self.evaluate(
@@ -101,7 +101,7 @@ impl Browser {
     )]
     pub(crate) fn wait_for(&mut self, expression: &str) {
         let until = Instant::now() + SHOWN_WITHIN;
-        // A page that is not there yet has no body.
+        // A page that has not loaded yet has no body.
         let there = format!("document.body !== null && ({expression})");
         while self.evaluate(&there) != json!(true) {
             if Instant::now() > until {
@@ -115,7 +115,7 @@ impl Browser {
         }
     }
 
-    /// Errors of scripts, of the console and of what could not be loaded, since the last call.
+    /// Returns the script, console and load errors since the previous call.
     pub(crate) fn take_complaints(&mut self) -> Vec<String> {
         std::mem::take(&mut self.complaints)
     }
@@ -155,7 +155,7 @@ impl Browser {
 
 impl Drop for Browser {
     fn drop(&mut self) {
-        // It is gone already where a test has failed because of that.
+        // The browser may already have exited, if that is why a test failed.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

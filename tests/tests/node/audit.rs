@@ -1,4 +1,4 @@
-//! The audit log over HTTP, and who can reach the topic in which the gateway keeps idempotency keys.
+//! Tests the audit log over HTTP, and access to the topic in which the gateway stores idempotency keys.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -34,7 +34,7 @@ impl io::Write for SharedLog {
     }
 }
 
-/// A node with a super user and the ordinary user `clerk`. It enforces no permissions yet.
+/// Starts a node with a super user and the ordinary user `clerk`. It does not enforce ACLs yet.
 fn start(data_dir: &Path, super_user: &str) -> (Beside, Http) {
     let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2)).with_logins(Demand::Optional);
     let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().unwrap();
@@ -56,7 +56,7 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
     tracing::subscriber::set_global_default(tracing_subscriber::registry().with(audit).with(lines)).unwrap();
     tracing::callsite::rebuild_interest_cache();
     let directory = directory();
-    // The name tells its lines from those of other tests.
+    // The user name distinguishes this test's audit lines from those of other tests.
     let (node, http) = start(directory.path(), "auditor");
     let offsets = r#"offsets of group "g" set: "t"/0 to"#;
     let requests = [

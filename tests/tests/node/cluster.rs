@@ -1,4 +1,4 @@
-//! Three whole nodes on loopback, as clients and operators see them. The last of them runs on epoll.
+//! Tests three whole nodes on loopback, as clients and operators see them. The last node runs on epoll.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -20,15 +20,15 @@ use ringmain_wire::native::messages::{Counter, TIMESTAMP_END, TIMESTAMP_START};
 
 use super::{client_of, directory, now, start_node};
 
-/// Nothing here takes longer unless it is broken.
+/// Only a failure makes any operation here take longer.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The nodes that run, by number.
+/// The running nodes, by index.
 pub(super) struct Cluster {
     peers: Vec<PeerAddress>,
     nodes: Vec<Option<Beside>>,
     directories: Vec<tempfile::TempDir>,
-    /// How nodes encrypt, and whose certificates clients of them trust.
+    /// Each node's TLS settings, and the CA file that its clients trust.
     encrypted: Vec<Option<(TlsSettings, PathBuf)>>,
     /// The number of shards per node.
     shards: u16,
@@ -43,26 +43,26 @@ impl Cluster {
         cluster
     }
 
-    /// The same with so many shards a node.
+    /// Starts a cluster with `shards` shards per node.
     pub(super) fn start_with(shards: u16) -> Self {
         let mut cluster = Self { shards, ..Self::of_three() };
         cluster.start_all();
         cluster
     }
 
-    /// The same with nodes that send spans.
+    /// Starts a cluster whose nodes export spans.
     pub(super) fn start_traced(settings: TraceSettings) -> Self {
         let mut cluster = Self { traces: Some(settings), ..Self::of_three() };
         cluster.start_all();
         cluster
     }
 
-    /// Where a node listens for native clients.
+    /// Returns a node's address for native clients.
     pub(super) fn native(&self, place: usize) -> SocketAddr {
         self.nodes[place].as_ref().unwrap().native()
     }
 
-    /// Before they run.
+    /// Prepares three nodes without starting them.
     fn of_three() -> Self {
         let ports = LoopbackPorts::reserve(3).unwrap();
         let peer = |(node, address): (u32, SocketAddr)| PeerAddress {
@@ -85,7 +85,7 @@ impl Cluster {
         self.nodes[place].take().unwrap().stop().unwrap();
     }
 
-    /// From its next start on.
+    /// Enables TLS for a node from its next start.
     pub(super) fn encrypt(&mut self, place: usize, settings: TlsSettings, trusted: PathBuf) {
         self.encrypted[place] = Some((settings, trusted));
     }
@@ -108,7 +108,7 @@ impl Cluster {
         self.nodes[place] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
     }
 
-    /// Until a node finds nothing wrong with the cluster.
+    /// Waits until a node reports no problem with the cluster.
     pub(super) fn wait_for(&self, place: usize) {
         let client = self.client(place);
         wait(
@@ -117,12 +117,12 @@ impl Cluster {
         );
     }
 
-    /// A client that knows one node only.
+    /// Returns a client that uses only one node.
     pub(super) fn client(&self, place: usize) -> Client {
         self.client_told(place).through_one_node()
     }
 
-    /// One that learns the others from it.
+    /// Returns a client that discovers the other nodes through the given one.
     fn client_told(&self, place: usize) -> Client {
         let node = self.nodes[place].as_ref().unwrap();
         let (address, config) = (node.native().to_string(), ClientConfig::default());
@@ -136,7 +136,7 @@ impl Cluster {
     }
 }
 
-/// Asks until the answer is as it should be.
+/// Repeats `ask` until its result satisfies `is_right`.
 pub(super) fn wait<T: std::fmt::Debug>(mut ask: impl FnMut() -> T, is_right: impl Fn(&T) -> bool) -> T {
     let began = now();
     loop {
@@ -154,7 +154,7 @@ pub(super) fn create(client: &Client, name: &str, partitions: u32, replication_f
     client.create_topic(request).unwrap();
 }
 
-/// Offsets and values of a partition, read from its start.
+/// Reads a partition from its start and returns the offsets and values.
 pub(super) fn read(client: &Client, topic: &str, partition: u32, count: usize) -> Vec<(i64, String)> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign(topic, PartitionIndex(partition), Start::Beginning).unwrap();
@@ -169,7 +169,7 @@ pub(super) fn read(client: &Client, topic: &str, partition: u32, count: usize) -
 fn partitions_are_written_read_and_searched_through_nodes_that_have_no_copy() {
     let mut cluster = Cluster::start();
     let clients: Vec<Client> = (0..3).map(|place| cluster.client(place)).collect();
-    // Each node lacks one of them.
+    // Each node lacks a replica of one partition.
     create(&clients[0], "orders", 3, 2);
     for partition in 0..3 {
         let mut expected = Vec::new();
@@ -195,7 +195,7 @@ fn partitions_are_written_read_and_searched_through_nodes_that_have_no_copy() {
         }
     }
 
-    // Who waits for records gets them as they come.
+    // Waiting consumers get records as they arrive.
     let consumers: Vec<_> = clients
         .iter()
         .map(|client| {
@@ -221,7 +221,7 @@ fn partitions_are_written_read_and_searched_through_nodes_that_have_no_copy() {
     drop(producer);
     drop(clients);
 
-    // A node that was started again has no more copies than before.
+    // A restarted node has no more replicas than before.
     for place in 0..3 {
         cluster.nodes[place].take().unwrap().stop().unwrap();
         cluster.start_node(place);
@@ -274,7 +274,7 @@ fn a_client_that_was_told_one_node_goes_to_leaders_itself_and_outlives_that_node
         }
         sent += 1;
     };
-    // To the first node there is one for questions and one a shard.
+    // The first node gets one connection for general requests and one per shard.
     wait(
         || {
             write();
@@ -328,7 +328,7 @@ fn what_is_committed_is_found_and_read_where_nobody_leads() {
     assert_eq!([Start::Beginning, Start::Tail(1), Start::End].map(known), [0, 2, 3]);
     let expected: Vec<_> = (0_i64..).zip(values.map(str::to_owned)).collect();
     assert_eq!(read(&client, "orders", 0, 3), expected);
-    // Who does not say that it may be less is not told.
+    // A client that does not accept a possibly stale result gets none.
     let hasty = ClientConfig { request_timeout: Duration::from_secs(1), ..ClientConfig::default() };
     let address = cluster.nodes[0].as_ref().unwrap().native().to_string();
     let hasty = Client::connect(&address, hasty).unwrap().through_one_node();
@@ -336,7 +336,7 @@ fn what_is_committed_is_found_and_read_where_nobody_leads() {
     assert!(end.is_err(), "{end:?}");
 }
 
-/// Where each partition begins and ends.
+/// Returns the start and end offsets of each partition.
 pub(super) fn ends(client: &Client) -> Vec<(String, PartitionIndex, i64, i64)> {
     let mut ends = Vec::new();
     for topic in client.metadata(None).unwrap() {
@@ -353,7 +353,7 @@ pub(super) fn ends(client: &Client) -> Vec<(String, PartitionIndex, i64, i64)> {
 fn directories_of_the_first_release_become_the_first_of_a_cluster() {
     for name in ["data-directory-1", "data-directory-2"] {
         let mut cluster = Cluster::of_three();
-        // The one that has left it.
+        // Use the id of the node that wrote the directory.
         cluster.peers[0].node = NodeId(0);
         let directory = cluster.directories[0].path().to_owned();
         unpack_fixture(name, &directory).unwrap();
@@ -401,7 +401,7 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
         assert_eq!(have_reasons, [false, false, true], "{drivers:?}");
     }
 
-    // One is gone: two partitions have a copy less, and everything else is as it was.
+    // With one node down, two partitions lose a replica and everything else is unchanged.
     cluster.nodes[2].take().unwrap().stop().unwrap();
     let client = cluster.client(0);
     let told = wait(
@@ -413,7 +413,7 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
     assert!(told.problems[0].contains("cannot be reached"), "{told:?}");
     assert!(told.nodes[1].address.ends_with(&cluster.peers[1].port.to_string()), "{told:?}");
 
-    // Two are gone.
+    // Two nodes are down.
     cluster.nodes[1].take().unwrap().stop().unwrap();
     let told = wait(
         || client.describe_cluster().unwrap(),

@@ -1,4 +1,4 @@
-//! Logins in a cluster: the mode belongs to all nodes, and a node without current metadata lets nobody in.
+//! Tests authentication in a cluster: the mode applies to all nodes, and a node without current metadata admits no client.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -26,7 +26,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Three nodes with optional logins, and the super users `ann` and `bob`.
+    /// Starts three nodes with optional authentication and the super users `ann` and `bob`.
     fn start() -> Self {
         let ports = LoopbackPorts::reserve(3).unwrap();
         let peer = |(node, address): (u32, SocketAddr)| PeerAddress {
@@ -74,7 +74,7 @@ impl Cluster {
             .through_one_node()
     }
 
-    /// The status with which a node responds to a request for its topics over HTTP.
+    /// Returns the HTTP status with which a node responds to a request for its topics.
     fn status(&self, node: usize, user: Option<&str>) -> u16 {
         let http = Http::at(self.nodes[node].as_ref().unwrap().http().unwrap());
         let login = user.map(|user| format!("Basic {}", STANDARD.encode(format!("{user}:pencil"))));
@@ -106,7 +106,7 @@ fn logins_are_required_on_every_node_from_the_first_strict_one_to_the_last() {
 
     for node in [1, 2] {
         cluster.restart(node, Demand::Off);
-        // A login works only once the node knows the mode of its cluster, which may be a moment after its start.
+        // Authentication works only once the node knows its cluster's mode, which may be shortly after its start.
         wait(|| cluster.status(node, Some("ann")), |status| *status == 200);
         assert_eq!(cluster.status(node, None), 401);
         let refused = cluster.client(node, None).list_topics(false).unwrap_err();
@@ -114,7 +114,7 @@ fn logins_are_required_on_every_node_from_the_first_strict_one_to_the_last() {
         wait_until_healthy(&cluster.client(node, Some("ann")));
     }
 
-    // The mode is recorded: it does not depend on hearing the node that it comes from.
+    // The mode is persisted, so it does not depend on reaching the node that set it.
     (0..3).for_each(|node| cluster.stop(node));
     (1..3).for_each(|node| cluster.restart(node, Demand::Off));
     assert_eq!([cluster.status(1, None), cluster.status(2, None)], [401; 2]);

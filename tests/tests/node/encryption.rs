@@ -1,4 +1,4 @@
-//! Nodes with certificates: clients at each port, and a cluster that turns to TLS node by node.
+//! Tests nodes with certificates: clients on each port, and a cluster that migrates to TLS node by node.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use super::cluster::{Cluster, create, read};
 use super::{directory, produce};
 
-/// An authority, and files of what it vouches for.
+/// A CA and the files of the certificates that it has signed.
 struct Authority {
     directory: TempDir,
     certificate: Certificate,
@@ -45,7 +45,7 @@ impl Authority {
         self.directory.path().join("ca.pem")
     }
 
-    /// What a node needs to serve with TLS, and to speak it with others.
+    /// Returns the settings with which a node uses TLS for clients and peers.
     fn settings(&self, node: u32, is_required: bool) -> TlsSettings {
         let key = KeyPair::generate().unwrap();
         let names = vec!["localhost".to_owned(), "127.0.0.1".to_owned()];
@@ -66,7 +66,7 @@ impl Authority {
         settings
     }
 
-    /// A client of any kind, connected with that version.
+    /// Opens a connection with the given TLS version, for a client of any protocol.
     fn connect(
         &self,
         address: SocketAddr,
@@ -90,7 +90,7 @@ impl Authority {
     }
 }
 
-/// The port that a Kafka client is told which asks over that connection.
+/// Returns the port that is advertised to a Kafka client on this connection.
 fn port_told(connection: &mut (impl Read + Write)) -> i32 {
     const VERSION: i16 = 12;
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };

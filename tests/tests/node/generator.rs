@@ -1,4 +1,4 @@
-//! The generator against a whole node on real files: what it counts is what the node counts.
+//! Runs the load generator against a whole node on real files, and checks that their counts agree.
 
 use ringmain::serve::{Beside, ServeOptions};
 use ringmain_bench::client_loop::Stop;
@@ -56,7 +56,7 @@ fn what_a_run_counts_is_what_the_node_counts() {
     let appended = batches_appended(&client) - before;
 
     assert!(run.requests.acknowledged > 0 && run.requests.refused == 0, "{:?}", run.requests);
-    // Of metadata: a batch for each topic that is created, for each that is deleted, and for each shard's producer ids.
+    // Add the metadata batches: one per created topic, one per deleted topic, and one for each shard's producer ids.
     assert_eq!(appended, run.requests.acknowledged + 2 + 2 + 2);
     let integrity = run.integrity.as_ref().expect("consumers looked");
     assert!(integrity.holds() && integrity.unread_records == 0, "{integrity:?}");

@@ -1,4 +1,4 @@
-//! Groups on a whole node: over sockets, on files, with several shards, and across restarts.
+//! Tests consumer groups on a whole node: over sockets, on files, with several shards, and across restarts.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -16,7 +16,7 @@ use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 
 use super::{directory, start_node};
 
-/// One connection that asks and waits.
+/// A connection for synchronous requests.
 struct Wire {
     stream: TcpStream,
     correlation: u32,
@@ -108,7 +108,7 @@ fn offsets_survive_restarts_with_fewer_and_more_shards_out_of_memory_and_out_of_
             assert_eq!(wire.list(), ListGroupsResponse::default());
             assert_eq!(client.list_topics(true).unwrap(), [], "asking creates nothing");
             client.create_topic(CreateTopicRequest::new("orders", 4)).unwrap();
-            // More than stays in the log: the next start finds some of it in segments alone.
+            // Write more than the log retains, so that the next start finds some of it only in segments.
             for group in groups.iter().cycle().take(60) {
                 let offsets = (0..200).map(|offset| (1, offset, "x".repeat(4_000)));
                 assert_eq!(wire.commit_all(group, offsets.collect()).results, [0; 200]);
@@ -175,7 +175,7 @@ fn members_on_any_shard_meet_and_who_waits_holds_no_stop_up() {
         wires[0].ask(Api::DescribeGroup, &DescribeGroupRequest { group: "readers".into() });
     assert_eq!((&description.state[..], description.members.len()), ("Stable", 6));
 
-    // One joins again, and waits for the others.
+    // One member rejoins and waits for the others.
     wires[0].send(Api::JoinGroup, &join("readers", &leader.leader));
     let stopping = std::thread::spawn(move || node.stop().unwrap());
     assert_ne!(wires[0].receive::<JoinGroupResponse>().error, 0);

@@ -1,4 +1,4 @@
-//! Whole nodes on loopback that join, leave and lose their disks.
+//! Tests whole nodes on loopback that join, leave and lose their disks.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, Partiti
 use super::cluster::{create, ends, read, wait};
 use super::{client_of, directory};
 
-/// Up to four, of which the first begins alone.
+/// Up to four nodes, of which the first starts alone.
 struct Nodes {
     running: Vec<Option<Beside>>,
     directories: Vec<tempfile::TempDir>,
@@ -31,7 +31,7 @@ impl Nodes {
         self.ports.addresses().nth(place).unwrap()
     }
 
-    /// With that id or any, asking the first one to let it in.
+    /// Returns the setup of a node that joins through the first one, with the given id or any.
     fn setup(&self, place: usize, id: Option<u32>) -> Setup {
         let small = ServeOptions::small(self.directories[place].path().to_owned(), 1 + place as u16 % 2);
         let join = (place > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
@@ -53,7 +53,7 @@ impl Nodes {
         client_of(self.running[place].as_ref().unwrap())
     }
 
-    /// Until so many nodes vote, on the metadata too, which the first one keeps to itself for a moment after they have joined.
+    /// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
     fn until_any_may_be_lost(&self, members: usize) {
         for client in (0..members).map(|place| self.client(place)) {
             let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
@@ -68,7 +68,7 @@ impl Nodes {
         }
     }
 
-    /// Until a node knows so many members, and nothing moves.
+    /// Waits until a node knows `members` members and no partition is moving.
     fn at_rest(&self, place: usize, members: usize) -> LayoutResponse {
         let client = self.client(place);
         let is_at_rest =
@@ -94,7 +94,7 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
         let mut places = layout.topics.iter().flat_map(|topic| &topic.partitions);
         assert!(places.all(|copies| copies.len() == 3 && !copies.contains(&first)), "{layout:?}");
 
-        // It finds the others without the one that it was told of.
+        // The node finds the others without its seed node.
         nodes.stop(2);
         assert_eq!(nodes.start(2, None), NodeId(2));
         let client = nodes.client(2);

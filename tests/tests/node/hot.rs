@@ -1,4 +1,4 @@
-//! The busiest partitions of a cluster, asked of any of its nodes.
+//! Tests querying any node for the busiest partitions of a cluster.
 
 use ringmain_client::{ProduceRecord, ProducerConfig};
 use ringmain_wire::ids::NodeId;

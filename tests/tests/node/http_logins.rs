@@ -1,4 +1,4 @@
-//! Logins over HTTP: who is served, as whom, and until when.
+//! Tests HTTP authentication: which clients are served, as which user, and for how long.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -25,7 +25,7 @@ fn start(data_dir: &Path, logins: Demand) -> (Beside, Http) {
     (node, http)
 }
 
-/// A data directory with two users.
+/// Creates a data directory with two users.
 fn make_users(data_dir: &Path) {
     let (node, _) = start(data_dir, Demand::Optional);
     let users = [("ann", "pencil"), ("bob", "rubber")].map(|(name, password)| user(name, Some(password)));
@@ -33,7 +33,7 @@ fn make_users(data_dir: &Path) {
     node.stop().unwrap();
 }
 
-/// Who may say what becomes of users.
+/// Returns the credentials of the user who may manage users.
 fn as_ann() -> Security {
     Security::default().with_login(Login::new("ann", "pencil"))
 }
@@ -160,7 +160,7 @@ fn parallel_guesses_are_throttled_and_others_still_log_in() {
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
     let (sender, statuses) = std::sync::mpsc::channel();
-    // More than the 50 failures that a user may have outstanding at an address. Those that are delayed end with the node.
+    // Exceed the 50 failures that a user may have outstanding per address. Delayed requests end when the node stops.
     for guess in 0..75 {
         let (sender, address) = (sender.clone(), node.http().unwrap());
         std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! Which process is which node: copied data directories, new addresses, and a first node that has lost its disk.
+//! Tests node identity with copied data directories, new addresses, and a first node that has lost its disk.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -31,7 +31,7 @@ impl Hosts {
         Self { running, directories, ports: LoopbackPorts::reserve(6).unwrap(), subnet: 0 }
     }
 
-    /// A healthy cluster with the record "first" in the topic "orders".
+    /// Starts a healthy cluster with the record "first" in the topic "orders".
     fn with_cluster() -> Self {
         let mut hosts = Self::new();
         hosts.start(0, hosts.setup(0));
@@ -53,7 +53,7 @@ impl Hosts {
         ServeOptions { node: NodeId(host as u32 % 3 + 1), ..small }
     }
 
-    /// With neither `--join` nor `--peers`.
+    /// Returns a setup with neither `--join` nor `--peers`.
     fn setup(&self, host: usize) -> Setup {
         Setup::new(self.options(host)).with_peers(self.rpc(host), Vec::new())
     }
@@ -241,7 +241,7 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
     let mut hosts = Hosts::with_cluster();
     (0..3).for_each(|host| hosts.stop(host));
     hosts.directories[0] = directory();
-    // No member is there to claim its first start.
+    // No member is running to claim its first start.
     hosts.start(0, hosts.setup(0));
     hosts.stop(0);
     (1..3).for_each(|host| hosts.start(host, hosts.setup(host)));
@@ -253,7 +253,7 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
         |host| format!("remove the new directory and start with --join {} --node-id 1", hosts.rpc(host));
     let seed = (1..3).find(|&host| text.ends_with(&remedy(host))).expect(&text);
 
-    // The refusal needs neither a member nor a port for them.
+    // The refusal needs neither a running member nor a peer port.
     for setup in [hosts.setup(0), Setup::new(hosts.options(0))] {
         assert_eq!(setup.start().map(drop).unwrap_err().to_string(), text);
     }

@@ -1,6 +1,6 @@
-//! Whole nodes on real files and sockets, stopped and started again.
+//! Tests whole nodes on real files and sockets, including restarts.
 //!
-//! They stand here because unit tests of the broker would compile everything that a node is made of once more.
+//! These are integration tests because unit tests of the broker would compile all of a node's code a second time.
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
 mod audit;
@@ -46,7 +46,7 @@ use ringmain_client::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, Prod
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, StageLatency};
 
-/// A node that runs until it is stopped.
+/// Starts a node that runs until it is stopped.
 fn start_node(data_dir: &Path, shards: u16) -> Beside {
     Beside::start(ServeOptions::small(data_dir.to_owned(), shards)).expect("the node starts")
 }
@@ -56,7 +56,7 @@ fn client_of(node: &Beside) -> Client {
 }
 
 fn directory() -> tempfile::TempDir {
-    // Not the system's: it may be in memory.
+    // Avoid the system's temporary directory, which may be in memory.
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
@@ -153,7 +153,7 @@ fn records_survive_restarts_with_fewer_and_more_shards() {
     }
 }
 
-/// The time of every record of partition `index`, in order.
+/// Returns the timestamp of every record of partition `index`, in order.
 fn times(client: &Client, topic: &str, index: PartitionIndex, count: usize) -> Vec<TimestampMs> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_all(topic, &[(index, Start::Beginning)]).unwrap();

@@ -1,4 +1,4 @@
-//! Members of the native client, over sockets.
+//! Tests the native client's group members over sockets.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -41,7 +41,7 @@ async fn produce(client: &Client, partitions: std::ops::Range<u32>, each: u32) {
     producer.close().await.unwrap();
 }
 
-/// Members that give what they read to the test, and say how many partitions they have.
+/// Members that pass the records they read to the test, and report their partition counts.
 struct Team {
     node: String,
     shares: Arc<Mutex<BTreeMap<u32, usize>>>,
@@ -55,7 +55,7 @@ impl Team {
         Self { node: node.native().to_string(), shares: Arc::default(), sender, records }
     }
 
-    /// Another one, with connections of its own.
+    /// Adds a member with its own connections.
     async fn join(&self, number: u32, config: GroupConfig) -> tokio::task::JoinHandle<()> {
         let client = Client::connect(&self.node, ClientConfig::default()).await.unwrap();
         let shares = Arc::clone(&self.shares);
@@ -73,7 +73,7 @@ impl Team {
         })
     }
 
-    /// Waits until the members have such shares, the largest first.
+    /// Waits until the members' partition counts are `wanted`, largest first.
     async fn wait_for(&self, wanted: &[usize]) {
         let shared_out = async {
             loop {
@@ -88,7 +88,7 @@ impl Team {
         timeout(WITHIN, shared_out).await.unwrap_or_else(|_| panic!("{:?}", self.shares));
     }
 
-    /// How often each place was read, once there are so many.
+    /// Waits until `places` distinct offsets have been read, and returns how often each was read.
     async fn read(&mut self, places: usize) -> BTreeMap<(u32, i64), usize> {
         let mut read = BTreeMap::new();
         while read.len() < places {
@@ -132,7 +132,7 @@ async fn who_begins_at_the_end_reads_a_new_partition_from_its_first_record() {
     team.join(1, GroupConfig::default().start(Start::End)).await;
     team.wait_for(&[1]).await;
     client.add_partitions("orders", 3).await.unwrap();
-    // Long before the group looks.
+    // Produce long before the group's next check.
     produce(&client, 0..3, 5).await;
     let read = team.read(15).await;
     let first = |partition| read.keys().find(|(index, _)| *index == partition).map(|(_, offset)| *offset);
@@ -149,7 +149,7 @@ async fn others_go_on_where_a_member_that_died_had_committed() {
     client.create_topic(CreateTopicRequest::new("orders", 2)).await.unwrap();
     produce(&client, 0..2, 10).await;
     let address = node.native().to_string();
-    // On a runtime of its own, which ends as a process does that is killed.
+    // Use a separate runtime, whose shutdown simulates a killed process.
     let dying = std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
@@ -183,7 +183,7 @@ async fn others_go_on_where_a_member_that_died_had_committed() {
     node.stop().unwrap();
 }
 
-/// The offsets of the next records, whatever is said of topics that are gone.
+/// Returns the offsets of the next records, ignoring errors about deleted topics.
 async fn next(member: &mut GroupConsumer, records: usize) -> Vec<i64> {
     let (mut read, mut errors) = (Vec::new(), 0);
     while read.len() < records {
@@ -210,7 +210,7 @@ async fn a_group_goes_on_when_its_topic_is_there_again() {
         reader.subscribe("readers", &["orders"], GroupConfig::default().start(Start::Tail(2))).await.unwrap();
     assert_eq!(next(&mut member, 2).await, [3, 4]);
     client.delete_topic("orders").await.unwrap();
-    // Until the group knows.
+    // Wait until the group notices the deletion.
     while !member.assignment().is_empty() {
         if let Ok(told) = timeout(Duration::from_millis(100), member.next_record()).await {
             assert_eq!(told.unwrap_err().code(), ErrorCode::UnknownTopicOrPartition);
@@ -220,7 +220,7 @@ async fn a_group_goes_on_when_its_topic_is_there_again() {
     produce(&client, 0..1, 5).await;
     assert_eq!(next(&mut member, 5).await, [0, 1, 2, 3, 4]);
 
-    // And where nobody could see that it was not there.
+    // Recreate the topic so quickly that the member cannot observe its absence.
     client.delete_topic("orders").await.unwrap();
     client.create_topic(CreateTopicRequest::new("orders", 1)).await.unwrap();
     produce(&client, 0..1, 3).await;

@@ -1,4 +1,4 @@
-//! What a node says of its own HTTP interface.
+//! Tests the OpenAPI description that a node serves.
 
 use std::net::SocketAddr;
 

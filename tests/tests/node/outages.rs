@@ -1,4 +1,4 @@
-//! What the native client tells a program while its broker is away.
+//! Tests what the native client reports to an application while its broker is down.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -53,7 +53,7 @@ fn the_circuit_breaker_opens_while_the_broker_is_away_and_closes_when_it_is_back
         assert!(!is_refused(&send(&hasty, "fails").unwrap_err()));
         assert_eq!(standing(), expected);
     }
-    // After the pause one tries, and opens it again.
+    // After the pause, one trial request fails and reopens the circuit.
     wait(|| send(&hasty, "tries").unwrap_err(), |error| !is_refused(error));
     assert_eq!(standing(), (CircuitState::Open, 2));
     let trial = wait(|| patient.send("orders", &ProduceRecord::new("after")), Result::is_ok).unwrap();

@@ -1,4 +1,4 @@
-//! Nodes of four shards, most of which have no connection with each other.
+//! Tests nodes with four shards, most of which have no direct connection to each other.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! A whole node among others, one of which the test is.
+//! Tests a whole node's peer connections, with the test acting as one of the peers.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -12,7 +12,7 @@ use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, Refusal, Welcome, en
 
 use super::{client_of, directory, now};
 
-/// Nothing here takes longer unless it is broken.
+/// Only a failure makes any operation here take longer.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 #[expect(clippy::disallowed_methods, reason = "nodes tell each other the time of day")]
@@ -21,7 +21,7 @@ fn wall_clock() -> TimestampMs {
     TimestampMs(since.as_millis() as i64)
 }
 
-/// What the test says of itself: node 2, with one shard that listens at `port`.
+/// Returns the test's introduction: node 2, with one shard that listens on `port`.
 fn this(port: u16) -> Introduction {
     Introduction {
         node: NodeId(2),
@@ -32,7 +32,7 @@ fn this(port: u16) -> Introduction {
     }
 }
 
-/// Reads one frame: its kind and its body.
+/// Reads one frame and returns its kind and body.
 fn read(stream: &mut TcpStream) -> (Option<Kind>, Vec<u8>) {
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut bytes = Vec::new();
@@ -47,7 +47,7 @@ fn read(stream: &mut TcpStream) -> (Option<Kind>, Vec<u8>) {
     }
 }
 
-/// Says hello to a shard of node 1.
+/// Sends a hello to a shard of node 1.
 fn greet(port: u16, shard: u16, from: Introduction) -> (Option<Kind>, Vec<u8>) {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let (node, shard) = (NodeId(1), ShardId(shard));
@@ -65,7 +65,7 @@ fn a_node_connects_to_its_peers_and_lets_them_in() {
     let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 2));
     let node = setup.with_peers(SocketAddr::from(([127, 0, 0, 1], 0)), peers).start().unwrap();
 
-    // Each of its shards says hello.
+    // Each of the node's shards sends a hello.
     let mut heard = Vec::new();
     let mut streams: Vec<TcpStream> = (0..2).map(|_| listener.accept().unwrap().0).collect();
     for stream in &mut streams {
@@ -84,7 +84,7 @@ fn a_node_connects_to_its_peers_and_lets_them_in() {
     assert_eq!((ports[0], ports.len()), (rpc.port(), 2));
     assert_eq!(heard, [(ShardId(0), ports.clone()), (ShardId(1), ports.clone())]);
 
-    // And each answers one; others are told why not.
+    // Each shard accepts a valid hello, and rejects others with a reason.
     for (shard, &port_there) in (0..).zip(&ports) {
         let (kind, body) = greet(port_there, shard, this(port));
         assert_eq!(kind, Some(Kind::Welcome));
@@ -114,7 +114,7 @@ fn a_clock_that_is_an_hour_off_is_told() {
     let client = client_of(&node);
     let began = now();
     let told = loop {
-        // Said again and again, as nodes do.
+        // Send the clock repeatedly, as nodes do.
         let wall = TimestampMs(wall_clock().get() + 3_630_000);
         stream.write_all(&encode(Kind::Clock, &Clock { wall }, []).concat()).unwrap();
         let problems = client.describe_cluster().unwrap().problems;

@@ -1,4 +1,4 @@
-//! Ranges that end by themselves, and lag, of the native client.
+//! Tests the native client's bounded range reads and its lag reporting.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -24,7 +24,7 @@ fn offset(offset: i64) -> Start {
     Start::Offset(Offset(offset))
 }
 
-/// The values of a range, which are numbers, in order.
+/// Reads a range and returns its numeric values in order.
 fn numbers(client: &Client, range: Range<Start>) -> Vec<u32> {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign_range("orders", range).unwrap();

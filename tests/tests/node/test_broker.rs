@@ -1,4 +1,4 @@
-//! The broker that users' tests start.
+//! Tests the embedded broker that users start in their own tests.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Nodes with certificates as `generate certificates` makes them.
+//! Tests nodes with certificates created by `generate certificates`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use serde_json::json;
 
 use super::{directory, now};
 
-/// Files that are renewed count within some seconds.
+/// Renewed files take effect within a few seconds.
 const RENEWED_WITHIN: Duration = Duration::from_secs(30);
 
-/// Makes certificates that last so many days, in the same directory with the same authority.
+/// Generates certificates that are valid for `days` days, always in the same directory and with the same CA.
 fn generate(directory: &Path, days: u32) -> PathBuf {
     let out = directory.join("certs");
     let line = ["ringmain", "generate", "certificates", "--names", "localhost,127.0.0.1", "--out"];
@@ -61,7 +61,7 @@ fn a_renewed_certificate_is_taken_without_a_restart() {
         .text()
         .lines()
         .find_map(|line| line.strip_prefix("ringmain_certificate_days_left{shard=\"0\"} "));
-    // They are whole ones.
+    // Only whole days are counted.
     assert!(matches!(days, Some("99" | "100")), "{days:?}");
     assert_eq!(Http::at(node.http().unwrap()).get("/healthz").status, 200, "others need no TLS");
 
@@ -77,7 +77,7 @@ fn a_renewed_certificate_is_taken_without_a_restart() {
     node.stop().unwrap();
 }
 
-/// Somebody with the certificate that was made for a client.
+/// Returns an HTTP client that presents the generated client certificate.
 fn known(node: &Beside, certificates: &Path) -> Http {
     let trusted = Tls::trusting_file(certificates.join("ca.pem")).unwrap();
     let known =

@@ -1,4 +1,4 @@
-//! Transactions of the native client on whole nodes.
+//! Tests the native client's transactions on whole nodes.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -14,14 +14,14 @@ use super::cluster::{Cluster, create, read, wait};
 use super::{client_of, directory, start_node};
 
 const ID: &str = "billing-1";
-/// Not over while a test runs.
+/// A timeout that does not expire during a test.
 const LONG: Duration = Duration::from_secs(600);
 
 fn producer(client: &Client, timeout: Duration) -> TransactionalProducer {
     client.transactional_producer(ID, timeout, ProducerConfig::default()).unwrap()
 }
 
-/// A transaction of which that value is stored in the first `partitions` of `out`.
+/// Returns an open transaction that has stored `value` in the first `partitions` partitions of `out`.
 fn stored<'a>(producer: &'a mut TransactionalProducer, partitions: u32, value: &str) -> Transaction<'a> {
     let mut transaction = producer.begin().unwrap();
     for index in (0..partitions).map(PartitionIndex) {
@@ -66,7 +66,7 @@ fn on_a_node(test: impl FnOnce(&Client, &str)) {
 #[test]
 fn only_what_is_committed_is_read() {
     on_a_node(|client, _| {
-        // Many batches, and little room for them.
+        // Use many batches and a small buffer.
         let config = ProducerConfig {
             batch_bytes: 1_000,
             buffer_bytes_max: 5_000,
@@ -136,7 +136,7 @@ fn a_producer_ends_when_its_id_is_taken_and_goes_on_after_a_time_out() {
         late.send("out", &ProduceRecord::new("late").partition(PartitionIndex(0))).unwrap();
         wait(|| client.describe_transaction(ID).unwrap().state, |state| state == "CompleteAbort");
         assert_eq!(code(late.commit()), Code::Fenced);
-        // On a busy host the next ones may be late, too.
+        // On a busy host the next transactions may time out too.
         let mut in_time = || {
             let mut transaction = second.begin().unwrap();
             transaction.send("out", &ProduceRecord::new("in time").partition(PartitionIndex(0))).unwrap();
@@ -193,7 +193,7 @@ fn the_outcome_of_a_commit_that_is_given_up_is_told_afterwards() {
             let client = ringmain_client::Client::connect(address, ClientConfig::default()).await.unwrap();
             let mut producer =
                 client.transactional_producer(ID, LONG, ProducerConfig::default()).await.unwrap();
-            // Nothing else runs on this thread during one poll, so the commit comes no further than to its first request.
+            // Nothing else runs on this thread during one poll, so the commit gets no further than its first request.
             for (value, is_stored, is_polled) in
                 [("never polled", true, false), ("not stored", false, true), ("asked for", true, true)]
             {
@@ -227,7 +227,7 @@ fn a_transaction_stays_open_over_a_restart() {
     stored(&mut before, 2, "committed").commit().unwrap();
     let open = stored(&mut before, 2, "open");
     node.stop().unwrap();
-    // As in a crash: nobody is told.
+    // Simulate a crash: the broker is not notified.
     std::mem::forget(open);
     drop((before, client));
 

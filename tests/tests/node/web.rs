@@ -1,4 +1,4 @@
-//! HTTP clients as they are: with packed bodies, proxies in front of them, and streams that they come back to.
+//! Tests real-world HTTP client behaviour: compressed bodies, proxies, and resumed streams.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

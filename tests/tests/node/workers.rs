@@ -1,4 +1,4 @@
-//! Members of the native client that work on many records at the same time.
+//! Tests native group members that process many records concurrently.
 
 #[expect(dead_code, reason = "a test below calls what its main calls")]
 #[path = "../../../client/examples/order_desk.rs"]
@@ -53,7 +53,7 @@ impl Shop {
         Self { client, node, partitions, _directory: directory }
     }
 
-    /// So many for each partition, with three keys.
+    /// Produces the orders in `numbers` to each partition, using three keys.
     async fn order(&self, numbers: Range<u32>) {
         let producer = self.client.producer(ProducerConfig::default());
         for (number, partition) in numbers.flat_map(|number| (0..self.partitions).map(move |it| (number, it)))
@@ -67,7 +67,7 @@ impl Shop {
     }
 
     async fn member(&self, config: GroupConfig) -> GroupConsumer {
-        // It hears of rebalances within 2 s.
+        // The member learns of rebalances within 2 s.
         self.client
             .subscribe("billing", &["orders"], config.session_timeout(Duration::from_secs(6)))
             .await
@@ -111,7 +111,7 @@ async fn pools_do_each_record_once_and_in_the_order_of_its_key_while_eager_membe
         let work = move |order: Record| {
             let (done, offset) = (Arc::clone(&done), order.offset.get());
             async move {
-                // A later one would be done first.
+                // Later records sleep less, so they would finish first if run concurrently.
                 sleep(Duration::from_millis(40 - offset as u64 % 12 * 3)).await;
                 done.lock().unwrap().entry((order.partition.get(), offset % 3)).or_default().push(offset);
                 Ok::<(), Infallible>(())
@@ -204,7 +204,7 @@ async fn jobs_are_done_in_any_order_and_come_again_if_they_are_not() {
     assert_eq!(shop.committed().await, [1]);
 
     drop(second);
-    // It is given up while it waits for more than there is.
+    // Cancel the call while it waits for more records than exist.
     assert!(timeout(Duration::from_millis(20), member.next_chunk(9, WITHIN)).await.is_err());
     let (mut stream, mut again) = (member.jobs(), Vec::new());
     while again.len() < 3 {

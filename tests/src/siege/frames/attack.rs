@@ -1,4 +1,4 @@
-//! One connection of the attack: sends its script, takes the answers, and judges them.
+//! Runs one connection of the test: sends its script, then reads and checks the responses.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -11,20 +11,20 @@ use super::script::Script;
 use crate::siege::error::SiegeError;
 use crate::siege::run::HANDED_BYTES_MAX;
 
-/// A broker that neither answers nor closes within this time is taken for hung.
+/// A broker that neither responds nor closes within this time is considered hung.
 const HUNG_AFTER: Duration = Duration::from_secs(30);
-/// So long a fetch that waits is waited for before the client says that it sends no more.
+/// How long to wait for a pending fetch before the client shuts down its sending side.
 const TIMEOUT: Duration = Duration::from_millis(200);
 const READ_BYTES: usize = 64 * 1024;
 
-/// What came of frames.
+/// Counts of the frames' outcomes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     pub(super) connections: u64,
     pub(super) frames: u64,
-    /// Answers without an error.
+    /// Successful responses.
     pub(super) accepted: u64,
-    /// Answers that are an error.
+    /// Error responses.
     pub(super) refused: u64,
     /// Connections that the broker closed.
     pub(super) closed: u64,
@@ -40,23 +40,23 @@ impl Counts {
     }
 }
 
-/// How the broker's side of a connection ended, or that it has not.
+/// How the broker's side of a connection ended, if it did.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// It sends no more.
+    /// The broker closed its sending side.
     Closed,
-    /// It closed with bytes unread, which may have cost answers on their way.
+    /// The broker closed with unread bytes, so responses in flight may have been lost.
     Reset,
-    /// Nothing came for as long as was waited.
+    /// Nothing arrived before the timeout.
     Silent,
 }
 
-/// Sends a script to a broker; every frame of it must be answered, or the connection closed, as expected.
+/// Sends a script to a broker and checks that each frame gets a response or closes the connection, as expected.
 pub(super) fn run(address: SocketAddr, script: &Script) -> Result<Counts, SiegeError> {
     let socket = TcpStream::connect(address)
         .and_then(|socket| socket.set_nodelay(true).map(|()| socket))
         .and_then(|socket| socket.set_write_timeout(Some(HUNG_AFTER)).map(|()| socket))
-        // Closed at once when it is dropped: hundreds of thousands of them would leave no port for the next.
+        // Reset the connection on drop. Hundreds of thousands of lingering sockets would exhaust the ports.
         .and_then(|socket| {
             rustix::net::sockopt::set_socket_linger(&socket, Some(Duration::ZERO))?;
             Ok(socket)
@@ -73,13 +73,13 @@ pub(super) fn run(address: SocketAddr, script: &Script) -> Result<Counts, SiegeE
 struct Attack {
     socket: TcpStream,
     received: Vec<u8>,
-    /// Answers so far, all as expected.
+    /// Number of responses so far, all of them as expected.
     answered: usize,
     counts: Counts,
 }
 
 impl Attack {
-    /// Until the broker has ended the connection, by itself or after the client has sent everything.
+    /// Runs until the broker ends the connection, either on its own or after the client has sent everything.
     fn converse(&mut self, script: &Script) -> Result<End, SiegeError> {
         let expected = &script.expected;
         let mut pieces = script.bytes.chunks(HANDED_BYTES_MAX);
@@ -104,7 +104,7 @@ impl Attack {
         self.take_answers(expected, usize::MAX, HUNG_AFTER)
     }
 
-    /// Takes answers until `enough` have come in all, or nothing more does.
+    /// Reads responses until `enough` have arrived in total, or no more arrive.
     fn take_answers(
         &mut self,
         expected: &Expectation,
@@ -131,7 +131,7 @@ impl Attack {
         }
     }
 
-    /// Holds what was received against what is due.
+    /// Compares the received responses with the expected ones.
     fn check_answers(&mut self, expected: &Expectation) -> Result<(), SiegeError> {
         let mut consumed = 0;
         loop {

@@ -1,57 +1,57 @@
-//! What must come of bytes that a connection sends: which answers, and whether the broker closes. A second opinion, made
-//! of the documentation of the protocol and `ringmain_wire`, with nothing of the broker's code.
+//! Predicts the broker's reaction to a connection's bytes: which responses it sends, and whether it closes. This independent model is based
+//! on the protocol documentation and `ringmain_wire`, and uses none of the broker's code.
 
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, Frame, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::*;
 
 use super::templates::{PREY, PREY_PARTITIONS};
 
-/// Largest body of a request.
+/// Maximum size of a request body.
 const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
-/// Largest frame before hello.
+/// Maximum frame size before the hello.
 const GREETING_BYTES_MAX: u32 = 16 * 1024;
-/// By so many bytes the broker tells native clients from others.
+/// Number of bytes that the broker needs to distinguish native clients from others.
 const TOLD_APART_BYTES: usize = 8;
-/// Most batches of a produce request.
+/// Maximum number of batches in a produce request.
 const BATCHES_MAX: usize = 256;
 
-/// What must come of it.
+/// The broker's expected reaction.
 #[derive(Debug, Default)]
 pub(super) struct Expectation {
-    /// API and correlation of every answer that is due, in order.
+    /// API and correlation id of every expected response, in order.
     pub(super) answers: Vec<(u16, u32)>,
-    /// The broker closes behind them.
+    /// Whether the broker closes the connection after those responses.
     pub(super) closes: bool,
-    /// It may close even though nothing is wrong with the frames: refused, and nobody wants to be told.
+    /// Whether the broker may close despite valid frames, because it may reject a request that expects no response.
     pub(super) may_close: bool,
-    /// A fetch may wait, and requests behind one that waits are given up when the client sends no more.
+    /// Whether a fetch may wait. Requests queued behind it are dropped when the client shuts down its sending side.
     pub(super) may_wait: bool,
-    /// The last frame is not whole.
+    /// Whether the last frame is incomplete.
     pub(super) is_incomplete: bool,
     pub(super) spoil: Spoil,
 }
 
-/// What carrying it out would spoil.
+/// What executing the requests would disrupt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Spoil {
     /// Nothing.
     #[default]
     Nothing,
-    /// What the siege rests on: its topics, or a bound on memory that topics by the thousand would move.
+    /// The test's own setup: its topics, or a memory bound that thousands of topics would shift.
     Siege,
 }
 
 impl Expectation {
-    /// Whether a further frame would be looked at.
+    /// Returns whether the broker would process another frame.
     pub(super) const fn is_open(&self) -> bool {
         !self.closes && !self.may_close && !self.is_incomplete
     }
 }
 
-/// What must come of `bytes` on a new connection.
+/// Returns the expected reaction to `bytes` on a new connection.
 pub(super) fn expect(bytes: &[u8]) -> Expectation {
     let mut expected = Expectation::default();
-    // Nobody else is answered in the native protocol.
+    // Clients of other protocols get no native response.
     if bytes.len() >= TOLD_APART_BYTES && !bytes.starts_with(b"RM") {
         expected.closes = true;
         return expected;
@@ -108,7 +108,7 @@ fn expect_hello(frame: &Frame<'_>, is_greeted: &mut bool, expected: &mut Expecta
     }
 }
 
-/// Unless it is in order and wants no answer.
+/// Returns whether a produce request gets a response, which it does unless it is valid and asks for none.
 fn is_produce_answered(frame: &Frame<'_>) -> bool {
     let Ok(ProduceRequest { acks, parts, .. }) = frame::decode(frame.body) else { return true };
     let lengths: u64 = parts.iter().map(|part| u64::from(part.length)).sum();

@@ -1,4 +1,4 @@
-//! Frames that are random, cut short, flipped, too long or mangled within, over all native ports and many connections.
+//! Sends random, truncated, bit-flipped, oversized and internally corrupt frames over many connections to all native ports.
 
 mod attack;
 mod expect;
@@ -28,42 +28,42 @@ use attack::Counts;
 use script::script;
 use templates::{PREY, PREY_PARTITIONS, Templates};
 
-/// Connections at a time.
+/// Number of concurrent connections.
 const ATTACKERS: usize = 16;
 
-/// What a siege does.
+/// Options for a run.
 #[derive(Clone, Debug)]
 pub struct FramesOptions {
-    /// Frames sent.
+    /// Number of frames to send.
     pub frames: u64,
-    /// Decides all of them.
+    /// The seed that determines all frames.
     pub seed: u64,
-    /// How many a second; `None` sends them as fast as they go.
+    /// Frames per second. `None` sends them as fast as possible.
     pub rate: Option<u32>,
-    /// For how long the client that means well is measured before.
+    /// How long the well-behaved client is measured beforehand, as a baseline.
     pub calm: Duration,
-    /// How figures with goals are printed and judged.
+    /// How the figures are printed and checked.
     pub judgement: Judgement,
-    /// Where the data is kept; it stays there then.
+    /// Directory for the data. If set, the data is kept after the run.
     pub directory: Option<PathBuf>,
 }
 
-/// What was seen.
+/// The results of a run.
 #[derive(Debug)]
 struct FramesReport {
     seed: u64,
     counts: Counts,
     elapsed: Duration,
     memory: MemorySeen,
-    /// What the broker had of the cores meanwhile.
+    /// The broker's CPU times during the test.
     cores: CoreTimes,
     healthy: Seen,
 }
 
-/// Lays the siege.
+/// Runs the test.
 ///
 /// # Errors
-/// [`SiegeError::Broken`] and the like when a promise was broken, or when the run could not go on.
+/// Returns [`SiegeError::Broken`] or another error if a guarantee was violated or the run could not continue.
 pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     let place = Place::make(options.directory.as_deref(), "frames")?;
     let mut broker = place.start()?;
@@ -80,7 +80,7 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     let started = Stopwatch::start();
     let counts = attack_all(&ports, &templates, options);
     let elapsed = started.elapsed();
-    // First of all: if it died, everything else only says so at greater length.
+    // Check this first: if the broker died, all other errors are only symptoms.
     broker.check_alive()?;
     let counts = counts?;
     let cores = Process::of(broker.process_id()).core_times()?.since(cores_before);
@@ -94,7 +94,7 @@ pub fn run(options: &FramesOptions) -> Result<(), SiegeError> {
     place.remove()
 }
 
-/// Connection after connection on some threads, until enough frames are sent.
+/// Runs connections one after another on several threads until enough frames are sent.
 fn attack_all(
     ports: &[SocketAddr],
     templates: &Templates,
@@ -120,7 +120,7 @@ fn attack_all(
                 sent.fetch_add(script.frames, Ordering::Relaxed);
                 let port = ports[(number % ports.len() as u64) as usize];
                 let counts = attack::run(port, &script).inspect_err(|_| {
-                    // The others stop too.
+                    // Make the other threads stop too.
                     sent.store(u64::MAX / 2, Ordering::Relaxed);
                     eprintln!(
                         "connection {number} under seed {}, {} bytes",
@@ -138,7 +138,7 @@ fn attack_all(
 }
 
 impl FramesReport {
-    /// What others notice of it.
+    /// Returns the figures for the effect on other clients.
     fn figures(&self) -> Figures {
         let mut figures = Figures::of("frames: others meanwhile, times that before".to_owned());
         let Seen { parts, asked, .. } = &self.healthy;

@@ -1,4 +1,4 @@
-//! What one connection of the attack sends: seeded, most of it mangled, and ended where no further frame could be found.
+//! Generates the bytes that one connection sends. They are seeded and mostly corrupt, and end once no further frame could be parsed.
 
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::frame::{self, HEADER_BYTES};
@@ -10,11 +10,11 @@ use crate::fuzz::mutate::mutate;
 use crate::fuzz::targets::{batch, frame as frame_target};
 use crate::siege::client::produce_request;
 
-/// Most frames of one connection.
+/// Maximum number of frames per connection.
 const FRAMES_MAX: usize = 16;
-/// Most bytes sent behind a header that announces more than there may be.
+/// Maximum number of bytes sent after a header that announces an excessive length.
 const EXCESS_BYTES_MAX: usize = 64 * 1024;
-/// Where a header says how long its body and its payload are (`ringmain_wire::native::frame`).
+/// Positions of the body and payload lengths in a header (`ringmain_wire::native::frame`).
 const LENGTHS_AT: [usize; 2] = [12, 16];
 /// Lengths around every limit, and far beyond.
 const LENGTHS: &[u32] = &[
@@ -33,7 +33,7 @@ const LENGTHS: &[u32] = &[
     u32::MAX,
 ];
 
-/// What a connection sends, and what must come of it.
+/// The bytes that a connection sends, and the expected reaction.
 #[derive(Debug)]
 pub(super) struct Script {
     pub(super) bytes: Vec<u8>,
@@ -41,7 +41,7 @@ pub(super) struct Script {
     pub(super) expected: Expectation,
 }
 
-/// The script of connection `number` under `seed`.
+/// Generates the script of connection `number` for `seed`.
 pub(super) fn script(templates: &Templates, seed: u64, number: u64) -> Script {
     let mut dice = Dice::new(seed, number);
     let frames_max = dice.length(FRAMES_MAX) as u64;
@@ -57,7 +57,7 @@ pub(super) fn script(templates: &Templates, seed: u64, number: u64) -> Script {
         bytes.extend_from_slice(&piece);
         let mut expected = expect(&bytes);
         if expected.spoil == Spoil::Siege {
-            // What would be carried out and would change what the siege rests on is left out.
+            // Omit frames that would be executed and would disrupt the test's own setup.
             bytes.truncate(before);
             piece = sealed(&templates.requests[0], correlation);
             bytes.extend_from_slice(&piece);
@@ -70,7 +70,7 @@ pub(super) fn script(templates: &Templates, seed: u64, number: u64) -> Script {
     }
 }
 
-/// One frame, or what is left of it.
+/// Generates one frame, possibly corrupt or truncated.
 fn piece(templates: &Templates, dice: &mut Dice, correlation: u32) -> Vec<u8> {
     let template = dice.pick(&templates.requests);
     let intact = sealed(template, correlation);
@@ -99,7 +99,7 @@ fn piece(templates: &Templates, dice: &mut Dice, correlation: u32) -> Vec<u8> {
     }
 }
 
-/// Some bits of the first `end` bytes changed.
+/// Flips some bits in the first `end` bytes.
 fn flipped(mut bytes: Vec<u8>, dice: &mut Dice, end: usize) -> Vec<u8> {
     for _ in 0..dice.length(8) {
         let place = dice.below(bytes.len().min(end));
@@ -108,7 +108,7 @@ fn flipped(mut bytes: Vec<u8>, dice: &mut Dice, end: usize) -> Vec<u8> {
     bytes
 }
 
-/// A frame that announces another length than it has, with or without a checksum that says so too.
+/// Makes a frame announce a wrong length, with or without a matching checksum.
 fn oversized(mut bytes: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
     let at = *dice.pick(&LENGTHS_AT);
     bytes[at..at + 4].copy_from_slice(&dice.pick(LENGTHS).to_le_bytes());
@@ -120,7 +120,7 @@ fn oversized(mut bytes: Vec<u8>, dice: &mut Dice) -> Vec<u8> {
     bytes
 }
 
-/// A produce request that is in order but for its batch.
+/// Builds a produce request that is valid except for its batch.
 fn mangled_batch(templates: &Templates, dice: &mut Dice, correlation: u32) -> Vec<u8> {
     let mut mangled = mutate(&templates.batches, dice);
     if !dice.once_in(4) {
@@ -133,7 +133,7 @@ fn mangled_batch(templates: &Templates, dice: &mut Dice, correlation: u32) -> Ve
     [&frame::encode(api.number(), false, 0, correlation, &request, length)[..], &mangled].concat()
 }
 
-/// The frame of a request, its checksum right.
+/// Builds a request frame with a correct checksum.
 fn sealed(template: &Template, correlation: u32) -> Vec<u8> {
     let Template { api, body, payload } = template;
     let [body_length, payload_length] =
@@ -142,7 +142,7 @@ fn sealed(template: &Template, correlation: u32) -> Vec<u8> {
         frame::encode_error(api.number(), correlation, ringmain_wire::native::errors::ErrorCode::None, "")
             .to_vec();
     bytes.truncate(HEADER_BYTES);
-    // A request, where what was encoded is an answer.
+    // Mark the frame as a request, since it was encoded as a response.
     bytes[4] = 0;
     bytes[LENGTHS_AT[0]..LENGTHS_AT[0] + 4].copy_from_slice(&body_length.to_le_bytes());
     bytes[LENGTHS_AT[1]..LENGTHS_AT[1] + 4].copy_from_slice(&payload_length.to_le_bytes());

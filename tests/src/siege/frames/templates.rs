@@ -1,4 +1,4 @@
-//! Well-formed requests of every API, by the real encoders: what the attack makes its frames of.
+//! Well-formed requests of every API, built with the real encoders. The test derives its frames from them.
 
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{
@@ -10,12 +10,12 @@ use ringmain_wire::native::messages::*;
 use crate::fuzz::mutate::Entry;
 use crate::siege::client::{fetch_part, produce_request};
 
-/// The topic that the attack may do with as it likes.
+/// The topic that the generated frames may modify freely.
 pub(super) const PREY: &str = "prey";
-/// Its partitions.
+/// Number of partitions of that topic.
 pub(super) const PREY_PARTITIONS: u32 = 4;
 
-/// A request: what stands in its frame behind the header.
+/// A request: the part of its frame after the header.
 #[derive(Debug)]
 pub(super) struct Template {
     pub(super) api: Api,
@@ -23,14 +23,14 @@ pub(super) struct Template {
     pub(super) payload: Vec<u8>,
 }
 
-/// All of them.
+/// All templates.
 #[derive(Debug)]
 pub(super) struct Templates {
     pub(super) hello: Template,
     pub(super) requests: Vec<Template>,
-    /// Bodies of all requests, to be mutated, and to be spliced into one another.
+    /// The bodies of all requests, for mutation and splicing.
     pub(super) bodies: Vec<Entry>,
-    /// Batches likewise.
+    /// Batches, for mutation and splicing.
     pub(super) batches: Vec<Entry>,
     pub(super) prey: TopicId,
 }
@@ -43,7 +43,7 @@ impl Template {
 }
 
 impl Templates {
-    /// Those that are about the topic `prey`.
+    /// Builds the templates for the topic `prey`.
     pub(super) fn about(prey: TopicId) -> Self {
         let batches: Vec<Vec<u8>> = [(Codec::None, 1), (Codec::Lz4, 20), (Codec::None, 40)]
             .map(|(codec, records)| batch(codec, records))

@@ -1,4 +1,4 @@
-//! What a loss of power may take of partitions whose records count once they are written.
+//! Checks what a power loss may remove from relaxed partitions, whose records are acknowledged without a sync.
 
 use ringmain_client::core::RecordTag;
 use ringmain_wire::ids::{Offset, PartitionId};
@@ -7,24 +7,24 @@ use super::super::wishes::{RELAXED_RECORDS, RELAXED_TOPIC};
 use super::{Checked, Checker, Violation};
 
 impl Checker {
-    /// Whether records of a partition count once they are written, as far as is known: the topic's name may not be.
+    /// Returns whether a partition may be relaxed. This can be uncertain, because its topic's name may be unknown.
     pub(in crate::sim) fn may_be_relaxed(&self, partition: PartitionId) -> bool {
         let life = self.topics.get(&partition.topic);
         partition != PartitionId::METADATA
             && life.is_none_or(|life| !life.created || life.name == RELAXED_TOPIC)
     }
 
-    /// The node ends; a relaxed partition held that.
+    /// Records the contents of a relaxed partition when the node goes down.
     pub(in crate::sim) fn handle_ending(&mut self, partition: PartitionId, held: Vec<(Offset, RecordTag)>) {
         self.histories.entry(partition).or_default().held_at_end = held;
     }
 
-    /// What was not synced may be gone.
+    /// Notes a power loss, after which unsynced records may be gone.
     pub(in crate::sim) fn handle_power_loss(&mut self) {
         self.histories.values_mut().for_each(|history| history.lost_power = true);
     }
 
-    /// Fewer than so many records of a relaxed partition are gone with the power: from then on it is as if they had been cut.
+    /// Accepts that a power loss removed a bounded number of records from a relaxed partition, and treats them as truncated from then on.
     pub(super) fn forgive_loss(&mut self, id: PartitionId, end: Offset) -> Checked {
         let history = self.histories.entry(id).or_default();
         let held = core::mem::take(&mut history.held_at_end);

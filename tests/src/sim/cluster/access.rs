@@ -1,8 +1,8 @@
-//! Clusters with logins and permissions, and nodes that may not know of them: one with an empty disk, one that was away while a user was
-//! deleted, and one that is started without `--auth`. No node may carry out what the cluster has forbidden.
+//! Tests clusters with authentication and ACLs against nodes that may not know of them: one with an empty disk, one that was away while a
+//! user was deleted, and one that is started without `--auth`. No node may execute a request that the cluster has forbidden.
 //!
-//! Logins are optional and permissions are enforced. Everybody may do what the other clients of a run need, so those show that ordinary
-//! clients get through while nodes are fenced.
+//! Authentication is optional and ACLs are enforced. The ACLs allow everything that the run's other clients need, so those clients show
+//! that ordinary requests succeed while nodes are fenced.
 
 use ringmain::access::login::Demand;
 use ringmain::access::scram::Credentials;
@@ -20,21 +20,21 @@ use super::{NODES, Step, World};
 use crate::sim::checker::Violation;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// The topic that nobody may create.
+/// The topic that no client may create.
 const FORBIDDEN: &str = "forbidden";
-/// What runs count when a probe was refused.
+/// Coverage labels for a rejected probe.
 pub(super) const REFUSED: &str = "forbidden request refused";
 pub(super) const USER_REFUSED: &str = "deleted user refused";
 
-/// What a probe is about.
+/// The purpose of a probe.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// Permissions can be enforced only in a cluster that has a super user.
+    /// ACLs can be enforced only in a cluster that has a super user.
     SuperUser,
     Permissions,
-    /// A client without a login tries to create the forbidden topic.
+    /// An unauthenticated client tries to create the forbidden topic.
     Forbidden,
-    /// The user of this number is created. Then `victim` is away for `time`, and cut off for a while after that.
+    /// The user with this number is created. Then `victim` is away for `time`, and disconnected for a while after that.
     CreateUser {
         number: u64,
         victim: usize,
@@ -56,7 +56,8 @@ fn name_of(number: u64) -> String {
 }
 
 impl Plan {
-    /// Whether the cluster has logins. One that grows from a single node has none: without `--auth` that node would rightly be open.
+    /// Returns whether the cluster uses authentication. A cluster that grows from a single node does not, because without `--auth` that
+    /// node would rightly be open.
     fn has_logins(&self) -> bool {
         let needs_logins = |fault: &Fault| {
             matches!(fault, Fault::StartEmptyAndCutOff | Fault::DeleteUserWhileAway | Fault::StartWithoutAuth)
@@ -64,14 +65,14 @@ impl Plan {
         self.growth.is_none() && self.transactions.is_none() && self.faults.iter().any(needs_logins)
     }
 
-    /// The `--auth` that a node is started with.
+    /// Returns the `--auth` mode that a node is started with.
     pub(super) fn auth_of(&self, node: NodeId) -> Demand {
         if self.has_logins() && self.without_auth != Some(node) { Demand::Optional } else { Demand::Off }
     }
 }
 
 impl World {
-    /// Sets up permissions before anything goes wrong.
+    /// Sets up the ACLs before any fault is injected.
     pub(super) fn begin_access(&mut self) {
         if self.plan.has_logins() {
             self.set_up(2 * SECOND, Stage::SuperUser);
@@ -85,7 +86,7 @@ impl World {
                 AlterUserRequest { name: "root".to_owned(), is_super: Some(true), ..Default::default() };
             return self.probe(delay, to, (Api::AlterUser, &request), purpose);
         }
-        // Kafka's numbers.
+        // Kafka's codes for the resource types and operations.
         let (topic, cluster, all, alter) = (2, 4, 2, 7);
         let acl = |kind, name: &str, operation, is_allowed| AclEntry {
             principal: "User:*".to_owned(),
@@ -105,7 +106,7 @@ impl World {
         self.probe(delay, to, (Api::AlterAcls, &request), purpose);
     }
 
-    /// The node comes back with an empty disk, and reaches the others a moment later than its clients reach it.
+    /// Restarts the node with an empty disk. It reaches its peers slightly later than its clients reach it.
     pub(super) fn start_empty_and_cut_off(&mut self, node: usize) {
         if self.probes.has_permissions && self.may_lose(node) {
             self.strike(Fault::ReplaceDisk, node, node, 20 * MILLISECOND);
@@ -114,7 +115,7 @@ impl World {
         }
     }
 
-    /// The node is started without `--auth` from now on. It is the only one: a cluster whose nodes all are has turned logins off.
+    /// Starts the node without `--auth` from now on. Only one node does this, because authentication is off once all nodes do.
     pub(super) fn start_without_auth(&mut self, node: usize, time: u64) {
         let id = NodeId(node as u32 + 1);
         if self.probes.has_permissions && *self.plan.without_auth.get_or_insert(id) == id {
@@ -130,7 +131,7 @@ impl World {
         }
     }
 
-    /// Creates a user through `other`, and deletes it there while `victim` is down or cut off.
+    /// Creates a user through `other`, and deletes it there while `victim` is down or disconnected.
     pub(super) fn delete_user_while_away(&mut self, victim: usize, other: usize, time: u64) {
         if self.probes.has_permissions {
             let number = self.probes.next_number();

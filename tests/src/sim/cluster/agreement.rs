@@ -1,4 +1,4 @@
-//! What nodes commit, compared while they do: at each offset the same, for good, and by one leader an epoch.
+//! Checks commits as they happen: all nodes must commit the same data at each offset, permanently, with one leader per epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,39 +10,39 @@ use super::Step;
 use super::voters::VoterChanges;
 use crate::sim::checker::Violation;
 
-/// So many records are many: as a part of a log that is cut off, or that a copy lacks.
+/// Number of records that counts as many, for a truncation or for a replica's lag.
 const MANY: i64 = 10;
 
-/// What was seen of all copies so far.
+/// The observations of all replicas so far.
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
     logs: BTreeMap<PartitionId, Committed>,
     copies: BTreeMap<(usize, PartitionId), Marks>,
-    /// Copies of the topic that have begun with nothing, or anew, and have lacked something since.
+    /// Replicas of the main topic that started empty or were reset, and have not caught up since.
     filling: BTreeSet<(usize, PartitionId)>,
-    /// Topics that are to be deleted: nothing of them has to stay.
+    /// Topics that are about to be deleted. Their data need not persist.
     leaving: BTreeSet<TopicId>,
-    /// Another topic that lets records go.
+    /// Another topic whose records may be deleted.
     apart: Option<TopicId>,
     voters: VoterChanges,
 }
 
-/// What was committed of a partition, by whichever node.
+/// The data that any node has committed for a partition.
 #[derive(Debug, Default)]
 struct Committed {
-    /// By first offset: behind the last one, and a checksum over all of the batch.
+    /// The end offset and whole-batch checksum of each batch, by first offset.
     batches: BTreeMap<Offset, (Offset, u32)>,
     end: Offset,
-    /// Below that some copy has let go of it.
+    /// Some replica has deleted the records below this offset.
     start: Offset,
     leaders: BTreeMap<LeaderEpoch, Reign>,
 }
 
-/// Who leads an epoch.
+/// The leader of an epoch.
 #[derive(Clone, Copy, Debug)]
 struct Reign {
     node: usize,
-    /// Its process has ended since. It remembers its vote, so it can only lead later epochs.
+    /// Whether the leader's process has exited since. It remembers its vote, so it can only lead later epochs.
     is_over: bool,
 }
 
@@ -54,27 +54,27 @@ struct Marks {
     is_led: bool,
 }
 
-/// Something that not every run meets.
+/// A situation that not every run covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Met {
-    /// This node leads this epoch from now on.
+    /// This node became the leader of this epoch.
     Leader(LeaderEpoch),
-    /// A copy has lost the end of its log to that of another one.
+    /// A replica truncated its log to match another one's.
     Cut,
-    /// The same of many records at once.
+    /// A replica truncated many records at once.
     CutOfMany,
-    /// A copy has begun anew where the log of another one starts.
+    /// A replica was reset to another replica's log start.
     Anew,
-    /// A leader was elected while another copy was being filled.
+    /// A leader was elected while another replica was being filled.
     LeaderWhileFilling,
-    /// A leader has stepped down, and somebody waits for records that it has not committed.
+    /// A leader stepped down while a request was waiting for uncommitted records.
     StepDownWithWaiting,
     /// A leader has changed the voters.
     OtherVoters,
 }
 
 impl Met {
-    /// What traces and counts call it.
+    /// Returns the name used in traces and counters.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Leader(_) => "leader elected",
@@ -89,14 +89,14 @@ impl Met {
 }
 
 impl Agreement {
-    /// The copies of a node are as old as its start.
+    /// Forgets the observations of a node's replicas, which are valid only until it restarts.
     pub(super) fn forget(&mut self, node: usize) {
         self.copies.retain(|&(of, _), _| of != node);
         let reigns = self.logs.values_mut().flat_map(|log| log.leaders.values_mut());
         reigns.filter(|reign| reign.node == node).for_each(|reign| reign.is_over = true);
     }
 
-    /// Copies that have left a node: the next one there begins with nothing. Says which they are.
+    /// Forgets and returns the replicas that were removed from a node. A later replica there starts empty.
     pub(super) fn forget_copies(
         &mut self,
         node: usize,
@@ -111,19 +111,19 @@ impl Agreement {
         gone
     }
 
-    /// What was committed of a partition from `end` on is lost with the disks that had it. Says whether there was any.
+    /// Accepts that a partition's committed records from `end` on were lost with their disks. Returns whether there were any.
     pub(super) fn write_off(&mut self, id: PartitionId, end: Offset) -> bool {
         let log = self.logs.entry(id).or_default();
         log.batches.split_off(&end);
         core::mem::replace(&mut log.end, end) > end
     }
 
-    /// A topic is about to be deleted. A node that learns that late may begin it anew before.
+    /// Notes that a topic is about to be deleted. A node that learns this late may reset its replica first.
     pub(super) fn let_go(&mut self, topic: TopicId) {
         self.leaving.insert(topic);
     }
 
-    /// Where a partition of the topic begins in the copy that has let go most, also if its node is gone.
+    /// Returns the highest log start of any replica of a main topic partition, including replicas on nodes that are gone.
     pub(super) fn start_of(&self, partition: PartitionIndex) -> Offset {
         let is_requested = |id: &PartitionId| {
             id.index == partition && *id != PartitionId::METADATA && Some(id.topic) != self.apart
@@ -132,18 +132,18 @@ impl Agreement {
         logs.map(|(_, log)| log.start).max().unwrap_or_default()
     }
 
-    /// Where the partitions of this topic begin says nothing of those of the others.
+    /// Excludes this topic's log starts from those of the other topics.
     pub(super) const fn set_apart(&mut self, topic: TopicId) {
         self.apart = Some(topic);
     }
 
-    /// Where a partition of any topic begins in the copy that has let go most.
+    /// Returns the highest log start of any replica of the partition `id`.
     pub(super) fn start_of_id(&self, id: PartitionId) -> Offset {
         self.logs.get(&id).map_or(Offset::ZERO, |log| log.start)
     }
 
-    /// Looks at the copies that a shard of a node has, after its turn. One that is damaged promises nothing: it begins anew where the
-    /// log of another one starts, and shows less for a while.
+    /// Checks a shard's replicas after an iteration. A damaged replica guarantees nothing: it is reset to another replica's log start and
+    /// temporarily exposes fewer records.
     pub(super) fn watch(&mut self, node: usize, store: &Store, met: &mut Vec<Met>) -> Step {
         for only in store.partitions().filter(|partition| !partition.is_replicated()) {
             let log = self.logs.entry(only.id()).or_default();
@@ -215,7 +215,7 @@ impl Agreement {
         Ok(())
     }
 
-    /// Tells what has become of a copy since `before`.
+    /// Reports how a replica has changed since `before`.
     fn note_changes(
         &mut self,
         (node, copy): (usize, &Partition),
@@ -249,12 +249,12 @@ impl Agreement {
     }
 }
 
-/// Whether a copy is being filled anew because something of it could not be read: it votes in an epoch that never comes.
+/// Returns whether a replica is being refilled because part of it was unreadable. Such a replica votes in an epoch that is never reached.
 fn is_refilled(copy: &Partition) -> bool {
     copy.vote().epoch > LeaderEpoch(i32::MAX / 2)
 }
 
-/// How many records a copy has lost since `before` because a later epoch began in their place.
+/// Returns how many records a replica has lost since `before` because a later epoch replaced them.
 fn cut_off(copy: &Partition, before: Marks) -> i64 {
     let mut epochs = copy.epochs().rows().iter();
     let later = epochs.find(|(epoch, _)| Some(*epoch) > before.epoch);
@@ -291,7 +291,7 @@ mod tests {
         store
     }
 
-    /// The copy begins anew at an offset, having voted in that epoch.
+    /// Resets the replica to an offset, with a vote in `epoch`.
     fn begin_anew(store: &mut Store, at: i64, epoch: LeaderEpoch) {
         let (_, mut state) = store.partition(ID).unwrap().beginning(Offset(at));
         state.replication.as_mut().unwrap().vote = Vote { epoch, candidate: None };

@@ -1,11 +1,11 @@
-//! What a shard is told in its next turn.
+//! The events that are delivered to a shard in its next loop iteration.
 
 use bytes::{Bytes, BytesMut};
 use ringmain_shard::computation::{ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{DialToken, FileToken};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, FileError, FileOutcome, Listener};
 
-/// Something that waits for a shard's next turn.
+/// An event that waits for a shard's next iteration.
 #[derive(Debug)]
 pub(super) enum Arrival {
     Accepted { connection: ConnectionId, listener: Listener, ends: Option<Ends> },
@@ -20,7 +20,7 @@ pub(super) enum Arrival {
 }
 
 impl Arrival {
-    /// The connection that lives and that this is about.
+    /// Returns the live connection that this event concerns, if any.
     pub(super) const fn connection(&self) -> Option<ConnectionId> {
         match self {
             Self::Accepted { connection, .. }

@@ -1,5 +1,5 @@
-//! Clients: the product's own client core. Two write to one topic, one reads it all the time, through its leaders or whichever node
-//! answers. In some runs another one lets `topics` come and go.
+//! Simulated clients built on the production client core. Two write to one topic, and one tails it, through its leaders or through any node
+//! that responds. In some runs another client creates and deletes `topics`.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -27,14 +27,14 @@ use crate::sim::checker::Violation;
 use crate::sim::records::{key_of, tag_of};
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
-/// The topic.
+/// The main topic.
 pub(super) const TOPIC: &str = "orders";
-/// The client that reads.
+/// Index of the reading client.
 const READER: usize = CLIENTS - 1;
-/// What it reads all the time, and what it reads in the end, are told apart.
+/// Reader ids in the history, which separate the tailing reads from the final full read.
 const FOLLOWING: u32 = 0;
 const WHOLE: u32 = 1;
-/// A node that hangs is given up after that.
+/// Timeout after which an unresponsive node is abandoned.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -42,13 +42,13 @@ pub(super) struct Client {
     pub(super) core: ClientCore,
     producer: ProducerKey,
     consumer: ConsumerKey,
-    /// Partitions that it reads.
+    /// The partitions that the client reads.
     reads: BTreeSet<Partition>,
     reader: u32,
-    /// Questions for the end of a partition, and where it ended at least when they were asked.
+    /// Pending end offset queries, with the partition's acknowledged end when each was sent.
     ends: BTreeMap<RequestId, (Partition, i64)>,
     creation: Option<RequestId>,
-    /// Wires by name.
+    /// The wire of each connection.
     wires: BTreeMap<ConnectionId, u64>,
     wake_at: Option<u64>,
 }
@@ -58,12 +58,12 @@ impl Client {
         Self::of_nodes(index, index..index + NODES, seed)
     }
 
-    /// One that is told of one node.
+    /// Creates a client that is bootstrapped with one node.
     pub(super) fn of_node(index: usize, node: usize, seed: u64) -> Self {
         Self::of_nodes(index, node..node + 1, seed)
     }
 
-    /// One that keeps to that node, and has so many bytes of records under way at most.
+    /// Creates a client that uses only `node` and has at most `buffer_bytes_max` bytes of records in flight.
     #[cfg(test)]
     pub(super) fn through_node(index: usize, node: usize, seed: u64, buffer_bytes_max: usize) -> Self {
         let mut client = Self::of_node(index, node, seed);
@@ -88,7 +88,7 @@ impl Client {
         let config = ProducerConfig {
             acks: Acks::All,
             idempotent: true,
-            // Small beside the smallest log.
+            // Small compared with the smallest log.
             batch_bytes: 16 << 10,
             ..ProducerConfig::default()
         };
@@ -107,15 +107,15 @@ impl Client {
         }
     }
 
-    /// Whether every record has its outcome.
+    /// Returns whether every record has an outcome.
     pub(super) fn is_drained(&self) -> bool {
         self.core.is_flushed(self.producer, self.core.flush_mark(self.producer))
     }
 }
 
-// What they want.
+// Client actions.
 impl World {
-    /// A client wants something: the first of all wants the topic.
+    /// Has a client start a new action. The very first action creates the topic.
     pub(super) fn wish(&mut self, index: usize) -> Step {
         let now = Duration::from_nanos(self.now);
         let client = &mut self.clients[index];
@@ -153,7 +153,7 @@ impl World {
         Ok(())
     }
 
-    /// A client asks the cluster for something.
+    /// Sends a client's request to the cluster.
     pub(super) fn ask(&mut self, index: usize, request: Request) -> RequestId {
         self.clients[index].core.ask(Duration::from_nanos(self.now), request, 4 * ANSWERED_WITHIN)
     }
@@ -163,7 +163,7 @@ impl World {
         self.write_of(index, partition, length);
     }
 
-    /// Writes a value of that length. Gives whether the client has taken it.
+    /// Writes a value of `length` bytes. Returns whether the client accepted it.
     pub(super) fn write_of(&mut self, index: usize, partition: Partition, length: usize) -> bool {
         let payload = vec![index as u8; length];
         let Value(number) = self.history.handle_sent(index as u16, partition);
@@ -177,7 +177,7 @@ impl World {
             headers: &[],
         };
         let Client { core, producer, .. } = &mut self.clients[index];
-        // What is refused here was never sent: nobody will see it.
+        // A record that is rejected here is never sent, so no reader will see it.
         let appended =
             core.append(Duration::from_nanos(self.now), *producer, &topic, &record, RecordTag(number));
         if appended.is_err() {
@@ -186,7 +186,7 @@ impl World {
         appended.is_ok()
     }
 
-    /// Reads each partition from where it was, and asks now and then where one ends.
+    /// Continues reading each partition, and occasionally queries an end offset.
     fn read_on(&mut self) -> Step {
         let now = Duration::from_nanos(self.now);
         for partition in self.partitions_read() {
@@ -211,7 +211,7 @@ impl World {
         Ok(())
     }
 
-    /// Those of the topic; in the end also those of others that have stayed.
+    /// Returns the partitions of the main topic, and in the final read also those of the other remaining topics.
     fn partitions_read(&self) -> Vec<Partition> {
         let others = self.partitions_there().filter(|_| !self.is_following());
         (0..self.plan.partitions).chain(others.map(|(partition, _)| partition)).collect()
@@ -232,18 +232,18 @@ impl World {
         self.agreement.start_of(PartitionIndex(partition)).get()
     }
 
-    /// Whether the one who reads all the time still does.
+    /// Returns whether the reader is still tailing.
     pub(super) fn is_following(&self) -> bool {
         self.clients[READER].reader == FOLLOWING
     }
 
-    /// Every partition is read from its beginning, by somebody who has read nothing yet.
+    /// Starts a fresh reader that reads every partition from its beginning.
     pub(super) fn read_all(&mut self) {
         self.clients[READER].reader = WHOLE;
         self.restart_reader();
     }
 
-    /// The reader forgets what it has fetched, and goes on where the history has it.
+    /// Discards what the reader has fetched, and resumes from its position in the history.
     pub(super) fn restart_reader(&mut self) {
         let client = &mut self.clients[READER];
         client.core.close_consumer(client.consumer);
@@ -252,7 +252,7 @@ impl World {
         self.wake_client(READER, MICROSECOND);
     }
 
-    /// What the reader lacks of what every copy has by now.
+    /// Describes what the reader has yet to read of the records that every replica has.
     pub(super) fn what_is_unread(&self) -> Option<String> {
         let reader = self.clients[READER].reader;
         let ids = judge::partitions(&self.nodes)?;
@@ -281,7 +281,7 @@ fn refused(partition: Partition, error: &str) -> Violation {
     Violation { invariant: "reading", what: format!("partition {partition} is not read on: {error}") }
 }
 
-// What they hear.
+// Client events.
 impl World {
     pub(super) fn wake_all(&mut self) {
         for index in 0..self.clients.len() {
@@ -401,9 +401,9 @@ impl World {
                 let reader = self.clients[READER].reader;
                 let next = self.history.next_of(reader, partition).unwrap_or_default();
                 let may_go_on = match error.code() {
-                    // What retention has let go is gone for readers, too.
+                    // Records deleted by retention are no longer readable.
                     ErrorCode::OffsetOutOfRange => next < self.start_of(partition),
-                    // What its disk does not give, a node has again from the others.
+                    // A node restores data that its disk cannot read from the other nodes.
                     ErrorCode::PartitionDamaged => self.plan.faults.contains(&Fault::FailingDisk),
                     _ => false,
                 };

@@ -1,4 +1,4 @@
-//! `sim cluster`: one seed with all that happened last, or many with what they met.
+//! The `sim cluster` command. It runs one seed and prints its last events, or many seeds and prints their coverage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,17 +18,17 @@ struct Arguments {
     seeds: Range<u64>,
     scenario: Option<&'static Scenario>,
     jobs: u64,
-    /// Goes on behind a seed that fails.
+    /// Whether to continue after a failing seed.
     goes_on: bool,
-    /// Nodes and copies come and go.
+    /// Whether nodes and replicas are added and removed.
     grows: bool,
-    /// Clients have transactions.
+    /// Whether clients use transactions.
     transacts: bool,
-    /// Addresses change, and disks are copied.
+    /// Whether addresses change and disks are copied.
     identity: bool,
 }
 
-/// What many seeds came to.
+/// The combined result of many seeds.
 #[derive(Debug, Default)]
 struct Total {
     met: BTreeMap<&'static str, u64>,
@@ -36,18 +36,18 @@ struct Total {
     failed: BTreeMap<u64, ClusterOutcome>,
 }
 
-/// Runs what these words ask for; none if they ask for nothing that there is.
+/// Runs the command with the arguments `words`. Returns `None` if they are invalid.
 pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let arguments = parse(words)?;
     if arguments.seeds.end - arguments.seeds.start == 1 {
-        // What the nodes say helps whoever looks into one seed.
+        // The nodes' logs help when debugging a single seed.
         tracing_subscriber::fmt().with_max_level(LevelFilter::INFO).with_writer(std::io::stderr).init();
     }
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
     let number = seeds.end - seeds.start;
     if scenario.is_none() && number > 1 && !arguments.grows && !arguments.transacts && !arguments.identity {
-        // What was never met is told as well.
+        // Also list the situations that never occurred.
         for (what, _) in wanted() {
             total.met.entry(what).or_default();
         }
@@ -86,7 +86,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     Some(ExitCode::SUCCESS)
 }
 
-/// What so many seeds should have met, and have not.
+/// Returns the situations that should have occurred within `seeds` seeds but did not.
 fn missed(seeds: u64, met: &BTreeMap<&'static str, u64>) -> Vec<&'static str> {
     let due = wanted().filter(|&(_, within)| within <= seeds).map(|(what, _)| what);
     due.filter(|what| met.get(what).is_none_or(|&count| count == 0)).collect()

@@ -1,4 +1,4 @@
-//! A topic is deleted while a node is cut off. From the moment at which the deletion is acknowledged, no node may give a client that topic.
+//! Deletes a topic while a node is disconnected. Once the deletion is acknowledged, no node may return that topic to a client.
 
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::frame::{self, Api};
@@ -12,13 +12,13 @@ use super::{Step, World};
 use crate::sim::checker::Violation;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// What runs count when a node was asked for a deleted topic.
+/// Coverage label for a request for a deleted topic.
 pub(super) const CHECKED: &str = "deleted topic asked for";
 
-/// What a probe is about.
+/// The purpose of a probe.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// The topic of this number is created. Then `victim` is cut off for `time`, and longer than a lease lasts.
+    /// The topic with this number is created. Then `victim` is disconnected for `time`, and for longer than a lease lasts.
     Create {
         number: u64,
         victim: usize,
@@ -41,7 +41,7 @@ fn name_of(number: u64) -> String {
 }
 
 impl World {
-    /// Creates a topic through `other`, and deletes it there while `victim` is cut off.
+    /// Creates a topic through `other`, and deletes it there while `victim` is disconnected.
     pub(super) fn delete_behind_cut(&mut self, victim: usize, other: usize, time: u64) {
         let number = self.probes.next_number();
         let request = CreateTopicRequest::new(name_of(number), 1);
@@ -55,7 +55,7 @@ impl World {
         if !self.may_strike_now() {
             return;
         }
-        // A node that still hears the others, but is not heard, does not notice that it has lost its controller.
+        // A node that can receive but not send does not notice that it has lost its controller.
         let fault = *self.random.pick(&[Fault::CutBetween, Fault::CutOneWay]);
         for other in (0..self.nodes.len()).filter(|&other| other != victim) {
             self.strike(fault, victim, other, time + 3 * SECOND);

@@ -1,6 +1,6 @@
-//! How nodes encrypt what they tell each other, in one seed of four: every connection fails there in the middle of handshakes and records.
+//! TLS between nodes, which one seed in four uses, so that connections also fail in the middle of handshakes and TLS records.
 //!
-//! Random numbers differ from run to run, but nothing follows from them: keys and signatures have one length each.
+//! TLS randomness differs between runs but does not affect determinism, because keys and signatures have fixed lengths.
 
 use std::sync::{Arc, LazyLock};
 
@@ -17,10 +17,10 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use super::NODES_MAX;
 
-/// Of each node.
+/// The TLS configuration of each node.
 static CONFIGS: LazyLock<Vec<TlsConfig>> = LazyLock::new(make);
 
-/// That of a node; in other seeds it speaks plainly.
+/// Returns a node's TLS configuration. Unless `encrypts` is set, the node uses plaintext.
 pub(super) fn of(node: NodeId, encrypts: bool) -> TlsConfig {
     let config = CONFIGS[node.get() as usize - 1].clone();
     TlsConfig { nodes: config.nodes.filter(|_| encrypts), ..config }

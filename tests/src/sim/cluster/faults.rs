@@ -1,4 +1,4 @@
-//! How things go wrong, and how all is put right again.
+//! Injects faults into the cluster, and heals them.
 
 use super::plan::Fault;
 use super::{HEALED_WITHIN, NODES, NODES_MAX, OUTDATED_FOR, Phase, SimEvent, World};
@@ -10,14 +10,14 @@ use crate::sim::{MILLISECOND, SECOND};
 /// How a process ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ending {
-    /// It is gone; its host is there.
+    /// The process dies, and its host stays up.
     Process,
-    /// Its host is gone, too.
+    /// The host loses power too.
     Power,
 }
 
 impl World {
-    /// Something goes wrong, and then something else.
+    /// Injects a fault and schedules the next one.
     pub(super) fn fault(&mut self) {
         if !self.is_active() {
             return;
@@ -34,12 +34,12 @@ impl World {
         self.after(gap, SimEvent::Fault);
     }
 
-    /// Whether faults go on, and no earlier one needs quiet to be checked.
+    /// Returns whether faults are active and no earlier fault needs a quiet period to be checked.
     pub(super) fn may_strike_now(&self) -> bool {
         self.is_active() && !self.is_in_outage() && !self.is_deceived() && !self.awaits_refusal()
     }
 
-    /// Lets something go wrong with a node, or between it and another one, for a while.
+    /// Injects a fault into `node`, or between `node` and `other`, for `time`.
     pub(super) fn strike(&mut self, fault: Fault, node: usize, other: usize, time: u64) {
         self.tell(fault.name(), [node as u64 + 1, other as u64 + 1, time / MILLISECOND]);
         let (until, nodes) = (self.now + time, self.cluster_size());
@@ -104,8 +104,8 @@ impl World {
         self.severed.insert((other, one), until);
     }
 
-    /// Whether the disk of a node may lose something: once a run at most, and only while the others hold all that was acknowledged: they
-    /// vote.
+    /// Returns whether a node's disk may lose data. That is allowed at most once per run, and only while the other nodes are voters and so
+    /// hold everything acknowledged.
     pub(super) fn may_lose(&self, node: usize) -> bool {
         if self.plan.growth.is_some() {
             return !self.has_lost && self.plan.keeps_three() && self.others_suffice(node);
@@ -114,8 +114,8 @@ impl World {
         !self.has_lost && others.all(|other| self.nodes[other].has_voters(NODES))
     }
 
-    /// A bit flips in a group of the node's log of which another one tells that it is durable: the last ones could not be told from
-    /// writes that were cut short. The next start notices.
+    /// Flips a bit in a commit group that a later group shows to be durable; damage to the last groups would look like a torn write. The
+    /// next start detects it.
     fn rot_in_log(&mut self, node: usize, time: u64) {
         if self.nodes[node].is_down() || !self.may_lose(node) {
             return;
@@ -135,7 +135,7 @@ impl World {
         self.end(node, Ending::Process, time);
     }
 
-    /// The node comes back with nothing.
+    /// Restarts the node with an empty disk.
     fn replace_disk(&mut self, node: usize, time: u64) {
         if !self.may_lose(node) {
             return;
@@ -147,7 +147,7 @@ impl World {
         self.changes.forget_disk(node);
     }
 
-    /// Nothing goes wrong any more, and writers go on until each partition has taken something.
+    /// Ends all faults. Writers continue until each partition has accepted a record.
     pub(super) fn heal(&mut self) {
         self.tell("faults end", [0; 3]);
         self.end_identity_faults();

@@ -1,4 +1,4 @@
-//! What shards ask of their node's disk, and what it makes of that.
+//! Executes the shards' file operations on their node's simulated disk.
 
 use std::collections::BTreeMap;
 
@@ -11,17 +11,17 @@ use crate::sim::checker::Violation;
 use crate::sim::disk::{EIO, Inode, Read, Unsynced, UnsyncedNames, WriteId};
 use crate::sim::{MICROSECOND, MILLISECOND};
 
-/// A disk that fails does so this often, in a thousand operations.
+/// Failures per thousand operations on a failing disk.
 const FAILURES: u64 = 8;
 
-/// What a disk suffers from, and until when.
+/// A disk's active faults and their end times.
 #[derive(Debug, Default)]
 pub(super) struct Trouble {
     pub(super) slow_until: u64,
     pub(super) hangs_until: u64,
     pub(super) full_until: u64,
     pub(super) fails_until: u64,
-    /// Something that was promised has failed: the process has to end.
+    /// Whether an operation that durability depends on has failed. The process must then exit.
     pub(super) has_failed: bool,
 }
 
@@ -31,7 +31,7 @@ impl Trouble {
     }
 }
 
-/// An operation under way.
+/// An operation in flight.
 #[derive(Debug)]
 pub(super) struct Work {
     shard: u16,
@@ -46,7 +46,7 @@ enum Kind {
     Sync(Inode, Unsynced),
     SyncDirectory(Result<UnsyncedNames, FileError>),
     Allocate(Inode, u64),
-    /// Done when it ends.
+    /// An operation that takes effect when it completes.
     Other(FileOperation),
 }
 

@@ -20,19 +20,19 @@ use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 /// The smallest log that a plan has, and one that holds a whole load without flushing.
 const SMALL_LOG_BYTES: u64 = 2 << 20;
 const LARGE_LOG_BYTES: u64 = 64 << 20;
-/// One load: half as much again as the small log holds.
+/// The size of one load: 1.5 times what the small log holds.
 const RECORDS: usize = 200;
 const VALUE_BYTES: usize = 15 << 10;
 
 impl Plan {
-    /// Adds the fault to one plan in ten. The choice has a random stream of its own, so the other seeds keep their runs.
+    /// Adds the fault to one plan in ten. The choice uses a separate random stream, so that the runs of other seeds are unchanged.
     pub(super) fn draw_full_log(&mut self, seed: u64) {
         self.faults.extend(Random::new(seed, 0xf011_0109).chance(100).then_some(Fault::FullLog));
     }
 }
 
 impl World {
-    /// The fault: `node` and `other` crash, and from now on nodes start with the smallest log. `other` stays down for `time`.
+    /// Injects the fault: `node` and `other` crash, and from now on nodes start with the smallest log. `other` stays down for `time`.
     pub(super) fn restart_with_full_log(&mut self, node: usize, other: usize, time: u64) {
         self.plan.log_bytes_max = self.plan.log_bytes_max.min(SMALL_LOG_BYTES);
         self.end(other, Ending::Process, time);
@@ -87,7 +87,7 @@ impl World {
         self.load(0);
     }
 
-    /// Checks that the restarted node has taken the second load, although the first one still fills its log.
+    /// Checks that the restarted node has accepted the second load, although the first one still fills its log.
     pub(super) fn check_beside_pair(&mut self) {
         let (node, replica) = judge::copies_of(&self.nodes, self.pair().1).next().expect("one replica runs");
         let uncommitted = replica.tail().from(replica.high_watermark());
@@ -101,7 +101,7 @@ impl World {
         );
     }
 
-    /// The partition of the topic with two replicas, with its number in the history.
+    /// Returns the partition of the topic with two replicas, with its number in the history.
     fn pair(&self) -> (Partition, PartitionId) {
         self.partitions_there().last().expect("the topic with two replicas is created")
     }

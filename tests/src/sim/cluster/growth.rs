@@ -1,5 +1,5 @@
-//! A cluster that changes while things go wrong: nodes join, an operator moves partitions, takes moves back and decommissions a node, dead
-//! or alive. In the end nothing moves any more, and each partition is on the nodes that the metadata names, and on no others.
+//! Changes the cluster during faults: nodes join, and an operator moves partitions, cancels moves and decommissions a live or dead node. At
+//! the end no move may be in progress, and each partition must be on exactly the nodes that the metadata names.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -20,9 +20,9 @@ use crate::sim::checker::Violation;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// The operator does not ask for longer.
+/// Timeout of the operator's requests.
 const ASKED_FOR: Duration = Duration::from_secs(2);
-/// What runs have to meet.
+/// The situations that runs must cover.
 pub(super) const WANTED: [&str; 8] = [
     super::replacement::REPAIRED,
     "node admitted",
@@ -39,22 +39,22 @@ pub(super) const WANTED: [&str; 8] = [
 pub(super) struct Growth {
     pub(super) founders: usize,
     pub(super) nodes: usize,
-    /// No partition ever has fewer than three copies, so a disk may be lost.
+    /// Whether every partition always has at least three replicas, so that a disk may be lost.
     pub(super) keeps_three: bool,
-    /// The longest time between two wishes of the operator.
+    /// Maximum time between two operator actions.
     pub(super) wish_gap_max: u64,
-    /// Things also go wrong just when voters have changed or a copy has left its node.
+    /// Whether faults are also injected right after the voters change or a replica is removed from a node.
     pub(super) aims: bool,
 }
 
 /// What the operator has done so far.
 #[derive(Debug, Default)]
 pub(super) struct Changes {
-    /// Only one node is sent away: clients know three.
+    /// The node being decommissioned. There is only one, because clients know only three nodes.
     leaver: Option<usize>,
-    /// Its last wish is decided or given up by then.
+    /// The time by which the operator's last request has completed or timed out.
     asks_until: u64,
-    /// Copies that nodes have removed from the disks that they have now, and at which edition of the layout.
+    /// Replicas that nodes have removed from their current disks, with the layout edition at the time.
     removed: BTreeMap<(usize, PartitionId), u64>,
 }
 
@@ -63,7 +63,7 @@ impl Changes {
         self.removed.retain(|&(of, _), _| of != node);
     }
 
-    /// A node starts knowing why it has removed a copy: it would else take an empty one for that which has voted.
+    /// Checks that a starting node knows why it removed a replica. Otherwise it would mistake an empty replica for the one that has voted.
     pub(super) fn judge_start(&self, node: usize, catalog: &Catalog) -> Step {
         let known = catalog.layout().edition();
         for (&(of, id), &edition) in &self.removed {
@@ -80,7 +80,7 @@ impl Changes {
 }
 
 impl Plan {
-    /// The cluster changes in this run.
+    /// Enables cluster changes for this run.
     pub(super) fn let_grow(&mut self, random: &mut Random, aims: bool) {
         let founders = *random.pick(&[1, NODES, NODES]);
         let keeps_three = founders == NODES && random.chance(600);
@@ -89,7 +89,7 @@ impl Plan {
         self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max, aims });
         self.encrypts = false;
         self.active += random.between(1, 6) * SECOND;
-        // The longest runs, with the most copies, would else spend a third of all time on copying bytes.
+        // Otherwise the longest runs, with the most replicas, would spend a third of all time copying bytes.
         if self.value_bytes_max > 1_000 {
             self.wish_gap_max = self.wish_gap_max.max(60 * MILLISECOND);
         }
@@ -102,7 +102,7 @@ impl Plan {
     }
 }
 
-/// The metadata of whoever knows most of where things are.
+/// Returns the catalog with the newest layout of any node.
 pub(super) fn newest(nodes: &[Node]) -> Option<&Catalog> {
     let catalogs =
         nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
@@ -114,7 +114,7 @@ pub(super) const fn id_of(node: usize) -> NodeId {
 }
 
 impl World {
-    /// Those that are no founders come at any time, mostly before anything goes wrong.
+    /// Schedules the non-founding nodes to start at random times, mostly before the first fault.
     pub(super) fn begin_growth(&mut self, growth: Growth) {
         for node in growth.founders..growth.nodes {
             self.nodes[node].standing = Standing::Unborn;
@@ -130,7 +130,7 @@ impl World {
         self.after(0, SimEvent::Boot { node });
     }
 
-    /// The operator wants something, and later something else.
+    /// Performs an operator action and schedules the next one.
     pub(super) fn change(&mut self) {
         let Some(growth) = self.plan.growth.filter(|_| self.is_active()) else { return };
         match self.random.below(10) {
@@ -161,7 +161,7 @@ impl World {
         self.clients[OPERATOR].core.reassign(now, ReassignRequest { moves, throttle }, ASKED_FOR);
     }
 
-    /// A node is decommissioned, which may die for good first; or it is to stay after all.
+    /// Decommissions a node, which may first die permanently, or cancels the decommissioning.
     fn send_away(&mut self) {
         let stays = self.changes.leaver.is_some() && self.random.chance(300);
         let drawn = self.random.below(self.nodes.len() as u64) as usize;
@@ -177,10 +177,10 @@ impl World {
         self.clients[OPERATOR].core.decommission(Duration::from_nanos(self.now), request, ASKED_FOR);
     }
 
-    /// A shard has removed a copy in its last turn.
+    /// Handles a replica that a shard removed in its last iteration.
     pub(super) fn copy_has_left(&mut self, node: usize, shard: usize, id: PartitionId) {
         self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
-        // Its records count no more, and must not hide that others get on.
+        // Its records no longer count, and must not mask the progress of other replicas.
         self.copied.most = 0;
         let catalog = self.nodes[node].shards[shard].host.inner().catalog();
         if catalog.is_replicated(id) && !catalog.has_copy(id_of(node), id) {
@@ -192,7 +192,7 @@ impl World {
         }
     }
 
-    /// A leader has begun an epoch with other voters, and has not committed that yet.
+    /// May schedule a fault for a leader that has started an epoch with different voters and has not committed it yet.
     pub(super) fn aim_at_voters(&mut self, leader: usize) {
         if self.takes_aim() {
             let fault =
@@ -208,7 +208,7 @@ impl World {
         self.plan.growth.is_some_and(|growth| growth.aims) && self.now >= QUIET && self.random.chance(300)
     }
 
-    /// What was aimed at a node goes wrong, briefly: moves are to get on in between.
+    /// Injects a targeted fault. It is brief, so that moves can progress in between.
     pub(super) fn hit(&mut self, fault: Fault, node: usize) {
         if self.is_active() {
             let nodes = self.nodes.len();
@@ -218,7 +218,7 @@ impl World {
         }
     }
 
-    /// Whether all others run, and at least three vote on everything that they have.
+    /// Returns whether all other nodes are running and each of their partitions has at least three voters.
     pub(super) fn others_suffice(&self, node: usize) -> bool {
         let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != node);
         let mut members = others.filter(|(_, other)| !matches!(other.standing, Standing::Unborn));
@@ -229,7 +229,7 @@ impl World {
         judge::partitions(&self.nodes).is_some() && members.all(|(_, other)| has_enough(other))
     }
 
-    /// A node that has left is stopped for good. One that is dead and not sent away is repaired after all.
+    /// Permanently stops a node that has left. A dead node that was not decommissioned is repaired instead.
     pub(super) fn clear_away(&mut self) {
         let Some((node, catalog)) = self.changes.leaver.zip(newest(&self.nodes)) else { return };
         let (id, layout) = (id_of(node), catalog.layout());
@@ -247,7 +247,7 @@ impl World {
         }
     }
 
-    /// What is not as the metadata says, or not at rest.
+    /// Describes what differs from the metadata or is still in progress.
     pub(super) fn what_is_under_way(&self) -> Option<String> {
         self.plan.growth?;
         let Some(catalog) = newest(&self.nodes) else { return Some("no node runs".to_owned()) };
@@ -283,7 +283,7 @@ impl World {
         None
     }
 
-    /// What each node has, for whoever looks into a run that failed.
+    /// Describes each node's replicas, for debugging a failed run.
     fn copies_told(&self) -> String {
         let shards = self
             .nodes

@@ -1,4 +1,4 @@
-//! Nodes that are no founders ask to be members before they start, as `serve --join` does: one member after the other, until one says yes.
+//! Simulates `serve --join`: before it starts, a non-founding node asks one member after another to admit it, until one agrees.
 
 use bytes::BytesMut;
 use ringmain::boot::{Booted, name_disk, owner};
@@ -17,18 +17,18 @@ use crate::sim::directory::SimDirectory;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// On wires, a node that asks is the client with this number and its own.
+/// On wires, a joining node appears as the client whose number is this value plus the node's own.
 pub(super) const APPLICANTS: usize = 100;
-/// Then the next one is asked.
+/// Time after which the next member is tried.
 const ASKED_EVERY: u64 = 700 * MILLISECOND;
 
-/// How a node gets into the cluster.
+/// How a node enters the cluster.
 #[derive(Debug)]
 pub(super) enum Standing {
     Founder,
-    /// Nobody has started it yet.
+    /// The node has not been started yet.
     Unborn,
-    /// It asks when its disk does not tell it where the others are.
+    /// The node requests to join if its disk does not have the other nodes' addresses.
     Joiner,
     RequestKind {
         disk: [u8; 16],
@@ -42,7 +42,8 @@ pub(super) enum Standing {
 }
 
 impl World {
-    /// What a node that starts was told, which may give its new disk a name; none where it has to ask first.
+    /// Returns the admission that a starting node received, which may set the id of its new disk. Returns `None` if it must request
+    /// admission first.
     #[expect(clippy::option_option, reason = "it may start without having been told anything")]
     pub(super) fn admission(&mut self, node: usize, new_disk: &mut [u8; 16]) -> Option<Option<Admission>> {
         let found = &mut self.nodes[node];
@@ -67,7 +68,7 @@ impl World {
         }
     }
 
-    /// Whether it had ended before it learnt where the others are.
+    /// Returns whether the node went down before it learned the other nodes' addresses.
     pub(super) fn has_to_ask_again(&mut self, node: usize, booted: &Booted) -> bool {
         let disk = ReplicaId { node: booted.superblock.node_id, copy: copy_of(booted.superblock.disk_id) };
         let asks =
@@ -78,7 +79,7 @@ impl World {
         asks
     }
 
-    /// It asks only under a name that its disk has.
+    /// Requests to join as a new node, always under an id that is stored on its disk.
     fn apply_as_new(&mut self, node: usize, drawn: [u8; 16]) {
         let found = &mut self.nodes[node];
         found.disk.full = found.trouble.full_until > self.now;
@@ -99,7 +100,7 @@ impl World {
         self.after(0, SimEvent::Apply { node });
     }
 
-    /// It gives up whom it has asked, and asks any other.
+    /// Abandons the pending join request and tries any other member.
     pub(super) fn request_to_join(&mut self, node: usize) {
         let Standing::RequestKind { wire, .. } = &mut self.nodes[node].standing else { return };
         if let Some(wire) = wire.take() {

@@ -1,4 +1,4 @@
-//! Compares the copies of all topics that nodes have when all is at rest.
+//! Compares the replicas of all topics once the cluster is quiescent.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::{Step, stuck};
 use crate::sim::checker::Violation;
 use crate::sim::stored;
 
-/// Whether all copies hold the same batches and epochs, from where the youngest of them begins.
+/// Checks that all replicas hold the same batches and epochs, from the highest of their log starts on.
 pub(super) fn compare(nodes: &[Node]) -> Step {
     let Some(all) = partitions_of_all(nodes) else { return Err(stuck("there is no topic".to_owned())) };
     for id in all {
@@ -48,7 +48,7 @@ pub(super) fn compare(nodes: &[Node]) -> Step {
     Ok(())
 }
 
-/// Copies that end behind the same epoch have come there by the same ones.
+/// Checks that replicas which end in the same epoch have the same epoch history.
 fn compare_epochs(id: PartitionId, copies: &[(usize, &Partition)]) -> Step {
     let begins = copies.iter().map(|(_, copy)| copy.shape().start.epoch).max().unwrap_or_default();
     let epochs: Vec<(usize, Vec<(LeaderEpoch, Offset)>)> = copies
@@ -65,7 +65,7 @@ fn compare_epochs(id: PartitionId, copies: &[(usize, &Partition)]) -> Step {
     Err(Violation { invariant: "I4", what })
 }
 
-/// Where a copy keeps what it has.
+/// Describes where a replica stores its records.
 fn describe(node: usize, copy: &Partition) -> String {
     let extents: Vec<(Offset, Offset)> =
         copy.segments().extents().iter().map(|extent| (extent.base, extent.end)).collect();
@@ -80,14 +80,14 @@ fn describe(node: usize, copy: &Partition) -> String {
     )
 }
 
-/// Partitions of the topic, as any node knows them.
+/// Returns the main topic's partitions, as known to any node.
 pub(super) fn partitions(nodes: &[Node]) -> Option<Vec<PartitionId>> {
     let mut first_shards = nodes.iter().filter_map(|node| node.shards.first());
     let topic = first_shards.find_map(|shard| shard.host.inner().catalog().by_name(TOPIC))?;
     Some(topic.partition_ids().collect())
 }
 
-/// Partitions of all topics, as a node knows them that knows the topic.
+/// Returns the partitions of all topics, from a node that knows the main topic.
 fn partitions_of_all(nodes: &[Node]) -> Option<Vec<PartitionId>> {
     let mut catalogs =
         nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
@@ -95,7 +95,7 @@ fn partitions_of_all(nodes: &[Node]) -> Option<Vec<PartitionId>> {
     Some(catalog.topics().flat_map(|topic| topic.partition_ids()).collect())
 }
 
-/// Copies that can be used, with their nodes.
+/// Returns the usable replicas of a partition, with their nodes.
 pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item = (usize, &Partition)> {
     nodes.iter().enumerate().filter_map(move |(number, node)| {
         let copy = node.shards.iter().find_map(|shard| shard.host.inner().store().partition(id))?;
@@ -103,14 +103,15 @@ pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item =
     })
 }
 
-/// Committed records that the copies of the topic have, and once more those that they have settled; all copies together.
+/// Returns the committed records plus the flushed records, summed over all replicas of the main topic.
 pub(super) fn records_copied(nodes: &[Node]) -> u64 {
     let ids = partitions(nodes).unwrap_or_default();
     let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
     copies.map(|(_, copy)| (copy.high_watermark().get() + copy.flushed_end().get()).cast_unsigned()).sum()
 }
 
-/// What keeps the copies of all topics from being equal, if anything; each partition has at least so many, or its replication factor.
+/// Describes why the replicas of all topics have not converged, if they have not. Each partition needs at least `copies` replicas, or its
+/// replication factor.
 pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
     let Some(all) = partitions_of_all(nodes) else { return Some("no node knows the topic".to_owned()) };
 
@@ -118,7 +119,7 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
         let marks: Vec<(Offset, Position)> = copies_of(nodes, id)
             .map(|(_, copy)| (copy.high_watermark(), copy.shape().end_position()))
             .collect();
-        // What was taken in a turn is nowhere to be read before it leaves for the log.
+        // Records accepted in an iteration are not readable until they are submitted to the log.
         let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.is_gathering());
         let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
         let topic = nodes.iter().find_map(|node| node.shards.first()?.host.inner().catalog().by_id(id.topic));
@@ -134,7 +135,7 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
     None
 }
 
-/// What keeps the metadata and the topic from having a leader and so many copies that all name the same voters, if anything.
+/// Describes why the metadata and the main topic do not each have a leader and `copies` replicas that agree on the voters, if they do not.
 pub(super) fn difference_of_voters(nodes: &[Node], copies: usize) -> Option<String> {
     let Some(topic) = partitions(nodes) else { return Some("no node knows the topic".to_owned()) };
     topic.into_iter().chain([PartitionId::METADATA]).find_map(|id| {

@@ -1,14 +1,14 @@
-//! A cluster in the simulator: three nodes of one to three shards with their disks and clocks, the network between them, and
-//! clients that write to it and read from it.
+//! The cluster simulator: three nodes of one to three shards with their disks and clocks, the network between them, and clients that write
+//! and read.
 //!
-//! The product runs as it is, each shard as a `ShardHost`. Network, disks, processes and clocks go wrong; then all is healed and has
-//! to become equal again, with everything that was acknowledged. Reading order: `plan` (what may go wrong), this file (what happens
-//! when), `faults`, `older`, `node` (processes and their turns), `files`, `wires` (the network), `clients`. `agreement` watches what nodes
-//! commit while they do, and `voters` when those change; in the end `judge` compares their copies, and the [history](crate::history) is
-//! judged. In some runs `topics` come and go, and with `growth` nodes and copies do. With `transactions` there are clients that have
-//! such. `scenarios` are known ways in which others lost data; in one of them a `recovery` is needed. A `rush` makes a
-//! partition hot. In `identity` runs, addresses change and disks are copied. `probes` ask stale nodes for `deleted_topics`, and for
-//! `access` that the cluster has forbidden.
+//! The production code runs unmodified, each shard as a `ShardHost`. Faults are injected into the network, disks, processes and clocks.
+//! Then everything is healed, and the replicas must converge with all acknowledged records. Reading order: `plan` (the possible faults),
+//! this file (the schedule), `faults`, `older`, `node` (processes and their loop iterations), `files`, `wires` (the network), `clients`.
+//! `agreement` checks commits as they happen, and `voters` checks voter changes. At the end `judge` compares the replicas, and the
+//! [history](crate::history) is checked. Some runs create and delete `topics`, `growth` adds and removes nodes and replicas, and
+//! `transactions` adds transactional clients. `scenarios` replay known data losses of other systems; one of them needs a `recovery`. A
+//! `rush` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
+//! `deleted_topics`, and for `access` that the cluster has forbidden.
 
 mod access;
 mod agreement;
@@ -62,110 +62,111 @@ use super::trace::Trace;
 use super::{MILLISECOND, SECOND};
 use crate::history::{History, Partition, Value};
 
-/// Nodes of the cluster.
+/// Number of nodes in the cluster.
 const NODES: usize = 3;
-/// As many as one has that grows.
+/// Maximum number of nodes in a cluster that grows.
 const NODES_MAX: usize = 5;
-/// Programs that use it in every run; the last one reads.
+/// Number of clients in every run. The last one is the reader.
 const CLIENTS: usize = 3;
-/// Nodes find each other and a topic is made before anything goes wrong.
+/// Initial period without faults, in which the nodes find each other and a topic is created.
 const QUIET: u64 = 4 * SECOND;
-/// Who was cut off may take itself for the leader for so long, and know no more than it did then.
+/// How long a disconnected node may still consider itself the leader, with the state that it had then.
 const OUTDATED_FOR: u64 = SECOND;
-/// How long everything may take to be well again.
+/// Time limit for the cluster to recover after the faults end.
 const HEALED_WITHIN: u64 = 60 * SECOND;
-/// Clients may have put up more than slow disks take in that time: it is longer while no more than this passes between two
-/// acknowledgements.
+/// Clients may have queued more than slow disks can write within the healing limit, so the limit is extended while acknowledgements are at
+/// most this far apart.
 const ACKNOWLEDGED_WITHIN: u64 = 5 * SECOND;
-/// The same between two records that copies get or settle. One that has filled its node's log gets none before all of that is settled.
+/// The healing limit is also extended while replicas receive or flush records at most this far apart. A replica that has filled its node's
+/// log receives none until all of that is flushed.
 const COPIED_WITHIN: u64 = 20 * SECOND;
-/// Things that may happen before a run counts as stuck.
+/// Maximum number of events before a run counts as stuck.
 const EVENTS_MAX: u64 = 20_000_000;
 
 type Step = Result<(), Violation>;
 
-/// What a seed came to.
+/// The result of one seed.
 #[derive(Debug)]
 pub struct ClusterOutcome {
-    /// Hash over all that happened: the same seed gives the same.
+    /// Hash of all events. The same seed always gives the same hash.
     pub trace_hash: u64,
-    /// Records acknowledged.
+    /// Number of acknowledged records.
     pub acknowledged: u64,
-    /// What was met, and how often.
+    /// The situations that the run covered, with their counts.
     pub met: BTreeMap<&'static str, u64>,
-    /// The promise that was broken, and what had happened before.
+    /// The violated invariant, and the events before the violation.
     pub failure: Option<(Violation, String)>,
 }
 
-/// Something that is to happen.
+/// A scheduled event.
 #[derive(Clone, Copy, Debug)]
 enum SimEvent {
     /// A node starts.
     Boot { node: usize },
-    /// A node that was asked to stop is killed if it has not.
+    /// A node that was asked to stop is killed if it is still running.
     StopTimeout { node: usize, start: u64 },
-    /// A shard takes a turn, unless another was set meanwhile.
+    /// A shard executes a loop iteration, unless it was rescheduled meanwhile.
     Turn { node: usize, start: u64, shard: u16, ticket: u64 },
-    /// An operation on a disk ends.
+    /// A disk operation completes.
     DiskDone { node: usize, start: u64, operation: u64 },
-    /// The next bytes on their way to an end of a wire arrive.
+    /// The next bytes in flight arrive at one end of a wire.
     Arrive { wire: u64, to: usize },
     /// A connection attempt arrives.
     Dialled { dial: u64 },
-    /// Nobody has answered it in time.
+    /// A connection attempt times out.
     DialLate { dial: u64 },
     /// A connection breaks.
     Cut { wire: u64 },
-    /// A client looks at what there is.
+    /// A client processes its pending work.
     Wake { client: usize },
-    /// A client wants something new.
+    /// A client starts a new action.
     Wish { client: usize },
-    /// Something goes wrong.
+    /// A fault is injected.
     Fault,
-    /// Something goes wrong with a node because of what it has just done.
+    /// A fault is injected into a node in reaction to what it has just done.
     Aimed { fault: Fault, node: usize },
-    /// The copy of a disk is looked at, or takes its place.
+    /// A disk's older copy is checked, or replaces the disk.
     PutBack,
-    /// A further node is started for the first time.
+    /// An additional node is started for the first time.
     Birth { node: usize },
-    /// It asks to be a member.
+    /// A node requests to join the cluster.
     Apply { node: usize },
-    /// The operator wants the cluster to change.
+    /// The operator requests a change to the cluster.
     Change,
-    /// Something happens about transactions.
+    /// An event of the transactional workload.
     Transact(transactions::Happening),
     /// The next step of an `outage`.
     Outage,
     /// The next step of a `replacement`.
     Replacement,
-    /// A probe leaves or returns.
+    /// A probe is sent or completes.
     Probe(probes::Happening),
-    /// The scenario goes on.
+    /// The scenario continues.
     Scene { number: usize },
-    /// People look whether the cluster has recovered; then the scenario goes on.
+    /// The operator checks whether the cluster has recovered, and then the scenario continues.
     Recover { scene: usize },
-    /// Nothing goes wrong any more.
+    /// All faults end.
     Heal,
-    /// It is looked whether all is well.
+    /// Checks whether the cluster has converged.
     Look,
 }
 
-/// How far a run has come.
+/// The phase of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Active,
-    /// All has to be equal by then.
+    /// The replicas must converge by this time.
     Healing {
         until: u64,
     },
-    /// Who reads all the time comes to the end by then, and after that somebody who reads all there is.
+    /// By this time the tailing reader, and then a reader of everything, must reach the end.
     Reading {
         until: u64,
     },
     Done,
 }
 
-/// How many there were of something when it was last looked whether all is well, at most, and since when there have been so many.
+/// The highest value of a count seen in the convergence checks, and when it was first reached.
 #[derive(Clone, Copy, Debug, Default)]
 struct Progress {
     most: u64,
@@ -193,30 +194,30 @@ struct World {
     wires: BTreeMap<u64, Wire>,
     dials: BTreeMap<u64, Dial>,
     made: u64,
-    /// By sender and receiver, nodes and then clients: nothing gets through until then.
+    /// Network partitions with their end times, by sender and receiver. Nodes are numbered before clients.
     severed: BTreeMap<(usize, usize), u64>,
     clients: Vec<Client>,
-    /// Those that come and go.
+    /// The short-lived topics.
     topics: Vec<Fate>,
     changes: growth::Changes,
     transactions: transactions::Transactions,
     probes: probes::Probes,
     history: History,
     agreement: Agreement,
-    /// Partitions are asked where they end from then on.
+    /// The time from which end offsets are queried.
     asks_from: u64,
-    /// The first record sent after the last fault, and the partitions that took one since.
+    /// The first record sent after the last fault, and the partitions that have accepted a record since.
     healed_from: Value,
     takes: BTreeSet<Partition>,
-    /// What a turn asks for. Empty between turns.
+    /// The effects of the current iteration. Empty between iterations.
     effects: Effects<Mail>,
-    /// Records that were acknowledged.
+    /// Progress of acknowledged records.
     acknowledged: Progress,
-    /// Records that copies have got and settled, all copies together.
+    /// Progress of records received and flushed, summed over all replicas.
     copied: Progress,
-    /// A disk has lost something: another one may hold the only copy of it.
+    /// Whether a disk has lost data, so that another disk may hold the only replica of it.
     has_lost: bool,
-    /// Of a disk that may be put back to that.
+    /// A saved state that a disk may be rolled back to.
     older: Option<OlderCopy>,
     recovery: recovery::Recovery,
     identity: identity::IdentityFaults,
@@ -225,11 +226,11 @@ struct World {
     met: BTreeMap<&'static str, u64>,
     queue: Queue<SimEvent>,
     trace: Trace,
-    /// The same without what happens all the time.
+    /// The trace without routine events.
     story: Trace,
 }
 
-/// Runs one seed to its end. Assertions of the product that fail are caught and count as broken promises.
+/// Runs one seed to completion. Failed assertions in the production code are caught and reported as violations.
 #[must_use]
 pub fn run(seed: u64) -> ClusterOutcome {
     let mut world = World::new(seed, None);
@@ -239,7 +240,7 @@ pub fn run(seed: u64) -> ClusterOutcome {
     finish(world)
 }
 
-/// The same of a cluster whose nodes and copies come and go.
+/// Runs one seed on a cluster whose nodes and replicas are added and removed.
 #[must_use]
 pub fn run_growing(seed: u64) -> ClusterOutcome {
     let mut world = World::of_kind(seed, None, true);
@@ -249,13 +250,13 @@ pub fn run_growing(seed: u64) -> ClusterOutcome {
     finish(world)
 }
 
-/// The same of a cluster whose clients have transactions.
+/// Runs one seed on a cluster with transactional clients.
 #[must_use]
 pub fn run_transactions(seed: u64) -> ClusterOutcome {
     run_transactions_of(seed, false)
 }
 
-/// The same with producers whose late requests end later transactions, as Kafka's older protocol lets them: that has to be noticed.
+/// Runs one seed with producers whose late requests end later transactions, as Kafka's older protocol allows. The checks must detect that.
 #[must_use]
 pub fn run_careless_transactions(seed: u64) -> ClusterOutcome {
     run_transactions_of(seed, true)
@@ -267,7 +268,7 @@ fn run_transactions_of(seed: u64, is_careless: bool) -> ClusterOutcome {
     finish(world)
 }
 
-/// Runs a scenario with a seed for all that it leaves open.
+/// Runs a scenario. The seed determines everything that the scenario leaves open.
 #[must_use]
 pub fn run_scenario(scenario: &'static Scenario, seed: u64) -> ClusterOutcome {
     finish(World::new(seed, Some(scenario)))
@@ -294,9 +295,9 @@ fn finish(mut world: World) -> ClusterOutcome {
     }
 }
 
-/// What runs have to meet, and within how many seeds.
+/// Returns the situations that runs must cover, each with the number of seeds within which it must occur.
 pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
-    // Every fault happens in one of ten seeds or more.
+    // Every fault occurs in at least one of ten seeds.
     let often = Fault::ALL.iter().map(|fault| fault.name());
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
     let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
@@ -405,7 +406,7 @@ impl World {
         }
     }
 
-    /// Lets the next thing happen.
+    /// Processes the next event.
     fn go_on(&mut self) -> Step {
         let Some((at, happening)) = self.queue.pop() else {
             return Err(stuck("nothing happens any more".to_owned()));
@@ -421,7 +422,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets something happen in a while; what happens at the same time does so in random order.
+    /// Schedules an event after `delay`. Simultaneous events are ordered randomly.
     fn after(&mut self, delay: u64, happening: SimEvent) {
         let tie = self.random.number();
         self.queue.push(self.now + delay, tie, happening);
@@ -431,7 +432,7 @@ impl World {
         self.trace.note(self.now, what, numbers);
     }
 
-    /// Takes note of something that does not happen all the time, and counts it.
+    /// Traces and counts a notable event.
     fn tell(&mut self, what: &'static str, numbers: [u64; 3]) {
         self.trace.note(self.now, what, numbers);
         self.story.note(self.now, what, numbers);
@@ -472,7 +473,7 @@ impl World {
         self.phase == Phase::Active
     }
 
-    /// Whether all is well again; then somebody reads all there is, and it is judged.
+    /// Checks whether the cluster has converged. Once it has, a reader reads everything and the result is verified.
     fn look(&mut self) -> Step {
         self.clear_away();
         let (until, left) = match self.phase {
@@ -509,7 +510,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether all should be well by now, and nothing gets on.
+    /// Returns whether the cluster should have converged by now and is making no progress.
     fn is_stuck(&self, until: u64) -> bool {
         let acknowledging_until = self.acknowledged.since + ACKNOWLEDGED_WITHIN;
         let copying_until = self.copied.since + COPIED_WITHIN;
@@ -531,7 +532,7 @@ impl World {
     }
 
     fn difference(&self) -> Option<String> {
-        // What has rotted on a node that runs is filled again. Where copies move, it is seen apart that each is there.
+        // A corrupt replica on a running node is refilled. If replicas move, a separate check verifies that each exists.
         let running = self.nodes.iter().filter(|node| !node.is_given_up).count();
         judge::difference(&self.nodes, if self.plan.growth.is_some() { 1 } else { running })
     }

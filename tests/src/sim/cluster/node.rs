@@ -1,4 +1,4 @@
-//! A node: its process on its disk, and the turns of its shards by the ring's rules.
+//! Simulates a cluster node: its process and disk, and its shards' iterations under the event loop's rules.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -35,48 +35,48 @@ use crate::sim::disk::{Disk, Inode};
 use crate::sim::random::Random;
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
-/// Where clients find a node, and behind it each shard.
+/// The node's client port, and the first of the per-shard client ports.
 pub(super) const CLIENT_PORT: u16 = 7092;
 pub(super) const SHARD_PORT: u16 = 7100;
-/// Where other nodes find its first shard.
+/// The peer port of the node's first shard.
 pub(super) const PEER_PORT: u16 = 33092;
 /// Wall clocks at the start, in milliseconds.
 pub(super) const WALL_BEGINS: i64 = 1_700_000_000_000;
-/// A node that was asked to stop is killed after that.
+/// A node that was asked to stop is killed after this time.
 const STOP_TIMEOUT: u64 = 10 * SECOND;
-/// A disk that fails lets so many of a thousand steps of a start fail.
+/// Failures per thousand startup steps on a failing disk.
 pub(super) const BOOT_ERRORS: u64 = 20;
 
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) disk: Disk,
-    /// None while its process does not run.
+    /// Empty while the process is down.
     pub(super) shards: Vec<Shard>,
-    /// Rises with every end of its process.
+    /// Incremented whenever the process exits.
     pub(super) start: u64,
-    /// Its host has no power.
+    /// Whether the host is powered off.
     pub(super) is_off: bool,
     pub(super) paused_until: u64,
-    /// What its disk suffers from.
+    /// The disk's active faults.
     pub(super) trouble: Trouble,
     pub(super) salt: LogSalt,
-    /// Bits of its disk were flipped.
+    /// Whether bits were flipped on the disk.
     pub(super) is_corrupt: bool,
-    /// Its disk was put back to an earlier state, and it has not refused that yet.
+    /// Whether the disk was rolled back and the node has not rejected it yet.
     pub(super) is_on_older_copy: bool,
-    /// It does not start any more, and says why.
+    /// Whether the node has permanently refused to start, with a stated reason.
     pub(super) is_given_up: bool,
-    /// How it gets into the cluster.
+    /// How the node enters the cluster.
     pub(super) standing: Standing,
-    /// It was asked to stop, and is started again after so long.
+    /// If the node was asked to stop, the delay before it is restarted.
     pub(super) stopping: Option<u64>,
     peer_ports: Vec<u16>,
     pub(super) works: BTreeMap<u64, Work>,
     pub(super) works_made: u64,
-    /// Its steady clock is so far ahead, and so many thousandths too fast.
+    /// The offset of the node's monotonic clock, and its drift in thousandths.
     ahead: u64,
     drift: i64,
-    /// Its wall clock is off by so many milliseconds.
+    /// The offset of the node's wall clock, in milliseconds.
     pub(super) wall_offset: i64,
 }
 
@@ -84,13 +84,13 @@ pub(super) struct Node {
 pub(super) struct Shard {
     pub(super) host: TlsHost<ShardHost>,
     arrivals: VecDeque<Arrival>,
-    /// By sender.
+    /// Incoming cross-shard messages, by sender.
     mail: Vec<VecDeque<Mail>>,
     pub(super) paused_until: u64,
     accepts: bool,
     has_stopped: bool,
     pub(super) files: BTreeMap<FileId, Inode>,
-    /// Wires, and which end of them.
+    /// The wire and wire end of each connection.
     connections: BTreeMap<ConnectionId, (u64, usize)>,
     named: u32,
     turn: Option<(u64, u64)>,
@@ -98,7 +98,7 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// One of so many.
+    /// Creates one shard of a node that has `shards` shards.
     pub(super) fn new(host: TlsHost<ShardHost>, shards: u16) -> Self {
         Self {
             host,
@@ -115,7 +115,7 @@ impl Shard {
         }
     }
 
-    /// A name for an end of a wire.
+    /// Allocates a connection id for one end of a wire.
     pub(super) fn name(&mut self, wire: u64, end: usize) -> ConnectionId {
         self.named += 1;
         let connection = ConnectionId { slot: self.named, generation: 0 };
@@ -123,8 +123,8 @@ impl Shard {
         connection
     }
 
-    /// Puts first what a turn is told, and says how much that is. It hears first of connections that are over. One of which there is
-    /// more to tell is over only with the next turn, as the ring has it: what was asked for on it meanwhile ends first.
+    /// Moves this iteration's events to the front and returns their count. Closed connections are reported first. As in the event loop, a
+    /// connection with other pending events closes only in the next iteration, after the operations requested on it have completed.
     fn order_arrivals(&mut self) -> usize {
         if !self.arrivals.iter().any(|arrival| matches!(arrival, Arrival::Closed { .. })) {
             return self.arrivals.len();
@@ -177,7 +177,7 @@ impl Node {
         !self.is_down() && self.start == start
     }
 
-    /// The shard that listens at a port, and for whom.
+    /// Returns the shard that listens on a port, and the kind of listener.
     pub(super) fn listening(&self, port: u16, draw: u64) -> Option<(u16, Listener)> {
         let shards = self.shards.len() as u16;
         if shards == 0 {
@@ -201,12 +201,12 @@ impl Node {
         Now { mono: Mono(drifted + self.ahead), wall: TimestampMs(wall) }
     }
 
-    /// When its steady clock shows that.
+    /// Returns the simulated time at which the node's monotonic clock shows `at`.
     fn when(&self, Mono(at): Mono) -> u64 {
         (u128::from(at.saturating_sub(self.ahead)) * 1_000 / (1_000 + self.drift) as u128) as u64
     }
 
-    /// Whether it has copies of the topic, and so many vote for each of its copies.
+    /// Returns whether the node has replicas of the main topic and each of them has `voters` voters.
     pub(super) fn has_voters(&self, voters: usize) -> bool {
         let mut copies =
             self.shards.iter().flat_map(|shard| shard.host.inner().store().partitions()).peekable();
@@ -283,7 +283,7 @@ impl World {
         Ok(())
     }
 
-    /// The process ends, with the power of its host or without, and is started again after `time`.
+    /// Ends the process, with or without a power loss, and restarts it after `time`.
     pub(super) fn end(&mut self, node: usize, ending: Ending, time: u64) {
         let found = &mut self.nodes[node];
         if found.is_down() {
@@ -305,7 +305,7 @@ impl World {
         self.after(time, SimEvent::Boot { node });
     }
 
-    /// The process is asked to end, and is started again `time` later.
+    /// Asks the process to stop, and restarts it `time` later.
     pub(super) fn stop(&mut self, node: usize, time: u64) {
         let found = &mut self.nodes[node];
         if found.is_down() || found.stopping.is_some() {
@@ -324,7 +324,7 @@ impl World {
         }
     }
 
-    /// A shard leaves its loop; the process ends with the last one, or at once if storage failed.
+    /// Handles a shard's exit from its loop. The process exits with the last shard, or immediately if storage failed.
     fn shard_stops(&mut self, node: usize, place: usize, reason: StopReason) -> Step {
         if let StopReason::StorageFailed { message } = &reason
             && let Some(address) = Claim::claimant(message)
@@ -354,7 +354,7 @@ impl World {
     }
 }
 
-// Turns.
+// Loop iterations.
 impl World {
     pub(super) fn arrived(&mut self, node: usize, shard: u16, arrival: Arrival) {
         self.nodes[node].shards[usize::from(shard)].arrivals.push_back(arrival);
@@ -426,7 +426,7 @@ impl World {
         if !turning.arrivals.is_empty() || turning.mail.iter().any(|mail| !mail.is_empty()) {
             self.wake_shard(node, shard);
         } else if let Some(deadline) = turning.host.deadline() {
-            // Timers of the kernel are late, never early.
+            // Kernel timers fire late, never early.
             let late = self.random.between(1, 60) * MICROSECOND;
             let at = self.nodes[node].when(deadline);
             self.set_turn(node, shard, at.max(self.now) + late);
@@ -494,7 +494,7 @@ impl World {
             Arrival::Closed { connection } => {
                 let end = self.nodes[node].shards[place].connections.remove(&connection);
                 let mut unsent = end.map(|end| self.forget(end)).unwrap_or_default();
-                // What was asked of it when another one was told to be over comes to nothing, as with the ring.
+                // As in the event loop, drop operations requested on this connection while another connection's close was being handled.
                 effects.retain_mut(|effect| match effect {
                     Effect::Send { connection: named, segments } if *named == connection => {
                         unsent.append(segments);

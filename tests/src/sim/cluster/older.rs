@@ -1,8 +1,8 @@
-//! A node's disk is put back to an earlier state, as when its VM is rolled back or a backup of it restored. The node has to notice, and
-//! then gets an empty disk.
+//! Rolls a node's disk back to an earlier state, as with a VM rollback or a restored backup. The node must detect this, and then gets an
+//! empty disk.
 //!
-//! The others notice by what they remember, so it happens only where they have to: both were there since the copy was taken, and heard of
-//! changes behind it.
+//! Detection relies on what the other nodes remember, so the fault is injected only when they must notice: both have been up since the copy
+//! was taken, and have learned of later changes.
 
 use super::faults::Ending;
 use super::{NODES, SimEvent, Step, World};
@@ -10,12 +10,12 @@ use crate::sim::checker::Violation;
 use crate::sim::disk::Disk;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// When it is looked whether the disk has changed since the copy was taken, and how long the others have to hear of that: what is lost on
-/// the way is sent again after a while.
+/// The delay before checking whether the disk has changed since the copy, and the time that the other nodes get to learn of that. Lost
+/// messages are resent after a while.
 const CHANGED_WITHIN: u64 = 500 * MILLISECOND;
 const TOLD_WITHIN: u64 = 3 * SECOND / 2;
 
-/// A copy of a disk, and what was so when it was taken.
+/// A copy of a disk, and the state at the time it was taken.
 #[derive(Debug)]
 pub(super) struct OlderCopy {
     node: usize,
@@ -23,12 +23,12 @@ pub(super) struct OlderCopy {
     taken: u64,
     logged: u64,
     starts: [u64; NODES],
-    /// The disk has changed since.
+    /// Whether the disk has changed since the copy.
     has_changed: bool,
 }
 
 impl World {
-    /// Copies the disk of a node as it would be after a power cut. In some time the copy takes the place of the disk.
+    /// Copies a node's disk as it would be after a power loss. The copy replaces the disk later.
     pub(super) fn copy_disk(&mut self, node: usize, time: u64) {
         if self.older.is_some() || self.nodes[node].is_down() || !self.may_lose(node) {
             return;
@@ -42,12 +42,12 @@ impl World {
         self.after(CHANGED_WITHIN + TOLD_WITHIN + time, SimEvent::PutBack);
     }
 
-    /// Groups that are durable in all logs of this start.
+    /// Returns the number of durable commit groups in all logs of the node's current run.
     fn logged(&self, node: usize) -> u64 {
         self.nodes[node].shards.iter().map(|shard| shard.host.inner().store().durable_upto().0).sum()
     }
 
-    /// The time has come to look at the copy, or to put it in place.
+    /// Checks the copy, or puts it in place of the disk, whichever is due.
     pub(super) fn put_back_if_noticed(&mut self) {
         let Some(older) = &self.older else { return };
         let (node, taken) = (older.node, older.taken);
@@ -69,7 +69,7 @@ impl World {
         self.older = None;
     }
 
-    /// The node is started on the older copy after `time`.
+    /// Restarts the node on the older copy after `time`.
     pub(super) fn put_back(&mut self, time: u64) {
         let Some(OlderCopy { node, disk, .. }) = self.older.take() else { return };
         self.has_lost = true;
@@ -79,12 +79,12 @@ impl World {
         self.nodes[node].is_on_older_copy = true;
     }
 
-    /// Nothing else goes wrong before a node on an older copy has heard of that.
+    /// Returns whether a node runs on an older copy without having detected it. No other fault is injected meanwhile.
     pub(super) fn is_deceived(&self) -> bool {
         self.nodes.iter().any(|node| node.is_on_older_copy)
     }
 
-    /// Whoever looks after a node that refuses its disk gives it an empty one. None does that for another reason.
+    /// Gives an empty disk to a node that has rejected its own, as an operator would. A node may reject its disk only after a rollback.
     pub(super) fn replace_refused(&mut self, node: usize) -> Step {
         let found = &self.nodes[node];
         let refusing = found.shards.iter().filter(|shard| shard.host.inner().is_on_older_copy()).count();

@@ -18,28 +18,28 @@ use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
 const TOPIC: &str = "created-in-an-outage";
-/// What a run has met when the placement was checked.
+/// Coverage label for a completed placement check.
 pub(super) const CHECKED: &str = "placement checked in an outage";
-/// The node is down for at most so long.
+/// Maximum time that the node is down.
 const DOWN_FOR: u64 = 7 * SECOND;
-/// After so long without other trouble the controller knows which nodes are up.
+/// After this long without other faults, the controller knows which nodes are up.
 const NOTICED_WITHIN: u64 = 1_500 * MILLISECOND;
 
-/// At most one in a run.
+/// The state of the outage. A run has at most one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Outage {
     node: usize,
-    /// Nothing else has been wrong with any member since then.
+    /// The time since which no member has had another fault.
     calm_since: u64,
     /// When the topic was first requested.
     requested_at: Option<u64>,
-    /// No request is repeated before then.
+    /// No request is repeated before this time.
     next_request_at: u64,
     is_over: bool,
 }
 
 impl Plan {
-    /// Some runs have this fault, and last long enough for it.
+    /// Adds this fault to some runs, and makes them long enough for it.
     pub(super) fn draw_outage(&mut self, random: &mut Random) {
         if random.chance(150) {
             self.faults.push(Fault::CreateWhileDown);
@@ -48,7 +48,7 @@ impl Plan {
     }
 }
 
-/// The sum of a counter over the shards of a node.
+/// Returns the sum of a counter over the shards of a node.
 pub(super) fn counter(node: &Node, name: &str) -> u64 {
     let counters = node.shards.iter().flat_map(|shard| shard.host.inner().counters());
     counters.filter(|counter| counter.name == name).map(|counter| counter.value).sum()
@@ -73,12 +73,14 @@ impl World {
         self.after(0, SimEvent::Outage);
     }
 
-    /// No further faults begin meanwhile: under them the controller may be wrong about who is up.
+    /// Returns whether an outage is in progress. No other fault starts meanwhile, because it could mislead the controller about which nodes
+    /// are up.
     pub(super) fn is_in_outage(&self) -> bool {
         self.outage.is_some_and(|outage| !outage.is_over)
     }
 
-    /// Creates the topic, checks it and deletes it, each when its time has come. A late request may create it again, so this never ends.
+    /// Creates, checks and deletes the topic as each step becomes due. A late request may recreate it, so this repeats for the rest of the
+    /// run.
     pub(super) fn follow_outage(&mut self) -> Step {
         let Some(mut outage) = self.outage else { return Ok(()) };
         let mut catalogs =
@@ -115,14 +117,15 @@ impl World {
     }
 
     fn request_topic(&mut self) {
-        // Two replicas need two other nodes that stay and are heard without a gap.
+        // Two replicas need two other nodes that remain members and are continuously reachable.
         let is_steady = self.plan.growth.is_none() && self.plan.loss == 0 && self.plan.cuts == 0;
         let replication_factor = self.random.between(1, 1 + u64::from(is_steady)) as u16;
         let request = CreateTopicRequest { replication_factor, ..CreateTopicRequest::new(TOPIC, 5) };
         self.clients[0].core.create_topic(Duration::from_nanos(self.now), request, Duration::from_secs(2));
     }
 
-    /// Whether all other members run, hear each other, have room, and know that every member reads the newest metadata.
+    /// Returns whether all other members are running, can reach each other, have disk space, and know that every member reads the newest
+    /// metadata.
     fn is_calm_without(&self, down: usize) -> bool {
         let Some(catalog) = newest(&self.nodes) else { return false };
         let mut others = (0..self.nodes.len()).filter(|&node| node != down && catalog.is_member(id_of(node)));
@@ -137,7 +140,7 @@ impl World {
         self.severed.values().all(|&until| until <= self.now) && others.all(|node| is_calm(&self.nodes[node]))
     }
 
-    /// Whether a node is up and none of its shards stands still.
+    /// Returns whether a node is up and none of its shards is paused.
     pub(super) fn is_running(&self, node: &Node) -> bool {
         !node.is_down()
             && node.paused_until <= self.now

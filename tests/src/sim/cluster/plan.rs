@@ -1,4 +1,4 @@
-//! What a seed may do: a random few of the faults there are, and the habits of network, disks, clocks and clients.
+//! Chooses for each seed a random subset of faults, and the behaviour of the network, disks, clocks and clients.
 
 use core::time::Duration;
 
@@ -16,70 +16,70 @@ use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 /// Memory that a shard has for batches.
 pub(super) const MEMORY_BYTES: usize = 64 << 20;
 
-/// Something that goes wrong, with a node unless it says more.
+/// A fault. It affects one node unless stated otherwise.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
-    /// Its process is killed.
+    /// The node's process is killed.
     Kill,
-    /// All processes are.
+    /// All processes are killed.
     KillAll,
-    /// Its host has no power: what was not synced is gone, or torn.
+    /// The node's host loses power: unsynced data is lost or torn.
     PowerLoss,
-    /// None has.
+    /// All hosts lose power.
     PowerLossEverywhere,
-    /// It is asked to stop, and started again.
+    /// The node is stopped gracefully and restarted.
     Stop,
-    /// It comes back with an empty disk.
+    /// The node restarts with an empty disk.
     ReplaceDisk,
-    /// A bit flips in what its log holds, and its process is started again.
+    /// A bit flips in the node's log, and the node restarts.
     RotInLog,
-    /// It comes back with what its disk held some time ago.
+    /// The node restarts with an earlier state of its disk.
     OlderDisk,
-    /// Its process stands still.
+    /// The node's process pauses.
     Freeze,
-    /// One of its shards does.
+    /// One of the node's shards pauses.
     FreezeShard,
-    /// It hears no other node, and none hears it.
+    /// The node is partitioned from all other nodes in both directions.
     Isolate,
-    /// Another node does not hear it.
+    /// The node's messages do not reach one other node.
     CutOneWay,
-    /// It and another node do not hear each other.
+    /// The node and one other node cannot reach each other.
     CutBetween,
-    /// It hears no client.
+    /// Clients cannot reach the node.
     CutFromClients,
-    /// Some connection breaks.
+    /// A random connection breaks.
     BreakConnection,
-    /// Its disk takes long.
+    /// The node's disk is slow.
     SlowDisk,
-    /// Its disk does nothing for a while.
+    /// The node's disk hangs for a while.
     HangingDisk,
-    /// Its disk has no room.
+    /// The node's disk is full.
     FullDisk,
-    /// Its disk fails now and then.
+    /// The node's disk fails intermittently.
     FailingDisk,
-    /// It and another node crash, and it restarts with a log that may be too small for what it finds there.
+    /// The node and another one crash, and the node restarts with a log that may be too small for the data that it recovers.
     FullLog,
-    /// A topic is deleted while it is cut off.
+    /// A topic is deleted while the node is disconnected.
     DeleteBehindCut,
-    /// A user is deleted while it is down or cut off.
+    /// A user is deleted while the node is down or disconnected.
     DeleteUserWhileAway,
-    /// It comes back with an empty disk in a cluster with permissions, and is slow to reach the others.
+    /// The node restarts with an empty disk in a cluster with ACLs, and is slow to reach the others.
     StartEmptyAndCutOff,
-    /// It is started without `--auth` in a cluster with logins.
+    /// The node is started without `--auth` in a cluster with authentication.
     StartWithoutAuth,
-    /// Its wall clock jumps.
+    /// The node's wall clock jumps.
     JumpOfClock,
-    /// It comes back at another IP address. This and the next three are faults of `identity`.
+    /// The node restarts at another IP address. This fault and the next three belong to `identity`.
     NewAddress,
-    /// All do.
+    /// All nodes restart at other IP addresses.
     NewAddresses,
-    /// A copy of its disk is started on another host.
+    /// A copy of the node's disk is started on another host.
     SecondInstance,
-    /// The first node of a joined cluster comes back with an empty disk and its old command line.
+    /// The first node of a joined cluster restarts with an empty disk and its old command line.
     FounderLosesDisk,
-    /// It is killed, and a topic is created meanwhile. See `outage`.
+    /// The node is killed, and a topic is created while it is down. See `outage`.
     CreateWhileDown,
-    /// It comes back with an empty disk while one of its partitions moves slowly. See `replacement`.
+    /// The node restarts with an empty disk while one of its partitions is moving slowly. See `replacement`.
     ReplaceWhileMoving,
 }
 
@@ -107,7 +107,7 @@ impl Fault {
         Self::JumpOfClock,
     ];
 
-    /// What traces and counts call it.
+    /// Returns the name used in traces and counters.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Kill => "node killed",
@@ -145,55 +145,56 @@ impl Fault {
     }
 }
 
-/// The faults and habits of one run.
+/// The faults and behaviours of one run.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    /// Nodes encrypt what they tell each other.
+    /// Whether nodes use TLS with each other.
     pub(super) encrypts: bool,
-    /// What may go wrong.
+    /// The faults that may be injected.
     pub(super) faults: Vec<Fault>,
-    /// How long.
+    /// How long faults are injected.
     pub(super) active: u64,
-    /// The longest time between two faults.
+    /// Maximum time between two faults.
     pub(super) fault_gap_max: u64,
-    /// The longest time between two wishes of a client.
+    /// Maximum time between two actions of a client.
     pub(super) wish_gap_max: u64,
-    /// Partitions of the topic.
+    /// Number of partitions of the main topic.
     pub(super) partitions: u32,
-    /// The largest value of a record.
+    /// Maximum size of a record value.
     pub(super) value_bytes_max: usize,
-    /// The longest way of a parcel, and how many in a thousand have to be sent again.
+    /// Maximum network delay, and retransmissions per thousand packets.
     pub(super) delay_max: u64,
     pub(super) loss: u64,
-    /// Per thousand sends: the connection breaks in the middle.
+    /// Connections broken mid-send per thousand sends.
     pub(super) cuts: u64,
     pub(super) disk_latency_max: u64,
-    /// Shards of each node, and whether every start has others.
+    /// The shard count of each node, and whether it changes at every start.
     pub(super) shards: [u16; NODES],
     pub(super) shards_vary: bool,
-    /// In parts of a thousand by which steady clocks may be fast or slow.
+    /// Maximum drift of the monotonic clocks, in thousandths.
     pub(super) drift_max: u64,
     pub(super) log_bytes_max: u64,
-    /// Of a log file. No more than that may wait for a majority.
+    /// Size of a log file. It also bounds the data that may wait for a majority.
     pub(super) file_bytes: u64,
     pub(super) settle: SegmentFlushConfig,
     pub(super) retention_bytes: Option<u64>,
-    /// `min.insync.replicas` of the topic at first.
+    /// The initial `min.insync.replicas` of the main topic.
     pub(super) in_sync_min: u64,
-    /// Other topics come and go.
+    /// Whether other topics are created and deleted.
     pub(super) topics_pass: bool,
-    /// Nodes and copies do.
+    /// How nodes and replicas are added and removed, if they are.
     pub(super) growth: Option<Growth>,
     /// The only node that throttles hot partitions; the others just report them. Without one, all have the default settings.
     pub(super) throttling: Option<NodeId>,
     /// The node that is started without `--auth`, once that has happened.
     pub(super) without_auth: Option<NodeId>,
-    /// Clients have transactions.
+    /// The behaviour of transactional clients, if there are any.
     pub(super) transactions: Option<Habits>,
 }
 
 impl Plan {
-    /// What is about topics has a stream of its own: all else is the same for a seed as before there was any of that.
+    /// Draws the plan for a seed. Choices about topics use a separate stream, so that adding them did not change anything else for existing
+    /// seeds.
     pub(super) fn draw(random: &mut Random, topics: &mut Random) -> Self {
         let kinds = *random.pick(&[1, 2, 2, 3, 4, Fault::ALL.len()]);
         let mut faults = Fault::ALL.to_vec();
@@ -235,17 +236,17 @@ impl Plan {
         }
     }
 
-    /// Nodes that begin the cluster together.
+    /// Returns the number of nodes that found the cluster together.
     pub(super) fn founders(&self) -> usize {
         self.growth.map_or(NODES, |growth| growth.founders)
     }
 
-    /// Whether every partition has three copies or more all the time.
+    /// Returns whether every partition always has at least three replicas.
     pub(super) fn keeps_three(&self) -> bool {
         self.growth.is_none_or(|growth| growth.keeps_three)
     }
 
-    /// Retention is looked for often where there is something to be let go.
+    /// Returns the maintenance settings. Retention is checked often if there are records to delete.
     pub(super) fn upkeep(&self) -> UpkeepConfig {
         let retention_every =
             Duration::from_millis(if self.retention_bytes.is_some() { 200 } else { 30_000 });

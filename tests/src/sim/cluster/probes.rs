@@ -1,5 +1,5 @@
-//! Probes: single native requests to a chosen node, each on a connection of its own. Ordinary clients avoid a node that is stale; probes
-//! seek it out. `deleted_topics` and `access` send them and judge the responses.
+//! Probes: single native requests to a chosen node, each on its own connection. Ordinary clients avoid a stale node, whereas probes target
+//! it. `deleted_topics` and `access` send them and check the responses.
 
 use std::collections::BTreeMap;
 
@@ -18,16 +18,16 @@ use super::{SimEvent, Step, World, access, deleted_topics};
 use crate::sim::random::Random;
 use crate::sim::{MICROSECOND, SECOND};
 
-/// On wires, probes belong to the first client, and are cut off with it. The names of their connections begin here.
+/// The first connection id of probes. On wires they belong to the first client, and are disconnected together with it.
 const NAMES_FROM: u64 = 1 << 50;
-/// Longer than the acknowledgement of a revocation takes while a node is cut off.
+/// Longer than it takes to acknowledge a revocation while a node is disconnected.
 const TIMEOUT: u64 = 6 * SECOND;
 /// The password of every user.
 pub(super) const PASSWORD: &str = "pencil";
-/// Kafka's number of SCRAM-SHA-256.
+/// Kafka's code for SCRAM-SHA-256.
 pub(super) const SCRAM_SHA_256: u8 = 1;
 
-/// Whether a client's connection is that of a probe.
+/// Returns whether a client connection belongs to a probe.
 pub(super) const fn is_probe(name: ConnectionId) -> bool {
     name.0 >= NAMES_FROM
 }
@@ -39,19 +39,19 @@ pub(super) enum Purpose {
     Access(access::Stage),
 }
 
-/// Something happens to the probe of this name.
+/// An event of the probe with this id.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Happening {
     Leave(u64),
     Return(u64),
 }
 
-/// The probes that are under way, and what they have achieved.
+/// The probes in flight, and their results so far.
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     open: BTreeMap<u64, Probe>,
     made: u64,
-    /// The cluster has acknowledged the permissions that `access` checks.
+    /// Whether the cluster has acknowledged the ACLs that `access` checks.
     pub(super) has_permissions: bool,
 }
 
@@ -59,7 +59,7 @@ pub(super) struct Probes {
 struct Probe {
     node: usize,
     purpose: Purpose,
-    /// The login that precedes the request, until its challenge has come.
+    /// The authentication that precedes the request, until its challenge arrives.
     login: Option<AwaitsChallenge>,
     api: Api,
     request: Bytes,
@@ -67,7 +67,7 @@ struct Probe {
     unsent: Vec<Bytes>,
     is_sending: bool,
     received: BytesMut,
-    /// The body of the response, if the request was carried out.
+    /// The body of the response, if the request was executed.
     response: Option<Vec<u8>>,
 }
 
@@ -80,7 +80,7 @@ fn login_frame(message: String) -> Bytes {
 }
 
 impl Plan {
-    /// Some runs have faults that leave a node with stale metadata.
+    /// Adds faults that leave a node with stale metadata to some runs.
     pub(super) fn draw_stale_nodes(&mut self, seed: u64) {
         let mut random = Random::new(seed, 0x57a1_e00b);
         let faults = [
@@ -94,7 +94,7 @@ impl Plan {
 }
 
 impl Probes {
-    /// A number that no earlier call has given, for names of topics and users.
+    /// Returns a unique number for names of topics and users.
     pub(super) const fn next_number(&mut self) -> u64 {
         self.made += 1;
         self.made
@@ -102,7 +102,7 @@ impl Probes {
 }
 
 impl World {
-    /// Sends a request to a node after `delay`, as `user` or without a login.
+    /// Sends a request to a node after `delay`, as `user` or unauthenticated.
     pub(super) fn probe(
         &mut self,
         delay: u64,
@@ -166,7 +166,7 @@ impl World {
         self.probe_sent(name);
     }
 
-    /// The wire takes the next frames, if there are any.
+    /// Handles a completed send by sending the next frames, if there are any.
     pub(super) fn probe_sent(&mut self, name: ConnectionId) {
         let Some(probe) = self.probes.open.get_mut(&name.0) else { return };
         probe.is_sending = !probe.unsent.is_empty();
@@ -197,14 +197,14 @@ impl World {
         }
     }
 
-    /// The connection is over, or was never made.
+    /// Handles a probe's connection that has closed or was never established.
     pub(super) fn probe_closed(&mut self, name: ConnectionId) {
         self.probes.open.entry(name.0).and_modify(|probe| probe.wire = None);
         self.after(MICROSECOND, SimEvent::Probe(Happening::Return(name.0)));
     }
 }
 
-/// Runs clusters in which only `fault` happens, until `checked` has been met. Panics if a promise is broken first.
+/// Runs clusters with only `fault` until the situation `checked` occurs. Panics if an invariant is violated first.
 #[cfg(test)]
 pub(super) fn assert_survives(fault: Fault, checked: &str) {
     let mut met = 0;

@@ -1,5 +1,5 @@
-//! Two of three disks are lost, and people let the third go on. What it had, and all that is acknowledged from then on, has to stay: also
-//! when the two are found again and their nodes are started on them by mistake.
+//! Loses two of three disks and has the operator continue with the third. Its data, and everything acknowledged afterwards, must persist,
+//! even if the two lost disks are found and their nodes are started on them by mistake.
 
 use core::time::Duration;
 
@@ -13,32 +13,32 @@ use super::{NODES, SimEvent, Step, World, judge, stuck};
 use crate::sim::disk::Disk;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// People ask again after so long, and give up after so many times.
+/// The operator's retry interval and maximum number of attempts.
 const ASKED_EVERY: u64 = SECOND;
 const ASKED_TIMES: u64 = 60;
 
-/// Where a run stands that loses most of its disks.
+/// The state of a run that loses a majority of its disks.
 #[derive(Debug, Default)]
 pub(super) struct Recovery {
     survivor: usize,
-    /// The disks that are in no node, and whose they are.
+    /// The disks that are not in use, with their nodes.
     shelf: Vec<(usize, Disk)>,
-    /// The others run on the disks that were given up.
+    /// Whether the other nodes are running on the abandoned disks.
     are_lost_ones_back: bool,
-    /// The survivor's next start has `--accept-loss`.
+    /// Whether the survivor's next start has `--accept-loss`.
     has_flag: bool,
-    /// The client that runs `cluster recover`; none where people use the flag.
+    /// The client that runs `cluster recover`, or `None` if the operator uses the flag.
     operator: Option<usize>,
     asked: u64,
 }
 
 impl Recovery {
-    /// Whether a node runs on a disk that was given up: whatever it does there counts for nothing.
+    /// Returns whether a node runs on an abandoned disk. Whatever it does there is ignored.
     pub(super) const fn is_given_up(&self, node: usize) -> bool {
         self.are_lost_ones_back && node != self.survivor
     }
 
-    /// Whether a node that starts now is told to accept the loss.
+    /// Returns whether a node that starts now gets the flag to accept the loss, and clears the flag.
     pub(super) fn take_flag(&mut self, node: usize) -> bool {
         node == self.survivor && core::mem::take(&mut self.has_flag)
     }
@@ -50,7 +50,7 @@ impl Recovery {
 }
 
 impl World {
-    /// Any node is going to survive, and often it misses the newest records.
+    /// Chooses a random survivor, which often lacks the newest records.
     pub(super) fn choose_survivor(&mut self) {
         let survivor = self.random.below(NODES as u64) as usize;
         self.recovery.survivor = survivor;
@@ -59,14 +59,14 @@ impl World {
         }
     }
 
-    /// The others come back with empty disks.
+    /// Restarts the other nodes with empty disks.
     pub(super) fn lose_most_disks(&mut self) {
         self.tell("most disks lost", [self.recovery.survivor as u64 + 1, 0, 0]);
         self.recovery.shelf = self.recovery.others().map(|node| (node, Disk::default())).collect();
         self.swap_disks();
     }
 
-    /// Only what the survivor knows to be committed is asked for from now on.
+    /// From now on, requires only the records that the survivor knows to be committed.
     pub(super) fn write_off(&mut self) {
         let survivor = self.recovery.survivor;
         let topic = judge::partitions(&self.nodes).unwrap_or_default();
@@ -83,7 +83,7 @@ impl World {
         self.restart_reader();
     }
 
-    /// By the flag or by the command.
+    /// Accepts the loss, with either the flag or the command.
     pub(super) fn accept_loss(&mut self) {
         let survivor = self.recovery.survivor;
         if self.random.chance(500) {
@@ -97,7 +97,7 @@ impl World {
         }
     }
 
-    /// People wait until the survivor has filled the others, and then the scenario goes on with that scene.
+    /// Waits until the survivor has refilled the other nodes, then continues the scenario with `scene`.
     pub(super) fn wait_for_recovery(&mut self, scene: usize) -> Step {
         let differs = judge::difference_of_voters(&self.nodes, NODES);
         let Some(differs) = differs else {
@@ -122,7 +122,7 @@ impl World {
         Ok(())
     }
 
-    /// The others are started on the lost disks. Those are a majority of the voters that they know, so no client may reach them.
+    /// Starts the other nodes on the lost disks. They form a majority of the voters that they know, so clients must not reach them.
     pub(super) fn bring_back_lost_disks(&mut self) {
         self.tell("lost disks are back", [0; 3]);
         self.swap_disks();
@@ -132,14 +132,14 @@ impl World {
         }
     }
 
-    /// The survivor cannot be reached for a moment, in which they may know of its epoch and not have its log.
+    /// Makes the survivor briefly unreachable, while the other nodes may know its epoch but not have its log.
     pub(super) fn trouble_survivor(&mut self) {
         let fault = *self.random.pick(&[Fault::Isolate, Fault::Kill, Fault::PowerLoss, Fault::Freeze]);
         let (survivor, time) = (self.recovery.survivor, self.random.between(20, 2_000) * MILLISECOND);
         self.strike(fault, survivor, survivor, time);
     }
 
-    /// People see their mistake, and start the nodes on the disks that the cluster has gone on with.
+    /// Corrects the mistake by restarting the nodes on the disks that the cluster continued with.
     pub(super) fn put_away_lost_disks(&mut self) {
         self.swap_disks();
         self.recovery.are_lost_ones_back = false;

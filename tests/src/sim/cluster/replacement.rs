@@ -1,5 +1,5 @@
-//! The fault [`Fault::ReplaceWhileMoving`]: a partition begins a move that its throttle keeps from ending, and one of its nodes gets an
-//! empty disk. Until the records are on three disks again, some node has to report a problem. The throttle is lifted only then, so a repair
+//! The fault [`Fault::ReplaceWhileMoving`]: a partition starts a move that is throttled too hard to finish, and one of its nodes gets an
+//! empty disk. Until the records are on three disks again, some node must report a problem. The throttle is lifted only then, so a repair
 //! that waits for the move leaves the run stuck.
 
 use core::time::Duration;
@@ -19,11 +19,11 @@ use crate::sim::checker::Violation;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// What a run has met when the repair was complete under the throttle.
+/// Coverage label for a repair that completed under the throttle.
 pub(super) const REPAIRED: &str = "replica repaired during a throttled move";
-/// In bytes a second.
+/// The throttle rate, in bytes per second.
 const THROTTLE: u64 = 1;
-/// The counters by which `cluster health` says that no other disk may be replaced.
+/// The counters with which `cluster health` reports that no other disk may be replaced.
 const PROBLEMS: [&str; 5] = [
     "partitions_under_replicated",
     "partitions_catching_up",
@@ -32,7 +32,7 @@ const PROBLEMS: [&str; 5] = [
     "nodes_unreachable",
 ];
 
-/// At most one in a run.
+/// The state of the disk replacement. A run has at most one.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Replacement {
     node: usize,
@@ -40,12 +40,12 @@ pub(super) struct Replacement {
     /// The partition's high watermark when the disk was lost.
     committed: Offset,
     is_repaired: bool,
-    /// The throttle is not lifted again before then.
+    /// The request to lift the throttle is not repeated before this time.
     next_request_at: u64,
 }
 
 impl Plan {
-    /// Some runs have this fault, of those with a node to move to and replicas to spare.
+    /// Adds this fault to some of the runs that have a node to move to and spare replicas.
     pub(super) fn draw_replacement(&mut self, random: &mut Random) {
         if self.growth.is_some_and(|growth| growth.keeps_three && growth.nodes > NODES) && random.chance(500)
         {
@@ -55,7 +55,7 @@ impl Plan {
 }
 
 impl World {
-    /// The node is down for `time`. The move keeps its replica, or takes it away.
+    /// Injects the fault. The node is down for `time`, and the move either keeps or removes its replica.
     pub(super) fn replace_while_moving(&mut self, node: usize, time: u64) {
         let Some(catalog) = newest(&self.nodes).filter(|_| self.may_lose(node)) else { return };
         let fits = |id: &PartitionId| {
@@ -76,7 +76,8 @@ impl World {
         self.after(0, SimEvent::Replacement);
     }
 
-    /// Checks health until the repair is complete, and then lifts the throttle. A late request may set that again, so this never ends.
+    /// Checks health until the repair is complete, and then lifts the throttle. A late request may set it again, so this repeats for the
+    /// rest of the run.
     pub(super) fn follow_replacement(&mut self) -> Step {
         self.after(50 * MILLISECOND, SimEvent::Replacement);
         let Some((mut replacement, catalog)) = self.replacement.zip(newest(&self.nodes)) else {
@@ -110,7 +111,7 @@ impl World {
         self.wake_client(OPERATOR, 0);
     }
 
-    /// Whether the new disk has the records or, if the partition leaves that node, three others do.
+    /// Returns whether the new disk has the records or, if the partition is leaving that node, three other disks do.
     fn is_repaired(
         &self,
         catalog: &Catalog,
@@ -126,7 +127,7 @@ impl World {
 
     fn are_all_healthy(&self, catalog: &Catalog) -> bool {
         let mut members = catalog.members().iter().map(|member| &self.nodes[member.node.get() as usize - 1]);
-        // A node that has only begun to read the metadata knows of too few members.
+        // A node that has only begun to read the metadata knows too few members.
         catalog.members().len() >= NODES
             && members
                 .all(|node| self.is_running(node) && PROBLEMS.iter().all(|name| counter(node, name) == 0))
@@ -149,7 +150,7 @@ mod tests {
             (world.plan.faults, world.plan.fault_gap_max) =
                 (vec![Fault::ReplaceWhileMoving], 300 * MILLISECOND);
             (world.plan.wish_gap_max, world.plan.value_bytes_max) = (60 * MILLISECOND, 8);
-            // The operator leaves the move alone.
+            // Keep the operator from interfering with the move.
             world.plan.growth.iter_mut().for_each(|growth| growth.wish_gap_max = 3_600 * SECOND);
             let outcome = finish(world);
             assert_eq!(outcome.failure, None, "seed {seed}");

@@ -1,6 +1,8 @@
-//! A rush on one partition, through a node that does not lead it, while the usual clients write a little to all partitions.
+//! Tests a traffic spike on one partition, sent through a node that does not lead it, while the usual clients write a little to all
+//! partitions.
 //!
-//! The disks do not keep up with it. Processors take no time in the simulator, so the node in between is told what the rush would cost it.
+//! The disks cannot keep up with the spike. CPU work takes no time in the simulator, so the forwarding node is given the cost that the
+//! spike would have.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -17,12 +19,12 @@ use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
 const LEADER: usize = 0;
 const FORWARDER: usize = 1;
-/// The clients that make it, behind all others.
+/// Indexes of the clients that cause the spike. They follow all other clients.
 const BUYERS: Range<usize> = CLIENTS + 1..CLIENTS + 13;
 const VALUE_BYTES: usize = 120 << 10;
-/// What each has under way.
+/// Bytes that each of those clients has in flight.
 const BUFFER_BYTES: usize = 6 * VALUE_BYTES;
-/// What a record costs the node in between: it is busy all the time when the disks are.
+/// The forwarding node's cost per record. It saturates that node when the disks are saturated.
 const RECORD_TAKES: Duration = Duration::from_millis(3);
 /// Longer than a run takes.
 const ACTIVE: u64 = 120 * SECOND;
@@ -33,13 +35,13 @@ struct Rush {
 }
 
 impl Rush {
-    /// In a cluster in which only the node `strict` throttles for its own sake. Without one, all have the default settings.
+    /// Sets up a cluster in which only the node `strict` throttles to protect itself. Without one, all nodes have the default settings.
     fn begin(seed: u64, strict: Option<usize>) -> Self {
         let mut world = World::new(seed, None);
         let plan = &mut world.plan;
         plan.calm(&SCENARIOS[0]);
         (plan.faults, plan.active) = (vec![Fault::JumpOfClock], ACTIVE);
-        // Each shard leads some, and producers come to shards that do not own theirs.
+        // Each shard leads some partitions, and producers connect to shards that do not own theirs.
         (plan.partitions, plan.shards, plan.shards_vary) = (12, [2, 3, 1], false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
         (plan.log_bytes_max, plan.settle) = (256 << 20, SegmentFlushConfig::within(MEMORY_BYTES, 256 << 20));
@@ -80,7 +82,7 @@ impl Rush {
         }
     }
 
-    /// The buyers send all that they can for so long. Gives how many records a second that were.
+    /// Has the spike's clients send as fast as they can for `time`. Returns the rate in records per second.
     fn buy(&mut self, time: u64) -> u64 {
         let (began, mut records) = (self.world.now, 0);
         while self.world.now < began + time {
@@ -97,9 +99,9 @@ impl Rush {
         records * SECOND / time
     }
 
-    /// The buyers are slowed down after a second, and stay so. Gives what they got before.
+    /// Checks that the spike's clients are throttled after a second and stay throttled. Returns their earlier rate.
     fn push_back(&mut self) -> u64 {
-        // Their buffers fill.
+        // Let their buffers fill.
         self.buy(SECOND / 4);
         let unhindered = self.buy(SECOND / 2);
         assert!(unhindered * VALUE_BYTES as u64 > 32 << 20, "{unhindered} a second are no rush");
@@ -112,7 +114,7 @@ impl Rush {
         unhindered
     }
 
-    /// All is put right, and what was acknowledged is looked for.
+    /// Heals the cluster and checks that all acknowledged records exist.
     fn judge(mut self) {
         self.world.heal();
         while self.world.phase != Phase::Done {

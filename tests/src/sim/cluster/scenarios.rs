@@ -1,5 +1,5 @@
-//! Ways in which other replicated logs lost what they had acknowledged, played with this one. What a scene leaves open, such as who
-//! leads and how long things take, the seed decides.
+//! Replays situations in which other replicated logs lost acknowledged data. The seed determines what a scene leaves open, such as the
+//! leader and the timing.
 
 use super::plan::{Fault, Plan};
 use super::{NODES, SimEvent, World, judge};
@@ -7,25 +7,25 @@ use crate::sim::{MILLISECOND, SECOND};
 
 /// Longer than any run.
 const HOUR: u64 = 3_600 * SECOND;
-/// A scene lasts until the cluster has gone on without lost disks.
+/// Marks a scene that lasts until the cluster has recovered from its lost disks.
 const UNTIL_RECOVERED: u64 = u64::MAX;
 
-/// Things that go wrong in a given order.
+/// A fixed sequence of faults.
 #[derive(Debug)]
 pub struct Scenario {
-    /// What `--scenario` calls it.
+    /// The name for `--scenario`.
     pub name: &'static str,
     scenes: &'static [Scene],
 }
 
 #[derive(Debug)]
 struct Scene {
-    /// How long the next one waits, in milliseconds, and up to half as much again.
+    /// Delay before the next scene, in milliseconds. Up to 50% is added at random.
     lasts: u64,
     play: fn(&mut World, Cast),
 }
 
-/// Nodes in their roles, as they were when the scenario began.
+/// The nodes' roles at the start of the scenario.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cast {
     leader: usize,
@@ -33,10 +33,10 @@ pub(super) struct Cast {
     other: usize,
 }
 
-/// All of them.
+/// All scenarios.
 pub const SCENARIOS: &[Scenario] = &[
-    // NATS #7549: a bit rotted on one node of several, which went on without all that lay behind it and came to lead: half of what was
-    // acknowledged was gone. Here the only other node that has the newest records is down when the rotten one is asked who is to lead.
+    // NATS #7549: a bit flipped on one of several nodes, which dropped everything after it and became leader. Half of the acknowledged data
+    // was lost. Here the only other node with the newest records is down when the corrupt node is asked to vote.
     Scenario {
         name: "rot-on-one-node",
         scenes: &[
@@ -47,7 +47,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 1_500, play: |world, cast| world.kill(cast.other, 500) },
         ],
     },
-    // The same of the node that leads.
+    // As above, but the bit flips on the leader.
     Scenario {
         name: "rot-on-the-leader",
         scenes: &[
@@ -58,8 +58,8 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 1_500, play: |world, cast| world.kill(cast.other, 500) },
         ],
     },
-    // NATS #7545: members changed while the network was cut and nodes were killed, and a majority of the new ones lacked what one of the
-    // former ones had acknowledged. Here a node comes back with nothing, to one that has missed the newest records.
+    // NATS #7545: membership changed during a network partition and node kills, and a majority of the new members lacked data that a
+    // previous member had acknowledged. Here a node restarts empty and meets one that has missed the newest records.
     Scenario {
         name: "members-change-while-cut",
         scenes: &[
@@ -77,8 +77,8 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 1_000, play: |world, cast| world.kill(cast.leader, 300) },
         ],
     },
-    // NATS #7567: one host lost power while others stood still; those that were left agreed on a log without the newest records. What is
-    // written to that host takes long before, so that whoever acknowledges what is not durable there has much to lose.
+    // NATS #7567: one host lost power while others were paused, and the remaining ones agreed on a log without the newest records. Here
+    // that host's writes are slow beforehand, so acknowledging data that is not durable there would lose a lot.
     Scenario {
         name: "power-lost-while-others-stand-still",
         scenes: &[
@@ -100,8 +100,8 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 1_000, play: |world, cast| world.freeze(cast.other, 1_000) },
         ],
     },
-    // A node is rolled back to a snapshot while the one other that has the newest records is down. The third one has missed them, but has
-    // heard of changes behind the snapshot.
+    // A node is rolled back to a snapshot while the only other node with the newest records is down. The third node has missed them, but
+    // knows of changes after the snapshot.
     Scenario {
         name: "older-disk",
         scenes: &[
@@ -111,7 +111,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 3_000, play: |world, cast| world.kill(cast.leader, 2_500) },
         ],
     },
-    // NATS #6888: processes were killed and started again, nothing else, and streams were gone.
+    // NATS #6888: streams disappeared after processes were merely killed and restarted.
     Scenario {
         name: "killed-again-and-again",
         scenes: &[
@@ -137,8 +137,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 10, play: |world, _| world.check_beside_pair() },
         ],
     },
-    // Two copies that were given up are a majority of the voters that they know, and would only have to hear the epoch of the one that went
-    // on to outvote it.
+    // Two abandoned replicas are a majority of the voters that they know. They would only need to learn the survivor's epoch to outvote it.
     Scenario {
         name: "lost-disks-come-back",
         scenes: &[
@@ -147,7 +146,7 @@ pub const SCENARIOS: &[Scenario] = &[
             Scene { lasts: 10, play: |world, _| world.lose_most_disks() },
             Scene { lasts: 2_000, play: |world, _| world.write_off() },
             Scene { lasts: UNTIL_RECOVERED, play: |world, _| world.accept_loss() },
-            // Until no node accepts a further loss any more.
+            // Wait until no node accepts a further loss.
             Scene { lasts: 6_000, play: |_, _| {} },
             Scene { lasts: 1_000, play: |world, _| world.bring_back_lost_disks() },
             Scene { lasts: 2_500, play: |world, _| world.trouble_survivor() },
@@ -157,7 +156,7 @@ pub const SCENARIOS: &[Scenario] = &[
 ];
 
 impl Plan {
-    /// Nothing goes wrong by itself.
+    /// Disables random faults.
     pub(super) fn calm(&mut self, scenario: &Scenario) {
         // Topics may be lost with the metadata.
         self.topics_pass &= scenario.scenes.iter().all(|scene| scene.lasts != UNTIL_RECOVERED);
@@ -168,7 +167,7 @@ impl Plan {
 }
 
 impl World {
-    /// The scene of that number, and then the next one.
+    /// Plays scene `number` and schedules the next one.
     pub(super) fn play(&mut self, number: usize) {
         let Some(scenario) = self.scenario else { return };
         if number == 0 {
@@ -183,7 +182,7 @@ impl World {
         self.after(lasts, SimEvent::Scene { number: number + 1 });
     }
 
-    /// Whoever leads the first partition has the main part.
+    /// Assigns the roles. The leader of the first partition gets the main one.
     fn choose_cast(&mut self) -> Cast {
         let first = judge::partitions(&self.nodes).and_then(|partitions| partitions.first().copied());
         let mut copies = first.into_iter().flat_map(|id| judge::copies_of(&self.nodes, id));
@@ -208,7 +207,7 @@ impl World {
         self.strike(Fault::CutBetween, one, other, time * MILLISECOND);
     }
 
-    /// A bit of a node's log flips, and it is started again.
+    /// Flips a bit in a node's log and restarts the node.
     fn rot(&mut self, node: usize) {
         self.strike(Fault::RotInLog, node, node, 100 * MILLISECOND);
     }

@@ -1,4 +1,4 @@
-//! The shards of a node that has read its disk, put together as `serve` does.
+//! Assembles the shards of a node that has recovered its disk, as `serve` does.
 
 use ringmain::boot::Booted;
 use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
@@ -17,7 +17,7 @@ use super::identity::Flags;
 use super::node::{SHARD_PORT, Shard};
 use super::plan::{MEMORY_BYTES, Plan};
 
-/// One for each of the ports at which other nodes find them.
+/// Creates one shard for each peer port.
 pub(super) fn make(
     booted: Booted,
     admission: Option<Admission>,

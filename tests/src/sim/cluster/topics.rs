@@ -1,8 +1,8 @@
-//! Topics that come and go beside the one that everybody uses: an operator creates them, writes to them, and deletes some. Now and then it
-//! changes how many copies of that one have to be in sync.
+//! Short-lived topics alongside the main one. An operator creates them, writes to them and deletes some, and occasionally changes how many
+//! replicas of the main topic must be in sync.
 //!
-//! What was acknowledged is judged in the end: a topic that was created is there with all its records, and one that was deleted is gone.
-//! What became of a request without a good answer nobody knows, so its topic may be there or not. No name is used twice.
+//! Acknowledged operations are checked at the end: a created topic exists with all its records, and a deleted one is gone. If a request got
+//! no successful response, its topic may or may not exist. Names are never reused.
 
 use ringmain_client::ClientError;
 use ringmain_client::core::{Answer, Request, RequestId};
@@ -15,27 +15,27 @@ use super::clients::TOPIC;
 use super::{CLIENTS, World};
 use crate::history::Partition;
 
-/// The client that does all this, behind the others.
+/// Index of the operator's client. It follows the other clients.
 pub(super) const OPERATOR: usize = CLIENTS;
-/// In the history, the one partition of each such topic has a number from here on.
+/// The first history partition number for these topics, which have one partition each.
 const FIRST: Partition = 1_000;
-/// What their names begin with.
+/// The prefix of these topics' names.
 const PREFIX: &str = "passing-";
-/// No more of them in a run.
+/// Maximum number of such topics in a run.
 const TOPICS_MAX: usize = 20;
-/// How many in a thousand wishes of the operator are about topics, and not about records.
+/// Operator actions per thousand that change topics rather than write records.
 const CHANGES: u64 = 200;
 
 /// What is known of a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It is being created, or deleted.
+    /// A request to create or delete the topic is pending.
     Asked(RequestId),
-    /// It was created.
+    /// The topic was created.
     There(TopicId),
-    /// It was deleted.
+    /// The topic was deleted.
     Gone(TopicId),
-    /// Nobody was told.
+    /// The outcome of the request is unknown.
     Unknown,
 }
 
@@ -43,7 +43,7 @@ pub(super) fn name_of(number: usize) -> String {
     format!("{PREFIX}{number}")
 }
 
-/// Topic and index of a partition that has this number in the history.
+/// Returns the topic and index of the partition that has this number in the history.
 pub(super) fn place_of(partition: Partition) -> (String, PartitionIndex) {
     match partition.checked_sub(FIRST) {
         None => (TOPIC.to_owned(), PartitionIndex(partition)),
@@ -51,14 +51,14 @@ pub(super) fn place_of(partition: Partition) -> (String, PartitionIndex) {
     }
 }
 
-/// The other way round.
+/// Returns the history number of a topic's partition.
 pub(super) fn partition_of(topic: &str, index: PartitionIndex) -> Partition {
     let number = topic.strip_prefix(PREFIX).and_then(|number| number.parse::<Partition>().ok());
     number.map_or(index.get(), |number| FIRST + number)
 }
 
 impl World {
-    /// The operator wants something.
+    /// Performs an operator action.
     pub(super) fn administer(&mut self) {
         if !self.is_active() || !self.plan.topics_pass {
             return;
@@ -79,7 +79,7 @@ impl World {
             let value = self.random.between(1, 2).to_string();
             let set = vec![ConfigEntry { key: "min.insync.replicas".to_owned(), value }];
             let request = AlterTopicRequest { name: TOPIC.to_owned(), set, unset: Vec::new() };
-            // Records are safe with the one and the other.
+            // Records are safe with either value.
             self.ask(OPERATOR, Request::AlterTopic(request));
         } else if may_create && (there.is_empty() || self.random.chance(500)) {
             let request = CreateTopicRequest::new(name_of(self.topics.len()), 1);
@@ -94,7 +94,7 @@ impl World {
         }
     }
 
-    /// The operator was answered, or not in time.
+    /// Handles the response to an operator request, or its timeout.
     pub(super) fn administered(&mut self, request: RequestId, outcome: &Result<Answer, ClientError>) {
         let Some(number) = self.topics.iter().position(|fate| *fate == Fate::Asked(request)) else { return };
         let (fate, what) = match outcome {
@@ -113,7 +113,7 @@ impl World {
         })
     }
 
-    /// The partitions of topics that were created and not deleted, with their numbers in the history.
+    /// Returns the partitions of topics that were created and not deleted, with their numbers in the history.
     pub(super) fn partitions_there(&self) -> impl Iterator<Item = (Partition, PartitionId)> {
         let partition = |(number, id): (usize, TopicId)| {
             (FIRST + number as Partition, PartitionId::new(id, PartitionIndex(0)))
@@ -121,12 +121,12 @@ impl World {
         self.topics_there().map(partition)
     }
 
-    /// Whether what is acknowledged of a partition has to stay.
+    /// Returns whether a partition's acknowledged records must persist.
     pub(super) fn is_to_stay(&self, partition: Partition) -> bool {
         partition < FIRST || self.partitions_there().any(|(there, _)| there == partition)
     }
 
-    /// Where a node knows less of topics than the operator was told.
+    /// Describes any node whose topics lag behind what was acknowledged to the operator.
     pub(super) fn what_topics_lack(&self) -> Option<String> {
         if let Some(number) = self.topics.iter().position(|fate| matches!(fate, Fate::Asked(_))) {
             return Some(format!("the operator has no answer about topic {number}"));
@@ -168,7 +168,7 @@ mod tests {
     fn a_topic_that_was_created_and_is_not_there_is_missed() {
         let mut world = World::new(0, None);
         world.plan.faults = vec![Fault::JumpOfClock];
-        // Nobody else speaks of it.
+        // Remove the operator, so that no client touches the topic.
         world.clients.truncate(CLIENTS);
         world.topics.push(Fate::There(TopicId([7; 16])));
         let missed = world.run().unwrap_err();

@@ -1,6 +1,7 @@
-//! A leader changes the voters only when the start of its epoch, which names those of before, is on the disks of most of them.
+//! Checks that a leader changes the voters only after the start of its epoch, which names the previous voters, is durable on a majority of
+//! them.
 //!
-//! One that does not wait for that loses records only if much else goes wrong at that moment, so the rule itself is watched.
+//! A leader that does not wait loses records only if many other faults coincide, so the rule is checked directly.
 
 use std::collections::BTreeMap;
 
@@ -12,15 +13,15 @@ use super::Step;
 use super::agreement::Met;
 use crate::sim::checker::Violation;
 
-/// What was seen of all copies so far, by node.
+/// The observations of all replicas so far, by node.
 #[derive(Debug, Default)]
 pub(super) struct VoterChanges {
-    /// The newest epoch whose start a disk has ever had.
+    /// The newest epoch whose start was ever durable on the node's disk.
     durable: BTreeMap<(usize, PartitionId), LeaderEpoch>,
     standing: BTreeMap<(usize, PartitionId), Standing>,
 }
 
-/// A leader that stands again, as things were when it began to.
+/// The state of a leader at the moment it became a candidate again.
 #[derive(Debug)]
 struct Standing {
     epoch: LeaderEpoch,
@@ -29,7 +30,7 @@ struct Standing {
 }
 
 impl VoterChanges {
-    /// Looks at a copy after the turn of its shard.
+    /// Checks a replica after its shard's iteration.
     pub(super) fn watch(&mut self, node: usize, copy: &Partition, met: &mut Vec<Met>) -> Step {
         let (id, led, voted) = (copy.id(), copy.leader_epoch(), copy.vote().epoch);
         let durable = self.durable.entry((node, id)).or_default();

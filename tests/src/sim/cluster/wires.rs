@@ -1,4 +1,4 @@
-//! Connections: bytes arrive late and in order, or not at all.
+//! Simulates connections. Bytes arrive delayed and in order, or not at all.
 
 use core::time::Duration;
 use std::collections::VecDeque;
@@ -13,12 +13,12 @@ use super::joining::APPLICANTS;
 use super::{NODES_MAX, SimEvent, World};
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
-/// How long a closing connection may take to send what is left.
+/// How long a closing connection may take to send its remaining data.
 const LINGER: u64 = 2 * SECOND;
-/// Bytes lent at a time at most.
+/// Maximum number of received bytes that the owner borrows at a time.
 const LENT_BYTES_MAX: usize = 16 << 10;
 
-/// One end of a connection, or who wants one.
+/// The owner of one end of a connection or of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Who {
     Shard { node: usize, start: u64, shard: u16, connection: ConnectionId },
@@ -28,7 +28,7 @@ pub(super) enum Who {
 /// A connection attempt.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dial {
-    /// The connection of a shard has its name once it stands.
+    /// The dialling side. A shard's connection gets its id only once it is established.
     pub(super) from: Who,
     pub(super) token: DialToken,
     pub(super) node: usize,
@@ -38,9 +38,9 @@ pub(super) struct Dial {
 /// A connection.
 #[derive(Debug)]
 pub(super) struct Wire {
-    /// Who dialled, and who accepted.
+    /// The dialling end and the accepting end.
     ends: [End; 2],
-    /// What is on its way to either end; `None` is the other's end.
+    /// The data in flight to each end. `None` marks the peer's end of stream.
     flying: [VecDeque<Option<Bytes>>; 2],
 }
 
@@ -52,7 +52,7 @@ struct End {
     is_over: bool,
     receive: Option<Option<BytesMut>>,
     sending: Option<Vec<Bytes>>,
-    /// The connection breaks while it sends: nothing follows.
+    /// Whether the connection breaks during this send, so that nothing follows.
     is_torn: bool,
     unsent: Vec<Bytes>,
 }
@@ -60,9 +60,9 @@ struct End {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Open,
-    /// Ends when its send is out.
+    /// Closes once its send has completed.
     Closing,
-    /// Its owner has still to be told.
+    /// Closed, and its owner has yet to be notified.
     Over,
 }
 
@@ -81,7 +81,7 @@ const fn node_of(who: Who) -> Option<usize> {
     }
 }
 
-/// Nodes first, then clients.
+/// Returns an endpoint's index. Nodes are numbered before clients.
 const fn place_of(who: Who) -> usize {
     match who {
         Who::Shard { node, .. } => node,
@@ -89,7 +89,7 @@ const fn place_of(who: Who) -> usize {
     }
 }
 
-// Attempts.
+// Connection attempts.
 impl World {
     pub(super) fn dial(&mut self, dial: Dial, within: u64) {
         self.made += 1;
@@ -167,7 +167,7 @@ impl World {
     }
 }
 
-// What ends ask for. An end that is over is asked in vain until its owner knows.
+// Operations on an end. They have no effect on a closed end whose owner has not been notified yet.
 impl World {
     pub(super) fn receive(&mut self, (wire, end): (u64, usize), into: Option<BytesMut>) {
         let Some(found) = self.wires.get_mut(&wire) else { return };
@@ -212,21 +212,21 @@ impl World {
         }
     }
 
-    /// Gives back what was not sent, when the owner of an end is told that it is over.
+    /// Returns the unsent data when the owner of an end is notified of its close.
     pub(super) fn forget(&mut self, (wire, end): (u64, usize)) -> Vec<Bytes> {
         let Some(found) = self.wires.get_mut(&wire) else { return Vec::new() };
         core::mem::take(&mut found.ends[end].unsent)
     }
 }
 
-// Between them.
+// Transfer between the two ends.
 impl World {
     fn post(&mut self, wire: u64, to: usize, parcel: Option<Bytes>) {
         if let Some(found) = self.wires.get_mut(&wire) {
             found.flying[to].push_back(parcel);
             let mut delay = self.random.between(20 * MICROSECOND, self.plan.delay_max);
             if self.is_active() && self.random.chance(self.plan.loss) {
-                // It is sent again, once or a few times.
+                // Simulate one or a few retransmissions.
                 delay += 200 * MILLISECOND * (1 << self.random.below(3));
             }
             self.after(delay, SimEvent::Arrive { wire, to });
@@ -246,7 +246,7 @@ impl World {
         if let Who::Shard { node, start, .. } = here
             && (self.nodes[node].start != start || self.nodes[node].is_down())
         {
-            // Its host is back and knows nothing of it.
+            // The host has rebooted and does not know the connection.
             return self.cut(wire);
         }
         let Some(found) = self.wires.get_mut(&wire) else { return };
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// All that an end was sending is there.
+    /// Completes an end's send once all of its data has arrived.
     fn sent(&mut self, wire: u64, end: usize) {
         let Some(found) = self.wires.get_mut(&wire) else { return };
         let sender = &mut found.ends[end];
@@ -292,7 +292,7 @@ impl World {
         }
     }
 
-    /// An end that was closed in order is over, and the other reads to its end.
+    /// Finishes an end that was closed gracefully. The peer reads to the end of the stream.
     fn finish(&mut self, wire: u64, end: usize) {
         let Some(found) = self.wires.get_mut(&wire) else { return };
         found.ends[end].phase = Phase::Over;
@@ -332,12 +332,12 @@ impl World {
         }
     }
 
-    /// Whether what was received still matters to the owner of an end.
+    /// Returns whether an end is open, so that received data still matters to its owner.
     pub(super) fn is_open(&self, (wire, end): (u64, usize)) -> bool {
         self.wires.get(&wire).is_some_and(|found| found.ends[end].phase == Phase::Open)
     }
 
-    /// Both ends are over at once, and what was under way is lost.
+    /// Breaks both ends at once. Data in flight is lost.
     pub(super) fn cut(&mut self, wire: u64) {
         let Some(found) = self.wires.get_mut(&wire) else { return };
         found.flying.iter_mut().for_each(VecDeque::clear);
@@ -362,7 +362,7 @@ impl World {
         }
     }
 
-    /// The process of a node is gone: its host says so at once, unless that is off too.
+    /// Breaks the connections of a node whose process has exited. Its host resets them immediately, unless it is powered off.
     pub(super) fn cut_all(&mut self, node: usize) {
         let is_its = |wire: &Wire| wire.ends.iter().any(|end| node_of(end.who) == Some(node));
         let wires: Vec<u64> =
@@ -371,7 +371,7 @@ impl World {
     }
 }
 
-/// The node and port that an address leads to.
+/// Returns the node and port that an address refers to.
 pub(super) fn find(address: &str) -> Option<(usize, u16)> {
     let (host, port) = address.rsplit_once(':')?;
     let number: usize =
@@ -379,7 +379,7 @@ pub(super) fn find(address: &str) -> Option<(usize, u16)> {
     Some((number.checked_sub(1)?, port.parse().ok()?))
 }
 
-/// A length of time in the simulator's unit.
+/// Converts a duration to the simulator's time unit.
 pub(super) fn nanoseconds(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! What one file holds: as the next read sees it, and as it is on stable storage.
+//! The contents of one file, both as the next read sees them and as they are on stable storage.
 
 use std::ops::Range;
 
@@ -9,27 +9,27 @@ use super::image::Image;
 use super::rot::Corruption;
 use crate::sim::random::Random;
 
-/// The contents of a file. What is durable is never longer than what is cached.
+/// The contents of a file. The durable contents are never longer than the cached ones.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
-    /// The name it was made under.
+    /// The name under which the file was created.
     name: String,
     cached: Image,
     durable: Image,
-    /// By sector: whether the durable contents are older than the cached ones and the disk still knows it.
+    /// For each sector, whether the disk knows that its durable contents are older than the cached ones.
     dirty: Vec<bool>,
-    /// What was durable when the file was emptied, until anything of it is made durable again: a crash may bring it
-    /// back. Nothing is durable beside it.
+    /// The durable contents from before the file was emptied, which a crash may bring back. They are dropped once any part of the file
+    /// becomes durable again; until then nothing else is durable.
     emptied: Option<Image>,
-    /// How often it was emptied.
+    /// Number of times that the file was emptied.
     emptied_count: u64,
     rot: Corruption,
 }
 
-/// What a sync that is started makes durable.
+/// The data that a started sync will make durable.
 #[derive(Debug)]
 pub(in crate::sim) struct Unsynced {
-    /// Sectors, in runs.
+    /// The dirty sectors, as contiguous ranges.
     dirty: Vec<Range<usize>>,
     bytes: usize,
     emptied_count: u64,
@@ -40,7 +40,7 @@ impl Contents {
         Self { name: name.to_owned(), ..Self::default() }
     }
 
-    /// It has another name from now on.
+    /// Renames the file.
     pub(super) fn rename(&mut self, name: &str) {
         name.clone_into(&mut self.name);
     }
@@ -57,7 +57,7 @@ impl Contents {
         &self.durable
     }
 
-    /// Puts bytes into the cache.
+    /// Writes bytes to the cache.
     pub(super) fn put(&mut self, position: usize, bytes: &Bytes) {
         let end = position + bytes.len();
         if self.cached.len() < end {
@@ -71,13 +71,13 @@ impl Contents {
         self.dirty[position / SECTOR_BYTES..end.div_ceil(SECTOR_BYTES)].fill(true);
     }
 
-    /// Puts bytes on stable storage.
+    /// Writes bytes to stable storage.
     pub(super) fn put_durably(&mut self, position: usize, bytes: &Bytes) {
         self.put(position, bytes);
         self.harden(sectors(position, bytes.len()));
     }
 
-    /// Puts `keep` in a thousand of the bytes' sectors on stable storage, and says how many.
+    /// Writes `keep` per thousand of the bytes' sectors to stable storage, and returns how many it wrote.
     pub(super) fn put_some(
         &mut self,
         position: usize,
@@ -96,7 +96,7 @@ impl Contents {
         kept
     }
 
-    /// Nothing is in it any more.
+    /// Empties the file.
     pub(super) fn empty(&mut self) {
         let durable = core::mem::take(&mut self.durable);
         self.rot.empty(self.emptied.is_none());
@@ -106,7 +106,7 @@ impl Contents {
         self.dirty.clear();
     }
 
-    /// Cuts it, durably.
+    /// Truncates the file durably.
     pub(super) fn truncate(&mut self, bytes: usize) {
         self.emptied = None;
         self.cached.resize(self.cached.len().min(bytes));
@@ -115,7 +115,7 @@ impl Contents {
         self.dirty.truncate(bytes.div_ceil(SECTOR_BYTES));
     }
 
-    /// What a sync started now makes durable.
+    /// Returns the data that a sync started now would make durable.
     pub(super) fn unsynced(&self) -> Unsynced {
         Unsynced {
             dirty: self.dirty_within(0..self.dirty.len()),
@@ -124,7 +124,7 @@ impl Contents {
         }
     }
 
-    /// A sync completes.
+    /// Completes a sync.
     pub(super) fn finish_sync(&mut self, unsynced: &Unsynced) {
         if self.emptied_count != unsynced.emptied_count {
             return;
@@ -139,14 +139,14 @@ impl Contents {
         }
     }
 
-    /// A sync fails: some sectors are taken for clean although they are not durable, and no later sync writes them.
+    /// Fails a sync. Some sectors are marked clean although they are not durable, and no later sync writes them.
     pub(super) fn fail_sync(&mut self, random: &mut Random) {
         for dirty in &mut self.dirty {
             *dirty &= random.chance(500);
         }
     }
 
-    /// Power is about to go, and nobody has made sure that the file was emptied: it may hold what it held.
+    /// Decides, just before a power loss, whether a file that was emptied without a sync regains its previous contents.
     pub(super) fn decide_emptied(&mut self, random: &mut Random) {
         if let Some(former) = self.emptied.take()
             && random.chance(500)
@@ -156,13 +156,13 @@ impl Contents {
         }
     }
 
-    /// Whether a crash takes anything from it.
+    /// Returns whether a crash could lose any of the file's data.
     pub(super) fn has_unsynced(&self) -> bool {
         self.dirty.contains(&true) || self.durable != self.cached
     }
 
-    /// Power is gone: of the dirty sectors some have reached the disk, and so may have the length. A sector that was
-    /// never durable and is lost shows zeroes, or what `stale` has there.
+    /// Handles a power loss: some dirty sectors have reached the disk, and the length may have too. A lost sector that was never durable
+    /// reads as zeroes, or as the data in `stale`.
     pub(super) fn handle_power_loss(&mut self, stale: Option<&Image>, random: &mut Random) {
         let before = self.durable.len();
         let keep = *random.pick(&[0, 0, 300, 700, 1000]);
@@ -190,7 +190,7 @@ impl Contents {
         self.dirty.resize(self.cached.len().div_ceil(SECTOR_BYTES), false);
     }
 
-    /// Flips bits of a byte, wherever it is kept.
+    /// Flips bits of a byte, in the cache and on stable storage.
     pub(super) fn flip(&mut self, place: usize, bits: u8) {
         let is_durable = place < self.durable.len();
         self.rot.flip(place, bits, is_durable);
@@ -200,19 +200,19 @@ impl Contents {
         }
     }
 
-    /// The bytes that read otherwise than they were written.
+    /// Returns the positions of the corrupt bytes.
     pub(super) fn rotten(&self) -> impl Iterator<Item = usize> {
         self.rot.places()
     }
 
-    /// All of it as it was written.
+    /// Returns the whole file as it was written.
     pub(super) fn written(&self) -> Vec<u8> {
         let mut bytes = self.cached.get(0, self.cached.len());
         self.rot.undo(0, &mut bytes);
         bytes
     }
 
-    /// The dirty ones of these sectors, in runs.
+    /// Returns the dirty sectors among `sectors`, as contiguous ranges.
     fn dirty_within(&self, sectors: Range<usize>) -> Vec<Range<usize>> {
         let mut runs: Vec<Range<usize>> = Vec::new();
         let end = sectors.end.min(self.dirty.len());
@@ -225,7 +225,7 @@ impl Contents {
         runs
     }
 
-    /// Makes sectors durable as they are in the cache, and with them that the file was emptied before.
+    /// Makes the cached contents of `sectors` durable, and with them any earlier emptying of the file.
     fn harden(&mut self, sectors: Range<usize>) {
         self.emptied = None;
         let bytes = sectors.start * SECTOR_BYTES..self.cached.len().min(sectors.end * SECTOR_BYTES);

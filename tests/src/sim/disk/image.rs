@@ -1,4 +1,4 @@
-//! The bytes of a file, in blocks that are shared: what is written is not copied, and what is durable is not kept twice.
+//! Stores a file's bytes in shared blocks, so that written data is not copied and durable data is not stored twice.
 
 use std::ops::Range;
 
@@ -8,10 +8,10 @@ use super::BLOCK_BYTES;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
 
-/// Bytes from the beginning of a file on. A block that others hold is replaced and not changed.
+/// The bytes of a file from its beginning. Shared blocks are copy-on-write.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
-    /// What one lacks at its end is zeroes.
+    /// A short block is implicitly padded with zeroes.
     blocks: Vec<Bytes>,
     length: usize,
 }
@@ -25,7 +25,7 @@ impl Image {
         self.length == 0
     }
 
-    /// Cuts it, or puts zeroes behind it.
+    /// Truncates the image or extends it with zeroes.
     pub(super) fn resize(&mut self, length: usize) {
         self.blocks.resize(length.div_ceil(BLOCK), Bytes::new());
         if let Some(last) = self.blocks.last_mut() {
@@ -34,14 +34,14 @@ impl Image {
         self.length = length;
     }
 
-    /// As much of that range as there is.
+    /// Returns the part of the given range that exists.
     pub(super) fn get(&self, position: usize, length: usize) -> Vec<u8> {
         let mut bytes = vec![0; length.min(self.length.saturating_sub(position))];
         self.read(position, &mut bytes);
         bytes
     }
 
-    /// Reads as far as it goes, and says how far that is.
+    /// Reads up to the end of the image, and returns the number of bytes read.
     pub(super) fn read(&self, position: usize, buffer: &mut [u8]) -> usize {
         let length = buffer.len().min(self.length.saturating_sub(position));
         let mut done = 0;
@@ -58,7 +58,7 @@ impl Image {
         length
     }
 
-    /// That range of it, which begins with a block.
+    /// Returns a range of the image. `position` must be block-aligned.
     pub(super) fn part(&self, position: usize, length: usize) -> Self {
         let length = length.min(self.length.saturating_sub(position));
         let blocks = self.blocks.iter().skip(position / BLOCK).take(length.div_ceil(BLOCK));
@@ -67,7 +67,7 @@ impl Image {
         part
     }
 
-    /// Puts bytes there, and zeroes before them if it ends before.
+    /// Writes bytes at `position`, filling any gap before it with zeroes.
     pub(super) fn put(&mut self, position: usize, bytes: &Bytes) {
         let end = position + bytes.len();
         if self.length < end {
@@ -81,7 +81,7 @@ impl Image {
         }
     }
 
-    /// Makes these bytes the same as those of `other`, which has them all.
+    /// Copies a byte range from `other`, which must contain all of it.
     pub(super) fn copy_from(&mut self, other: &Self, bytes: Range<usize>) {
         if self.length < bytes.end {
             self.resize(bytes.end);
@@ -100,7 +100,7 @@ impl Image {
         }
     }
 
-    /// Puts bytes there that lie within a block, and within its length.
+    /// Writes bytes that lie within one block and within the image's length.
     fn put_in_block(&mut self, position: usize, bytes: Bytes) {
         let from = position % BLOCK;
         let block = &mut self.blocks[position / BLOCK];
@@ -108,7 +108,7 @@ impl Image {
             *block = bytes;
             return;
         }
-        // Copied only if somebody else has it: many sectors of one may come after each other.
+        // The block is copied only if it is shared, since many of its sectors may be written in a row.
         let mut changed = BytesMut::from(core::mem::take(block));
         changed.resize(changed.len().max(from + bytes.len()), 0);
         changed[from..from + bytes.len()].copy_from_slice(&bytes);
@@ -123,7 +123,7 @@ impl PartialEq for Image {
     }
 }
 
-/// Whether two blocks read the same. Most of those that do are one.
+/// Returns whether two blocks have the same contents. Most equal blocks are the same allocation.
 fn is_same(one: &Bytes, other: &Bytes) -> bool {
     let (shorter, longer) = if one.len() < other.len() { (one, other) } else { (other, one) };
     let (same, rest) = longer.split_at(shorter.len());
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
     use crate::sim::random::Random;
 
-    /// A place within the first four blocks, often at the edge of one.
+    /// Returns a position within the first four blocks, often at a block boundary.
     fn place(random: &mut Random) -> usize {
         random.below(33) as usize * 512
     }

@@ -1,8 +1,8 @@
-//! A disk with a cache: what was written, what of it is durable, and what a crash leaves.
+//! A simulated disk with a cache. It tracks what was written, what is durable, and what survives a crash.
 //!
-//! Contents are kept twice: as the next read sees them, and as they are on stable storage. Where a sector differs it is
-//! dirty. Names are kept twice in the same way. A file that was emptied may be full again after a crash, until it is
-//! synced or written durably.
+//! Contents are kept twice: as the next read sees them, and as they are on stable storage. A sector that differs between the two is dirty.
+//! Directory entries are kept twice in the same way. An emptied file may regain its contents after a crash, until it is synced or written
+//! durably.
 
 mod contents;
 mod image;
@@ -39,7 +39,7 @@ const ENOTDIR: i32 = 20;
 const EISDIR: i32 = 21;
 pub(super) const ENOTEMPTY: i32 = 39;
 
-/// A file on the disk, whatever its name.
+/// Identifies a file independently of its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Inode(usize);
 
@@ -62,18 +62,18 @@ pub(super) struct Read {
     inode: Inode,
     position: u64,
     length: usize,
-    /// What was there then.
+    /// The contents when the read started.
     before: Image,
 }
 
-/// What a loss of power did.
+/// The effects of a power loss.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Loss {
-    /// Durable writes under way of which some sectors were kept and some not.
+    /// Number of in-flight durable writes of which only some sectors were kept.
     pub(super) torn: u64,
-    /// Durable writes under way.
+    /// Number of durable writes in flight.
     pub(super) in_flight: u64,
-    /// Files that show what others held.
+    /// Number of files that expose stale data from other files.
     pub(super) stale: u64,
 }
 
@@ -84,34 +84,34 @@ pub(super) struct Disk {
     names: Names,
     writes: BTreeMap<WriteId, Write>,
     writes_started: u64,
-    /// Whether there is no room.
+    /// Whether the disk is full.
     pub(super) full: bool,
-    /// Per thousand reads that fail.
+    /// Failures per thousand reads.
     pub(super) read_errors: u64,
 }
 
 impl Disk {
-    /// Names in a directory; none if it does not exist.
+    /// Returns the names in a directory, or none if it does not exist.
     pub(super) fn list(&self, directory: &str) -> Vec<String> {
         self.names.list(directory)
     }
 
-    /// The file of that name.
+    /// Returns the file at `path`.
     pub(super) fn find(&self, path: &str) -> Option<Inode> {
         self.names.find(path)
     }
 
-    /// Bytes of a file.
+    /// Returns the size of a file.
     pub(super) fn file_bytes(&self, inode: Inode) -> u64 {
         self.files[inode.0].cached().len() as u64
     }
 
-    /// Durable writes under way.
+    /// Returns the number of durable writes in flight.
     pub(super) fn durable_writes_in_flight(&self) -> usize {
         self.writes.values().filter(|write| write.sync == WriteSync::Durable).count()
     }
 
-    /// Opens a file, or makes it.
+    /// Opens or creates a file.
     pub(super) fn open(&mut self, path: &str, mode: OpenMode) -> Result<Inode, FileError> {
         match (self.find(path), mode) {
             (Some(_), OpenMode::Create) => Err(FileError::Failed(EEXIST)),
@@ -125,7 +125,7 @@ impl Disk {
         }
     }
 
-    /// Makes a file; its name is durable once its directory is synced.
+    /// Creates a file. Its name is durable once its directory is synced.
     pub(super) fn create(&mut self, path: &str) -> Result<Inode, FileError> {
         if self.full {
             return Err(FileError::Full);
@@ -136,13 +136,13 @@ impl Disk {
         Ok(inode)
     }
 
-    /// Gives a file a second name, unless that is taken; durably once its directory is synced.
+    /// Adds a hard link, unless the name exists. It is durable once its directory is synced.
     pub(super) fn link(&mut self, path: &str, second: &str) -> Result<(), FileError> {
         let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
         unless(EEXIST, self.names.add_file(second, inode))
     }
 
-    /// The same for a name that nothing has.
+    /// Adds a hard link whose name must not exist yet.
     pub(super) fn link_anew(&mut self, path: &str, second: &str) -> Result<(), FileError> {
         let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
         if self.full {
@@ -151,18 +151,18 @@ impl Disk {
         self.names.add_file(second, inode)
     }
 
-    /// All paths that lead to a file.
+    /// Returns all paths of a file.
     pub(super) fn paths_of(&self, inode: Inode) -> Vec<String> {
         self.names.paths_of(inode)
     }
 
-    /// How many names a file has, and how many bytes.
+    /// Returns a file's link count and size.
     pub(super) fn status(&self, path: &str) -> Result<FileOutcome, FileError> {
         let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
         Ok(FileOutcome::Status { links: self.paths_of(inode).len() as u32, bytes: self.file_bytes(inode) })
     }
 
-    /// Gives a file room; durably once it is synced.
+    /// Allocates space for a file. The allocation is durable once the file is synced.
     pub(super) fn allocate(&mut self, inode: Inode, bytes: u64) -> Result<(), FileError> {
         if self.full {
             return Err(FileError::Full);
@@ -172,12 +172,12 @@ impl Disk {
         Ok(())
     }
 
-    /// Takes the name of a file away, if there is one; durably once its directory is synced.
+    /// Unlinks a file, if it exists. This is durable once its directory is synced.
     pub(super) fn remove(&mut self, path: &str) -> Result<(), FileError> {
         unless(ENOENT, self.names.remove(path))
     }
 
-    /// Gives a file another name, which nothing has; durably once its directory is synced.
+    /// Renames a file to an unused name. This is durable once its directory is synced.
     pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<(), FileError> {
         self.names.rename(from, to)?;
         let inode = self.find(to).ok_or(FileError::Failed(ENOENT))?;
@@ -185,7 +185,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Makes a directory, if there is none; its name is durable once the directory that it is in is synced.
+    /// Creates a directory, unless it exists. Its name is durable once its parent is synced.
     pub(super) fn create_directory(&mut self, path: &str) -> Result<(), FileError> {
         if self.full && !self.names.has_directory(path) {
             return Err(FileError::Full);
@@ -193,37 +193,37 @@ impl Disk {
         unless(EEXIST, self.names.create_directory(path))
     }
 
-    /// Takes an empty directory away, if there is one; durably once the directory that it was in is synced.
+    /// Removes an empty directory, if it exists. This is durable once its parent is synced.
     pub(super) fn remove_directory(&mut self, path: &str) -> Result<(), FileError> {
         unless(ENOENT, self.names.remove_directory(path))
     }
 
-    /// What a sync of a directory started now makes durable.
+    /// Returns the entries that a directory sync started now would make durable.
     pub(super) fn unsynced_names(&self, path: &str) -> Result<UnsyncedNames, FileError> {
         self.names.unsynced(path)
     }
 
-    /// A sync of a directory completes.
+    /// Completes a directory sync.
     pub(super) fn finish_sync_directory(&mut self, unsynced: &UnsyncedNames) {
         self.names.finish_sync(unsynced);
     }
 
-    /// What was made and removed in a directory is durable on return.
+    /// Syncs a directory. Its created and removed entries are durable on return.
     pub(super) fn sync_directory(&mut self, path: &str) -> Result<(), FileError> {
         let unsynced = self.unsynced_names(path)?;
         self.finish_sync_directory(&unsynced);
         Ok(())
     }
 
-    /// Reads as far as the file goes.
+    /// Reads up to the end of the file.
     pub(super) fn read(&self, inode: Inode, position: u64, buffer: &mut [u8]) -> usize {
         self.files[inode.0].cached().read(position as usize, buffer)
     }
 
-    /// Takes a read up.
+    /// Starts a read.
     ///
     /// # Errors
-    /// What is wrong with it: it is not of whole blocks.
+    /// Returns an error if the read is not block-aligned.
     pub(super) fn start_read(&self, inode: Inode, position: u64, length: usize) -> Result<Read, String> {
         if !position.is_multiple_of(BLOCK_BYTES)
             || !(length as u64).is_multiple_of(BLOCK_BYTES)
@@ -235,13 +235,12 @@ impl Disk {
         Ok(Read { inode, position, length, before })
     }
 
-    /// The name that the file was made under of which a read was taken up, and those that it has.
+    /// Returns the original name and the current names of the file that a read was started on.
     pub(super) fn names_of_read(&self, read: &Read) -> BTreeSet<String> {
         self.paths_of(read.inode).into_iter().chain([self.files[read.inode.0].name().to_owned()]).collect()
     }
 
-    /// A read completes. What was written since it was started, or is being written, it may have seen or not, sector by
-    /// sector.
+    /// Completes a read. For each sector, it may or may not see writes that overlapped with it in time.
     pub(super) fn finish_read(&self, read: &Read, random: &mut Random) -> Vec<u8> {
         let from = read.position as usize;
         let now = self.files[read.inode.0].cached().part(from, read.length);
@@ -263,10 +262,10 @@ impl Disk {
         bytes
     }
 
-    /// Takes a write up.
+    /// Starts a write.
     ///
     /// # Errors
-    /// What is wrong with it: it shares a block with another one, or is not of whole blocks.
+    /// Returns an error if the write shares a block with another one or is not block-aligned.
     pub(super) fn start_write(
         &mut self,
         inode: Inode,
@@ -296,10 +295,10 @@ impl Disk {
         Ok(id)
     }
 
-    /// A write completes.
+    /// Completes a write.
     ///
     /// # Errors
-    /// The outer error is a bug of the broker's: the buffer has changed meanwhile.
+    /// The outer error indicates a broker bug: the buffer changed while the write was in flight.
     pub(super) fn finish_write(&mut self, id: WriteId) -> Result<Result<(), FileError>, String> {
         let Some(write) = self.writes.remove(&id) else { return Err("a write completes twice".to_owned()) };
         if crc32c::crc32c(&write.bytes) != write.checksum {
@@ -317,24 +316,24 @@ impl Disk {
         Ok(Ok(()))
     }
 
-    /// A write fails: a part of it is there, in the cache or beyond.
+    /// Fails a write. Part of it may have reached the cache or stable storage.
     pub(super) fn fail_write(&mut self, id: WriteId, random: &mut Random) {
         if let Some(write) = self.writes.remove(&id) {
             self.files[write.inode.0].put_some(write.position as usize, &write.bytes, 500, random);
         }
     }
 
-    /// What a sync started now makes durable.
+    /// Returns the data that a sync started now would make durable.
     pub(super) fn unsynced(&self, inode: Inode) -> Unsynced {
         self.files[inode.0].unsynced()
     }
 
-    /// A sync completes.
+    /// Completes a sync.
     pub(super) fn finish_sync(&mut self, inode: Inode, unsynced: &Unsynced) {
         self.files[inode.0].finish_sync(unsynced);
     }
 
-    /// A sync fails: some sectors are taken for clean although they are not durable, and no later sync writes them.
+    /// Fails a sync. Some sectors are marked clean although they are not durable, and no later sync writes them.
     pub(super) fn fail_sync(&mut self, inode: Inode, random: &mut Random) {
         self.files[inode.0].fail_sync(random);
     }
@@ -344,7 +343,7 @@ impl Disk {
         self.files[inode.0].put(position as usize, &Bytes::copy_from_slice(bytes));
     }
 
-    /// Writes, durable on return. `keep` in a thousand of its sectors: less than all is a write cut short.
+    /// Writes durably before returning. Keeps `keep` per thousand of the sectors; less than all simulates a torn write.
     pub(super) fn write_now(
         &mut self,
         inode: Inode,
@@ -361,12 +360,12 @@ impl Disk {
         }
     }
 
-    /// Cuts a file, durably.
+    /// Truncates a file durably.
     pub(super) fn truncate(&mut self, inode: Inode, bytes: u64) {
         self.files[inode.0].truncate(bytes as usize);
     }
 
-    /// The process is gone: what it had begun to write completes in the cache.
+    /// Handles a process kill: started writes complete in the cache.
     pub(super) fn handle_kill(&mut self) -> Loss {
         let mut loss = Loss::default();
         for write in core::mem::take(&mut self.writes).into_values() {
@@ -376,15 +375,14 @@ impl Disk {
         loss
     }
 
-    /// What the cache holds could not be written back: some of its sectors are taken for clean although they are not
-    /// durable, and no later sync writes them.
+    /// Fails the cache's write-back. Some sectors are marked clean although they are not durable, and no later sync writes them.
     pub(super) fn fail_write_back(&mut self, random: &mut Random) {
         for file in &mut self.files {
             file.fail_sync(random);
         }
     }
 
-    /// Power is gone: of all that was not durable a random part of the sectors, lengths and names is left.
+    /// Handles a power loss: a random subset of the non-durable sectors, lengths and names survives.
     pub(super) fn handle_power_loss(&mut self, random: &mut Random) -> Loss {
         let mut loss = Loss::default();
         for file in &mut self.files {
@@ -406,8 +404,8 @@ impl Disk {
         loss
     }
 
-    /// What is left of a file. Where a sector was lost that was never durable, the disk may show what another file once
-    /// held there; says whether it does.
+    /// Applies a power loss to one file. A lost sector that was never durable may expose stale data from another file. Returns whether one
+    /// does.
     fn settle_file(&mut self, place: usize, random: &mut Random) -> bool {
         if !self.files[place].has_unsynced() {
             return false;
@@ -421,7 +419,7 @@ impl Disk {
         stale.is_some()
     }
 
-    /// Flips one bit of a log file where something was written. Says in which file, and where.
+    /// Flips one bit in a written part of a log file. Returns the file and the position.
     pub(super) fn flip_in_log(&mut self, random: &mut Random) -> Option<(String, u64)> {
         let logs = self.list("logs");
         if logs.is_empty() {
@@ -430,7 +428,7 @@ impl Disk {
         for _ in 0..16 {
             let path = format!("logs/{}", random.pick(&logs));
             let inode = self.names.find(&path)?;
-            // What rots in segments is judged by itself.
+            // Skip linked segments: corruption in segments is checked separately.
             if self.paths_of(inode).len() == 1
                 && let Some(place) = self.flip(inode, random)
             {
@@ -440,7 +438,7 @@ impl Disk {
         None
     }
 
-    /// Flips one bit of a file if something was written there, and says where.
+    /// Flips one bit in a written part of a file, if it has one, and returns the position.
     pub(super) fn flip(&mut self, inode: Inode, random: &mut Random) -> Option<u64> {
         let file = &mut self.files[inode.0];
         if file.cached().is_empty() {
@@ -455,24 +453,24 @@ impl Disk {
         Some(place as u64)
     }
 
-    /// Flips one bit of these bytes of a file.
+    /// Flips one bit within a byte range of a file.
     pub(super) fn flip_within(&mut self, inode: Inode, bytes: &Range<u64>, random: &mut Random) {
         let place = bytes.start + random.below(bytes.end - bytes.start);
         self.files[inode.0].flip(place as usize, 1 << random.below(8));
     }
 
-    /// The bytes of a file that read otherwise than they were written.
+    /// Returns the positions of a file's corrupt bytes.
     pub(super) fn rotten(&self, inode: Inode) -> impl Iterator<Item = u64> {
         self.files[inode.0].rotten().map(|place| place as u64)
     }
 
-    /// All of a file as it was written, whatever has rotted since.
+    /// Returns a whole file as it was written, ignoring later corruption.
     pub(super) fn written(&self, inode: Inode) -> Vec<u8> {
         self.files[inode.0].written()
     }
 }
 
-/// Done as well if it was done before: `already` is the error that says so.
+/// Treats the error `already`, which means that the operation was done before, as success.
 fn unless(already: i32, result: Result<(), FileError>) -> Result<(), FileError> {
     match result {
         Err(FileError::Failed(errno)) if errno == already => Ok(()),
@@ -480,8 +478,8 @@ fn unless(already: i32, result: Result<(), FileError>) -> Result<(), FileError> 
     }
 }
 
-/// Whether a file may show what an older one held: a log what one of an older generation held, a segment what any other
-/// did.
+/// Returns whether a file may expose stale data from the file `older`: a log from a log of an older generation, a segment from any other
+/// segment.
 fn may_show(file: &str, older: &str) -> bool {
     let generation = |name: &str| Some(parse_log_file_name(name)?.0);
     let is_segment = |name: &str| name.starts_with("partitions/");
@@ -491,7 +489,7 @@ fn may_show(file: &str, older: &str) -> bool {
     }
 }
 
-/// Puts some sectors of `other` where they are in `bytes`, as far as that goes.
+/// Copies random sectors of `other` to the same positions in `bytes`, as far as both extend.
 fn overlay_some(bytes: &mut [u8], other: &[u8], random: &mut Random) {
     for (sector, other) in bytes.chunks_mut(SECTOR_BYTES).zip(other.chunks(SECTOR_BYTES)) {
         let length = sector.len().min(other.len());

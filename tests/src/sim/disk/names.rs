@@ -1,4 +1,4 @@
-//! A tree of directories: names as the next look sees them, and as they are on stable storage.
+//! The simulated directory tree, both as the next lookup sees it and as it is on stable storage.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,10 +7,10 @@ use ringmain_shard::event::FileError;
 use super::{EEXIST, EISDIR, ENOENT, ENOTDIR, Inode};
 use crate::sim::random::Random;
 
-/// All names.
+/// All directory entries.
 #[derive(Clone, Debug)]
 pub(super) struct Names {
-    /// Every directory that ever was; the first is the root. One that is made again under the name of another is another.
+    /// Every directory that has ever existed, starting with the root. A directory that is recreated under the same name is a new one.
     directories: Vec<Directory>,
 }
 
@@ -20,18 +20,18 @@ struct Directory {
     durable: BTreeMap<String, Node>,
 }
 
-/// What a sync of a directory that is started makes durable.
+/// The entries that a started directory sync will make durable.
 #[derive(Debug)]
 pub(in crate::sim) struct UnsyncedNames {
     place: usize,
     names: BTreeMap<String, Node>,
 }
 
-/// What a name leads to.
+/// The target of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Node {
     File(Inode),
-    /// By its place.
+    /// A directory, identified by its index.
     Directory(usize),
 }
 
@@ -42,13 +42,13 @@ impl Default for Names {
 }
 
 impl Names {
-    /// Names in a directory; none if it does not exist.
+    /// Returns the names in a directory, or none if it does not exist.
     pub(super) fn list(&self, path: &str) -> Vec<String> {
         let directory = self.directory(path).map(|place| &self.directories[place]);
         directory.into_iter().flat_map(|directory| directory.cached.keys().cloned()).collect()
     }
 
-    /// The file of that name.
+    /// Returns the file at `path`.
     pub(super) fn find(&self, path: &str) -> Option<Inode> {
         match self.node(path)? {
             Node::File(inode) => Some(inode),
@@ -56,7 +56,7 @@ impl Names {
         }
     }
 
-    /// All paths that lead to a file.
+    /// Returns all paths of a file.
     pub(super) fn paths_of(&self, inode: Inode) -> Vec<String> {
         let (mut paths, mut left) = (Vec::new(), vec![(String::new(), 0)]);
         while let Some((path, place)) = left.pop() {
@@ -71,24 +71,24 @@ impl Names {
         paths
     }
 
-    /// Whether there is a directory of that name.
+    /// Returns whether a directory exists at `path`.
     pub(super) fn has_directory(&self, path: &str) -> bool {
         self.directory(path).is_some()
     }
 
-    /// Names a file that was made.
+    /// Adds an entry for a created file.
     pub(super) fn add_file(&mut self, path: &str, inode: Inode) -> Result<(), FileError> {
         self.add(path, Node::File(inode))
     }
 
-    /// Makes a directory.
+    /// Creates a directory.
     pub(super) fn create_directory(&mut self, path: &str) -> Result<(), FileError> {
         self.add(path, Node::Directory(self.directories.len()))?;
         self.directories.push(Directory::default());
         Ok(())
     }
 
-    /// Takes the name of a file away.
+    /// Removes a file's entry.
     pub(super) fn remove(&mut self, path: &str) -> Result<(), FileError> {
         match self.node(path) {
             None => Err(FileError::Failed(ENOENT)),
@@ -97,14 +97,14 @@ impl Names {
         }
     }
 
-    /// Gives a file another name, which nothing has.
+    /// Renames a file to an unused name.
     pub(super) fn rename(&mut self, from: &str, to: &str) -> Result<(), FileError> {
         let inode = self.find(from).ok_or(FileError::Failed(ENOENT))?;
         self.add_file(to, inode)?;
         self.take(from)
     }
 
-    /// Takes the name of an empty directory away.
+    /// Removes an empty directory's entry.
     pub(super) fn remove_directory(&mut self, path: &str) -> Result<(), FileError> {
         match self.node(path) {
             None => Err(FileError::Failed(ENOENT)),
@@ -116,13 +116,13 @@ impl Names {
         }
     }
 
-    /// What a sync of a directory started now makes durable.
+    /// Returns the entries that a directory sync started now would make durable.
     pub(super) fn unsynced(&self, path: &str) -> Result<UnsyncedNames, FileError> {
         let place = self.directory(path).ok_or(FileError::Failed(ENOENT))?;
         Ok(UnsyncedNames { place, names: self.directories[place].cached.clone() })
     }
 
-    /// A sync of a directory completes; names that were changed meanwhile it may have missed.
+    /// Completes a directory sync. It may miss entries that changed after it started.
     pub(super) fn finish_sync(&mut self, unsynced: &UnsyncedNames) {
         let Directory { cached, durable } = &mut self.directories[unsynced.place];
         let stays = |name: &str| unsynced.names.get(name) == cached.get(name);
@@ -131,8 +131,7 @@ impl Names {
         durable.extend(stayed.map(|(name, node)| (name.clone(), *node)));
     }
 
-    /// Power is gone: each name that was not durable is as before or as after, and one that leads to a directory takes
-    /// all that is in it along.
+    /// Handles a power loss: each non-durable entry ends up in its old or its new state. Losing a directory's entry loses all its contents.
     pub(super) fn handle_power_loss(&mut self, random: &mut Random) {
         self.settle(0, random);
     }
@@ -176,7 +175,7 @@ impl Names {
         self.directories[self.directory(parent)?].cached.get(name).copied()
     }
 
-    /// The directory of that path; the root's is empty.
+    /// Returns the directory at `path`. The root's path is empty.
     fn directory(&self, path: &str) -> Option<usize> {
         path.split('/').filter(|part| !part.is_empty()).try_fold(0, |place, part| {
             match self.directories[place].cached.get(part)? {
@@ -187,7 +186,7 @@ impl Names {
     }
 }
 
-/// A path's directory, and the name in it.
+/// Splits a path into its directory and its last component.
 fn split(path: &str) -> (&str, &str) {
     path.rsplit_once('/').unwrap_or(("", path))
 }

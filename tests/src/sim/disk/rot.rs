@@ -1,25 +1,25 @@
-//! Which bits of a file are not what was written there: in the cache, and on stable storage.
+//! Tracks the bits of a file that differ from what was written, in the cache and on stable storage.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// Bytes that tell whether a place is written again or anew.
+/// Number of neighbouring bytes compared to tell a rewrite of the same data from new data.
 const NEIGHBOURS: usize = 8;
 
-/// Flipped bits by the place of their byte.
+/// Flipped bits by byte position.
 type Bits = BTreeMap<usize, u8>;
 
-/// The flipped bits of one file. Follows its bytes wherever they go, so that what was written is known whatever rots.
+/// The flipped bits of one file. They follow the file's bytes through every operation, so the original data is always known.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Corruption {
     cached: Bits,
     durable: Bits,
-    /// Of what was durable when the file was emptied.
+    /// The flips in the data that was durable when the file was emptied.
     emptied: Bits,
 }
 
 impl Corruption {
-    /// Bits of a byte flip in the cache, and on stable storage if it is there.
+    /// Flips bits of a byte in the cache, and also on stable storage if the byte is durable.
     pub(super) fn flip(&mut self, place: usize, bits: u8, is_durable: bool) {
         let durable = is_durable.then_some(&mut self.durable);
         for kept in [&mut self.cached].into_iter().chain(durable) {
@@ -30,8 +30,8 @@ impl Corruption {
         }
     }
 
-    /// Bytes are put into the cache where `before` was: what rotted stays so only where the same is written again, with what
-    /// stands before it. A single byte may be the same by chance.
+    /// Handles a cache write that replaces `before`. A corrupt byte stays corrupt only if it is rewritten unchanged together with the bytes
+    /// before it, since a single byte may match by chance.
     pub(super) fn handle_put(&mut self, position: usize, before: &[u8], bytes: &[u8]) {
         let is_same = |place: usize| before[place - position] == bytes[place - position];
         let written = position..position + bytes.len();
@@ -45,7 +45,7 @@ impl Corruption {
         }
     }
 
-    /// What the cache holds of some bytes is durable.
+    /// Makes the cached state of a byte range durable.
     pub(super) fn harden(&mut self, places: Range<usize>) {
         if !self.cached.is_empty() || !self.durable.is_empty() {
             self.durable.retain(|place, _| !places.contains(place));
@@ -53,7 +53,7 @@ impl Corruption {
         }
     }
 
-    /// The file was emptied: `is_first` since anything of it was made durable.
+    /// Handles the emptying of the file. `is_first` means the first time since any of it was made durable.
     pub(super) fn empty(&mut self, is_first: bool) {
         let durable = core::mem::take(&mut self.durable);
         if is_first {
@@ -62,29 +62,29 @@ impl Corruption {
         self.cached.clear();
     }
 
-    /// The file is again what it was before it was emptied.
+    /// Restores the state from before the file was emptied.
     pub(super) fn restore_emptied(&mut self) {
         self.durable = core::mem::take(&mut self.emptied);
     }
 
-    /// Only so many bytes are left.
+    /// Truncates the file to `bytes` bytes.
     pub(super) fn truncate(&mut self, bytes: usize) {
         self.cached.split_off(&bytes);
         self.durable.split_off(&bytes);
     }
 
-    /// Power is gone: so many bytes are left, as they were durable.
+    /// Handles a power loss that leaves the first `bytes` durable bytes.
     pub(super) fn handle_power_loss(&mut self, bytes: usize) {
         self.durable.split_off(&bytes);
         self.cached.clone_from(&self.durable);
     }
 
-    /// The bytes that read otherwise than they were written.
+    /// Returns the positions of the corrupt bytes.
     pub(super) fn places(&self) -> impl Iterator<Item = usize> {
         self.cached.keys().copied()
     }
 
-    /// Makes bytes from `position` on those that were written.
+    /// Reverts the flips in `bytes`, which start at `position`.
     pub(super) fn undo(&self, position: usize, bytes: &mut [u8]) {
         for (&place, &bits) in self.cached.range(position..position + bytes.len()) {
             bytes[place - position] ^= bits;

@@ -1,4 +1,4 @@
-//! What survives which sync.
+//! Tests which data survives a crash after each kind of sync.
 
 use std::collections::BTreeSet;
 
@@ -8,10 +8,10 @@ use ringmain_shard::effect::WriteSync::{Deferred, Durable};
 use super::*;
 
 const BLOCK: usize = BLOCK_BYTES as usize;
-/// Enough for every outcome that a test waits for.
+/// Enough seeds for every expected outcome to occur.
 const SEEDS: u64 = 400;
 
-/// `blocks` blocks of `fill` at an aligned address.
+/// Returns `blocks` blocks of `fill` at an aligned address.
 fn aligned(blocks: usize, fill: u8) -> Bytes {
     let mut bytes = BytesMut::with_capacity((blocks + 1) * BLOCK);
     let start = bytes.as_ptr().addr();
@@ -38,7 +38,7 @@ fn contents(disk: &Disk, path: &str) -> Option<Vec<u8>> {
     Some(buffer)
 }
 
-/// A file of one durable block of ones, under a durable name.
+/// Creates a file with one durable block of ones and a durable name.
 fn durable_file(disk: &mut Disk, path: &str) -> Inode {
     let inode = disk.create(path).unwrap();
     write(disk, inode, 0, 1, 1, Durable);
@@ -46,7 +46,7 @@ fn durable_file(disk: &mut Disk, path: &str) -> Inode {
     inode
 }
 
-/// What `look` sees after losses of power under many seeds, each after the same preparation.
+/// Returns the results of `look` after a power loss, for many seeds with the same preparation.
 fn outcomes<P, T: Ord>(prepare: impl Fn(&mut Disk) -> P, look: impl Fn(&Disk) -> T) -> BTreeSet<T> {
     let after = |seed| {
         let mut disk = Disk::default();
@@ -61,7 +61,7 @@ fn outcomes<P, T: Ord>(prepare: impl Fn(&mut Disk) -> P, look: impl Fn(&Disk) ->
     (0..SEEDS).map(after).collect()
 }
 
-/// The different bytes in a file, and how many blocks it has.
+/// Returns the distinct byte values in the test file, and its number of blocks.
 fn fills(disk: &Disk) -> Option<(BTreeSet<u8>, usize)> {
     let bytes = contents(disk, "file")?;
     Some((bytes.iter().copied().collect(), bytes.len().div_ceil(BLOCK)))
@@ -393,7 +393,7 @@ fn a_lost_sector_of_a_segment_may_show_what_another_held() {
     assert_eq!(shown, BTreeSet::from([0, 4, 9]), "nothing, what was written, and what another held");
 }
 
-/// Flips a bit of a file of ones, writes the ones again, and loses power. Says whether the file is mended.
+/// Flips a bit in a file of ones, rewrites the ones, and loses power. Returns whether the file is repaired.
 fn is_mended_by_writing_it_again(seed: u64) -> bool {
     const BYTES: usize = 2 * BLOCK;
     let mut random = Random::new(seed, 0);

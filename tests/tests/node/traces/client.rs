@@ -1,4 +1,4 @@
-//! The spans of the Rust client: with OpenTelemetry's SDK, with `tracing` over that, and with `tracing` alone.
+//! Tests the Rust client's spans with the OpenTelemetry SDK, with `tracing` on top of it, and with `tracing` alone.
 
 use opentelemetry::Context;
 use opentelemetry::trace::{
@@ -162,7 +162,7 @@ fn without_a_tracer_a_subscriber_sees_send_and_fetch_and_records_stay_as_they_ar
     let directory = directory();
     let node = start_node(directory.path(), 1);
     create(&client_of(&node), "orders", 1, 1);
-    // Any subscriber will do; this one tells of parents and fields.
+    // Any subscriber will do; this one records parents and fields.
     let (tracer, ended) = tracer();
     let _subscriber =
         tracing_subscriber::registry().with(tracing_opentelemetry::layer().with_tracer(tracer)).set_default();

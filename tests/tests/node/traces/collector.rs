@@ -1,4 +1,4 @@
-//! A collector that answers as it is told, and keeps what it is sent.
+//! A mock collector that sends the responses that the test chooses, and keeps what it receives.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 
-/// Nothing takes longer unless it is broken.
+/// Only a failure makes any operation here take longer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Collector {
@@ -17,9 +17,9 @@ pub(super) struct Collector {
     requests: Receiver<Request>,
 }
 
-/// A request; its connection is silent until it is answered.
+/// A received request. Its connection stays silent until the test responds.
 pub(super) struct Request {
-    /// In small letters.
+    /// The request line and headers, in lowercase.
     pub(super) head: String,
     pub(super) spans: Vec<Value>,
     answer: Sender<String>,
@@ -56,7 +56,7 @@ impl Collector {
         self.requests.recv_timeout(TIMEOUT).expect("a request")
     }
 
-    /// Takes requests until there are so many spans.
+    /// Accepts requests until `count` spans have arrived.
     pub(super) fn take(&self, count: usize) -> Vec<Value> {
         let mut spans = Vec::new();
         while spans.len() < count {
@@ -84,7 +84,7 @@ fn serve(stream: impl Read + Write, requests: &Sender<Request>) -> io::Result<()
         let spans = body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone();
         let (answer, answered) = channel();
         drop(requests.send(Request { head, spans, answer }));
-        // One that is dropped ends its connection.
+        // Dropping a request closes its connection.
         let Ok(answer) = answered.recv() else { return Ok(()) };
         stream.get_mut().write_all(answer.as_bytes())?;
         stream.get_mut().flush()?;

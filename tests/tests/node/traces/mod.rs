@@ -1,4 +1,4 @@
-//! The spans of brokers, as a collector gets them.
+//! Tests the brokers' spans as a collector receives them.
 
 mod client;
 mod collector;
@@ -22,7 +22,7 @@ fn settings(collector: &Collector) -> TraceSettings {
     TraceSettings::new(&format!("http://{}", collector.address), None).unwrap()
 }
 
-/// A node with the topic `orders`, of which each shard has a partition.
+/// Starts a node with the topic `orders`, which has one partition per shard.
 fn start(directory: &Path, settings: TraceSettings) -> (Beside, Client) {
     let setup = Setup::new(ServeOptions::small(directory.join("data"), 2)).with_traces(settings);
     let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().unwrap();
@@ -35,7 +35,7 @@ fn parent(trace: u128, flags: u8) -> String {
     String::from_utf8(TraceParent { trace, span: 7, flags }.to_bytes().to_vec()).unwrap()
 }
 
-/// Stores a record that is not sampled, and a sampled one of that trace.
+/// Stores one unsampled record and one sampled record of `trace`.
 fn produce(client: &Client, topic: &str, partition: u32, trace: u128, codec: Codec) {
     let producer = client.producer(ProducerConfig { codec, ..ProducerConfig::default() });
     for parent in [parent(999, 0), parent(trace, 1)] {
@@ -51,7 +51,7 @@ fn attribute<'a>(span: &'a Value, key: &str) -> &'a Value {
     found.map_or(&Value::Null, |one| one["value"].as_object().unwrap().values().next().unwrap())
 }
 
-/// Trace, name, offset and events of each span, sorted.
+/// Returns the trace, name, offset and events of each span, sorted.
 fn told(spans: &[Value]) -> Vec<String> {
     let tell = |span: &Value| {
         let text = |value: &Value| value.as_str().unwrap_or("none").to_owned();
@@ -66,7 +66,7 @@ fn told(spans: &[Value]) -> Vec<String> {
     told
 }
 
-/// Spans that were exported, and that were dropped.
+/// Returns the numbers of exported and dropped spans.
 fn counted(node: &Beside) -> [u64; 2] {
     let metrics = Http::at(node.http().unwrap()).get("/metrics");
     ["ringmain_trace_spans_exported_total{", "ringmain_trace_spans_dropped_total{"].map(|name| {
@@ -95,7 +95,7 @@ fn sampled_records_get_spans_whichever_way_they_come() {
     assert_eq!(told(&spans), expected);
     assert!(!json!(spans).to_string().contains("secret"));
     wait(|| counted(&node), |counted| *counted == [4, 0]);
-    // What is left at a stop is sent.
+    // Remaining spans are exported on shutdown.
     produce(&client, "orders", 0, 4, Codec::Gzip);
     drop(client);
     let stopping = std::thread::spawn(|| node.stop());

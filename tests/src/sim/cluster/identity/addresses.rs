@@ -10,9 +10,9 @@ use crate::sim::cluster::{NODES, NODES_MAX, World};
 /// Counted when all nodes of a cluster that has grown by joining have new addresses.
 pub(super) const CHANGED: &str = "all addresses of a joined cluster change";
 
-/// Stands for a former address that refuses connections.
+/// Represents a previous address that refuses connections.
 const REFUSING_PORT: u16 = 0;
-/// Stands for one that drops all packets.
+/// Represents a previous address that drops all packets.
 const SILENT_PORT: u16 = 1;
 
 /// Host `n` has the address `10.0.subnet.n`.
@@ -35,12 +35,12 @@ impl World {
         }
     }
 
-    /// A port at the current address of a host.
+    /// Returns the socket address of a port at a host's current IP address.
     pub(in crate::sim::cluster) fn address_of(&self, node: usize, port: u16) -> SocketAddr {
         SocketAddr::from(([10, 0, self.identity.addresses.subnets[node], node as u8 + 1], port))
     }
 
-    /// The host and port that a node reaches when it dials `address`.
+    /// Returns the host and port that a node reaches when it dials `address`.
     pub(in crate::sim::cluster) fn route(&self, address: &str) -> Option<(usize, u16)> {
         let (node, port) = find(address)?;
         if address.parse().is_ok_and(|address: SocketAddr| address != self.address_of(node, port)) {
@@ -50,7 +50,7 @@ impl World {
         Some((node, port))
     }
 
-    /// Whether a dial gets no response at all.
+    /// Returns whether a dial gets no response at all.
     pub(in crate::sim::cluster) fn drops_dial(&self, node: usize, port: u16, is_from_client: bool) -> bool {
         port == SILENT_PORT || is_from_client && self.is_founder_alone(node)
     }

@@ -1,8 +1,8 @@
-//! Copies of the disks of running nodes are started on spare hosts. No node of the cluster may ever take one of them for its original.
+//! Starts copies of running nodes' disks on spare hosts. No node of the cluster may ever mistake a copy for its original.
 //!
-//! In a restore drill, two copies get `--peers` that name only each other, and anything may go wrong with the cluster meanwhile. A stray copy
-//! has the command line of its original. A node that cannot be reached looks as if it had moved, so other faults pause until that copy has
-//! been refused. Afterwards it must stay out even while its original is down.
+//! In a restore drill, two copies get `--peers` that name only each other, and any fault may hit the cluster meanwhile. A stray copy has
+//! the command line of its original. An unreachable node looks as if it had moved, so other faults pause until that copy has been refused.
+//! Afterwards it must stay out even while its original is down.
 
 use super::{Flags, name_of, peer};
 use crate::sim::SECOND;
@@ -17,10 +17,10 @@ pub(super) const REFUSED: &str = "second instance refused";
 /// Counted when a drill begins.
 pub(super) const DRILL: &str = "restore drill";
 
-/// After a cut or a pause, nodes have found each other again within this time.
+/// After a network partition or a pause, nodes reconnect within this time.
 const RECONNECTED_WITHIN: u64 = 2 * SECOND;
 
-/// The copies that run.
+/// The running copies.
 #[derive(Debug)]
 pub(super) struct Copies {
     /// The first spare host has a copy of this node, and in a drill the second one has a copy of the next node.
@@ -56,18 +56,18 @@ impl World {
         }
     }
 
-    /// Whether other faults have to wait, because a stray copy has not been refused yet.
+    /// Returns whether other faults have to wait because a stray copy has not been refused yet.
     pub(in crate::sim::cluster) fn awaits_refusal(&self) -> bool {
         self.identity.copies.as_ref().is_some_and(|copies| !copies.is_drill && !copies.is_refused)
     }
 
-    /// The node whose disk a host has, or a copy of it.
+    /// Returns the node whose disk, or a copy of it, is on a host.
     pub(in crate::sim::cluster) fn original_of(&self, host: usize) -> usize {
         let copies = self.identity.copies.as_ref().filter(|_| host >= NODES);
         copies.map_or(host, |copies| (copies.first + host - NODES) % NODES)
     }
 
-    /// The command line of a copy in a drill. The third node is named at a port where nothing listens.
+    /// Returns the command line of a copy in a drill. The third node is listed at a port where nothing listens.
     pub(super) fn drill_flags(&self, host: usize) -> Option<Flags> {
         let copies = self.identity.copies.as_ref().filter(|copies| copies.is_drill && host >= NODES)?;
         let mut absent = peer((copies.first + 2) % NODES, NODES);
@@ -77,7 +77,7 @@ impl World {
         Some(Flags { peers, host: Some(name_of(host)), ..Flags::default() })
     }
 
-    /// Checks a shard after its turn.
+    /// Checks a shard after its iteration.
     pub(in crate::sim::cluster) fn watch_copies(&mut self, host: usize, shard: usize) -> Step {
         if self.identity.copies.is_none() {
             return Ok(());
@@ -108,7 +108,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether all nodes run and reach each other, and no earlier fault can still change that.
+    /// Returns whether all nodes are running and can reach each other, and no earlier fault can still change that.
     fn is_undisturbed(&self) -> bool {
         let is_over = |until: u64| until + RECONNECTED_WITHIN < self.now;
         let is_well = |node: &Node| {

@@ -1,7 +1,7 @@
-//! The first node of a joined cluster loses its disk, and a supervisor starts it with its old command line again and again. Once the cluster
-//! has claimed it, no start may serve alone. After some refused starts the operator lets it join.
+//! The first node of a joined cluster loses its disk, and a supervisor keeps restarting it with its old command line. Once the cluster has
+//! claimed it, it must never serve alone. After some refused starts the operator has it join.
 //!
-//! Before the claim nothing tells it from a new single node, so clients are kept away from it.
+//! Before the claim it is indistinguishable from a new single node, so clients are kept away from it.
 
 use ringmain_server::boot::{Booted, Claim};
 
@@ -19,10 +19,10 @@ pub(super) const REFUSED: &str = "claimed node refuses to start";
 const FOUNDER: usize = 0;
 /// The supervisor's pause before a restart.
 const RESTART_AFTER: u64 = 200 * MILLISECOND;
-/// The operator steps in after so many refused starts.
+/// The operator steps in after this many refused starts.
 const REFUSALS: u32 = 3;
 
-/// The founder runs on a new disk.
+/// The state while the founder runs on a new disk.
 #[derive(Debug, Default)]
 pub(super) struct LostDisk {
     is_claimed: bool,
@@ -30,7 +30,7 @@ pub(super) struct LostDisk {
 }
 
 impl World {
-    /// The founder comes back on an empty disk after `time`.
+    /// Restarts the founder on an empty disk after `time`.
     pub(in crate::sim::cluster) fn lose_founders_disk(&mut self, time: u64) {
         if self.plan.founders() > 1
             || self.has_lost
@@ -44,7 +44,7 @@ impl World {
         self.wipe_founder(time);
     }
 
-    /// The operator removes the new directory, and starts the node with `--join`.
+    /// Removes the new directory and starts the node with `--join`, as an operator would.
     pub(super) fn rejoin_founder(&mut self) {
         if self.identity.founder.take().is_some() {
             self.wipe_founder(0);
@@ -64,7 +64,8 @@ impl World {
         node == FOUNDER && self.identity.founder.is_some()
     }
 
-    /// Decides as `serve` does whether a node that has read its disk may start. None if it is refused, else whether a claim stops it.
+    /// Decides, as `serve` does, whether a node that has read its disk may start. Returns `None` if it is refused, and otherwise whether a
+    /// claim stops it.
     pub(in crate::sim::cluster) fn check_claim(
         &mut self,
         node: usize,
@@ -91,13 +92,13 @@ impl World {
         Ok(None)
     }
 
-    /// A shard has stopped because the member at `address` has claimed its node.
+    /// Handles a shard that stopped because the member at `address` claimed its node.
     pub(in crate::sim::cluster) fn stop_claimed(&mut self, node: usize, address: &str) -> Step {
         let Some(lost) = self.identity.founder.as_mut().filter(|_| node == FOUNDER) else {
             return Err(stuck(format!("node {} stops for a claim, and has lost no disk", node + 1)));
         };
         let mut directory = SimDirectory::new(&mut self.nodes[node].disk, &mut self.random, None, 0);
-        // A full disk cannot store it.
+        // A full disk cannot store the claim.
         lost.is_claimed |= Claim::record(&mut directory, address).is_ok();
         let ending = *self.random.pick(&[Ending::Process, Ending::Power]);
         self.end(node, ending, RESTART_AFTER);

@@ -1,5 +1,4 @@
-//! Runs in which it is in doubt which process is which node, beside the usual faults. The cluster has three nodes, and in most runs it has
-//! grown from one by joining.
+//! Runs that add faults of node identity to the usual ones. The cluster has three nodes, and in most runs it has grown from one by joining.
 //!
 //! `addresses` gives nodes new IP addresses, `copies` starts second instances on copies of their disks, and in `founder` the first node
 //! loses its disk.
@@ -18,14 +17,14 @@ use super::{ClusterOutcome, NODES, NODES_MAX, SimEvent, World, finish, judge};
 use crate::sim::SECOND;
 use crate::sim::random::Random;
 
-/// What runs have to meet.
+/// The situations that runs must cover.
 pub const WANTED: [&str; 4] = [addresses::CHANGED, copies::REFUSED, copies::DRILL, founder::REFUSED];
 
 /// The state of these faults in one run.
 #[derive(Debug, Default)]
 pub(super) struct IdentityFaults {
     is_enabled: bool,
-    /// Nodes have `--advertise` with their names.
+    /// Whether nodes are started with `--advertise` and their names.
     advertises: bool,
     addresses: addresses::Addresses,
     copies: Option<copies::Copies>,
@@ -39,13 +38,13 @@ pub(super) struct Flags {
     pub(super) peers: Vec<PeerAddress>,
     /// `--join`.
     pub(super) seeds: Vec<(String, u16)>,
-    /// Its host in `--rpc` or `--peers`; none if it listens on all addresses.
+    /// The node's host in `--rpc` or `--peers`, or `None` if it listens on all addresses.
     pub(super) host: Option<String>,
     /// `--advertise`.
     pub(super) name: Option<String>,
     /// `--accept-loss`.
     pub(super) accepts_loss: bool,
-    /// Its disk is unused, so a cluster that claims it stops it.
+    /// Whether the node's disk is unused, so that the node stops if a cluster claims it.
     pub(super) stops_if_claimed: bool,
 }
 
@@ -65,14 +64,14 @@ pub fn run(seed: u64) -> ClusterOutcome {
     let kinds = [*random.pick(&faults), *random.pick(&faults)];
     plan.faults.extend(kinds.into_iter().cycle().take(plan.faults.len().max(2)));
     world.nodes = (0..NODES_MAX).map(|_| Node::draw(&mut random, plan)).collect();
-    // The hosts for copies.
+    // The spare hosts for disk copies.
     world.nodes[NODES..].iter_mut().for_each(|spare| spare.is_given_up = true);
     world.identity =
         IdentityFaults { is_enabled: true, advertises: random.chance(500), ..IdentityFaults::default() };
     finish(world)
 }
 
-/// The DNS name of a host.
+/// Returns the DNS name of a host.
 fn name_of(node: usize) -> String {
     format!("node-{}", node + 1)
 }
@@ -82,7 +81,7 @@ fn peer(node: usize, host: usize) -> PeerAddress {
 }
 
 impl World {
-    /// Lets the other nodes join early, in place of the operator of a growing cluster. False in other runs.
+    /// Has the other nodes join early, replacing the operator of a growing cluster. Returns false in runs without identity faults.
     pub(super) fn begin_identity_faults(&mut self) -> bool {
         if self.identity.is_enabled {
             for node in self.plan.founders()..NODES {
@@ -100,12 +99,12 @@ impl World {
         self.rejoin_founder();
     }
 
-    /// How many nodes the cluster can have; further hosts only run copies.
+    /// Returns how many nodes the cluster can have. Additional hosts only run disk copies.
     pub(super) fn cluster_size(&self) -> usize {
         if self.identity.is_enabled { NODES } else { self.nodes.len() }
     }
 
-    /// The command line of the node on a host.
+    /// Returns the command line of the node on a host.
     pub(super) fn flags(&self, host: usize) -> Flags {
         if let Some(flags) = self.drill_flags(host) {
             return flags;
@@ -123,7 +122,7 @@ impl World {
         }
     }
 
-    /// Whether all three nodes run and vote on every partition.
+    /// Returns whether all three nodes are running and vote on every partition.
     fn is_fully_replicated(&self) -> bool {
         judge::difference_of_voters(&self.nodes[..NODES], NODES).is_none()
     }

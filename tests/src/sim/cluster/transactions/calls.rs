@@ -1,5 +1,4 @@
-//! How a question gets to a node. Each has a connection for itself; one that is given up stays on its way, and may arrive behind
-//! later ones.
+//! Delivers requests to nodes, each on its own connection. A request that has timed out stays in flight and may arrive after later ones.
 
 use std::collections::BTreeMap;
 
@@ -18,54 +17,54 @@ use super::ledger::Tag;
 use super::{Happening, group_name, id_name, kafka, native};
 use crate::sim::{MICROSECOND, MILLISECOND, SECOND};
 
-/// Where Kafka's clients find a node.
+/// A node's port for Kafka clients.
 pub(in super::super) const KAFKA_PORT: u16 = 9092;
-/// On wires these connections are the first client's, and are cut off with it. Their names begin here.
+/// The first connection id of these calls. On wires they belong to the first client, and are disconnected together with it.
 const NAMES_FROM: u64 = 1 << 40;
-/// Longer than a coordinator lets a wish wait.
+/// Longer than a coordinator keeps a request waiting.
 const PATIENCE_MAX: u64 = 4 * SECOND;
 
-/// Whether a client's connection is one of these.
+/// Returns whether a client connection belongs to one of these calls.
 pub(in super::super) const fn is_call(name: ConnectionId) -> bool {
     name.0 >= NAMES_FROM
 }
 
-/// What a client speaks.
+/// The protocol that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Dialect {
     Native,
-    /// Kafka's protocol, where every transaction has an epoch of its own.
+    /// Kafka's newer protocol, in which every transaction has its own epoch.
     Kafka,
-    /// The one before: the producer enrols partitions, and its transactions share an epoch.
+    /// Kafka's older protocol, in which the producer adds partitions explicitly and its transactions share an epoch.
     OlderKafka,
 }
 
-/// Who holds a transactional id.
+/// The holder of a transactional id.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Holder {
     pub(super) id: usize,
     pub(super) incarnation: Incarnation,
 }
 
-/// A question, in any dialect that has it.
+/// A request, independent of the protocol.
 #[derive(Clone, Debug)]
 pub(super) enum Ask {
     CreateTopic,
     Init {
         id: usize,
         timeout_ms: u32,
-        /// Who it has been so far, if it says that.
+        /// The producer's previous incarnation, if it sends that.
         held: Option<Incarnation>,
     },
     /// An operator looks up the open transaction.
     Describe {
         id: usize,
     },
-    /// An operator aborts it.
+    /// An operator aborts the open transaction.
     Abort {
         id: usize,
         target: AbortTarget,
-        /// How many transactions of all ids had begun when it was looked up.
+        /// Number of transactions of all ids that had begun at the time of the lookup.
         begun: usize,
     },
     Enrol {
@@ -81,7 +80,7 @@ pub(super) enum Ask {
         first: Tag,
         batch: Bytes,
     },
-    /// The number of the transaction is committed as the group's offset in two partitions.
+    /// Commits the transaction's number as the group's offset in two partitions.
     Offsets {
         by: Holder,
         transaction: u32,
@@ -96,61 +95,61 @@ pub(super) enum Ask {
         offset: Offset,
         bytes_max: u32,
     },
-    /// For the stable offsets of the group of an id.
+    /// Fetches the stable offsets of an id's group.
     Committed {
         id: usize,
     },
-    /// For the transactions that have not ended everywhere.
+    /// Lists the transactions that have not ended on all partitions.
     Open,
 }
 
-/// What comes of it.
+/// The result of a request.
 #[derive(Debug)]
 pub(super) enum Reply {
-    /// Nothing: it may still be carried out.
+    /// No response arrived. The request may still be executed.
     Lost,
-    /// It may be asked again.
+    /// The request may be retried.
     Again,
     Fenced,
-    /// For a reason that no client here gives.
+    /// Rejected for a reason that no client here should cause.
     Refused(#[expect(dead_code, reason = "a run that fails prints it")] String),
     Done,
     Holder(Incarnation),
     Ongoing(AbortTarget),
     Stored(Offset),
-    /// Batches, and which transactions the reader has to drop itself: by producer and first offset.
+    /// Batches, and the aborted transactions that the reader must filter out, as producer and first offset.
     Batches(Vec<u8>, Vec<(ProducerId, Offset)>),
     Offsets(Vec<Offset>),
 }
 
-/// Who waits for it.
+/// The party that waits for a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Caller {
     Nobody,
-    /// Unless it has gone on to another round.
+    /// A producer, unless it has moved on to another round.
     Producer {
         index: usize,
         round: u64,
     },
     Reader,
     Operator,
-    /// Who asks once for offsets that were committed just now.
+    /// A one-time read of offsets that were just committed.
     Checker,
-    /// Who looks at all there is in the end.
+    /// The final audit of all data.
     Auditor,
 }
 
-/// A question and its circumstances.
+/// A request and its context.
 #[derive(Clone, Debug)]
 pub(super) struct Call {
     pub(super) caller: Caller,
     pub(super) dialect: Dialect,
     pub(super) ask: Ask,
-    /// Node and port, where not any will do.
+    /// The node and port to use, if a specific one is required.
     pub(super) at: Option<(usize, u16)>,
-    /// No other request says the same.
+    /// Whether no duplicate of this request exists.
     pub(super) is_only: bool,
-    /// Of the group that it asks about: the last transaction whose commit was acknowledged when it left.
+    /// The last transaction of the queried group whose commit was acknowledged when the request was sent.
     pub(super) floor: Option<u32>,
 }
 
@@ -160,7 +159,7 @@ impl Call {
     }
 }
 
-/// Questions that have not returned, and connections.
+/// The pending requests and their connections.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     open: BTreeMap<u64, (Call, Reply)>,
@@ -172,16 +171,16 @@ pub(super) struct Calls {
 struct Link {
     to: (usize, u16),
     wire: Option<u64>,
-    /// Whose answer comes next.
+    /// The call whose response is expected next.
     call: Option<u64>,
-    /// Until it stands.
+    /// Data queued until the connection is established.
     unsent: Vec<Bytes>,
     is_sending: bool,
     received: BytesMut,
 }
 
 impl World {
-    /// Lets a question leave in a while.
+    /// Schedules a request to be sent after `delay`.
     pub(super) fn call(&mut self, delay: u64, call: Call) {
         let calls = &mut self.transactions.calls;
         calls.made += 1;
@@ -213,7 +212,8 @@ impl World {
         self.after(patience, SimEvent::Transact(Happening::Return { call: number }));
     }
 
-    /// Native clients ask any node. Kafka's mostly ask one that takes itself for the leader, as metadata would tell them.
+    /// Chooses the node and port for a call. Native clients use any node. Kafka clients mostly use one that considers itself the leader, as
+    /// metadata would direct them.
     fn whom_to_ask(&mut self, call: &Call) -> (usize, u16) {
         let any = self.random.below(self.nodes.len() as u64) as usize;
         if call.dialect == Dialect::Native {
@@ -227,7 +227,7 @@ impl World {
         (if is_known { *self.random.pick(&leaders) } else { any }, KAFKA_PORT)
     }
 
-    /// The partition whose leader answers.
+    /// Returns the partition whose leader handles the request.
     fn partition_for(&self, ask: &Ask) -> Option<PartitionId> {
         let keeping = |topic: &str, name: String, rule: fn(&str, u32) -> u32| {
             let topic = self.topic_named(topic)?;
@@ -286,7 +286,7 @@ impl World {
     }
 }
 
-// What wires tell.
+// Connection events.
 impl World {
     pub(in super::super) fn call_connected(&mut self, name: ConnectionId, wire: u64) {
         let Some(link) = self.transactions.calls.links.get_mut(&name) else { return };
@@ -314,7 +314,7 @@ impl World {
         self.after(MICROSECOND, SimEvent::Transact(Happening::Return { call: number }));
     }
 
-    /// It is over, or has never stood.
+    /// Handles a connection that has closed or was never established.
     pub(in super::super) fn call_closed(&mut self, name: ConnectionId) {
         if let Some(call) = self.transactions.calls.links.remove(&name).and_then(|link| link.call) {
             self.after(MICROSECOND, SimEvent::Transact(Happening::Return { call }));

@@ -1,4 +1,4 @@
-//! What copies of partitions know of transactions: watched behind every turn, and compared in the end.
+//! Checks the replicas' transaction state after every iteration, and compares it at the end.
 
 use std::collections::BTreeMap;
 
@@ -12,20 +12,20 @@ use super::ledger::Ledger;
 use super::readers::tags_of;
 use super::{TOPIC, Transactions, broken};
 
-/// What each was last seen with, by node.
+/// The last observed state of each replica, by node.
 #[derive(Debug, Default)]
 pub(super) struct Copies(BTreeMap<(usize, PartitionId), Seen>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seen {
-    /// Of its node.
+    /// The run number of the replica's node.
     start: u64,
     high_watermark: Offset,
     stable_end: Offset,
 }
 
 impl World {
-    /// Looks at the copies that a shard has after its turn, before anybody hears of that.
+    /// Checks a shard's replicas after its iteration, before its effects are executed.
     pub(in super::super) fn watch_transactions(&mut self, node: usize, place: usize) -> Step {
         let Transactions { topic: Some(topic), ledger, copies: Copies(copies), .. } = &mut self.transactions
         else {
@@ -43,7 +43,7 @@ impl World {
             if before == Some(seen) {
                 continue;
             }
-            // Whether its high watermark may fall is judged elsewhere.
+            // A decrease of the high watermark is checked elsewhere.
             let before =
                 before.filter(|before| before.start == start && before.high_watermark <= seen.high_watermark);
             let wrong = |what: String| Err(broken(format!("node {}, {id}: {seen:?} {what}", node + 1)));
@@ -64,13 +64,13 @@ impl World {
         Ok(())
     }
 
-    /// Those that take markers.
+    /// Returns the partitions that receive transaction markers.
     fn partitions_with_transactions(&self) -> impl Iterator<Item = PartitionId> {
         let topics = [TOPIC, OFFSETS_TOPIC].into_iter().filter_map(|name| self.topic_named(name));
         topics.flat_map(|topic| topic.partition_ids())
     }
 
-    /// A copy that holds readers back.
+    /// Describes a replica whose last stable offset holds readers back, if there is one.
     pub(super) fn what_is_unstable(&self) -> Option<String> {
         let mut copies = self.partitions_with_transactions().flat_map(|id| judge::copies_of(&self.nodes, id));
         let (node, copy) = copies.find(|(_, copy)| copy.stable_end() < copy.end())?;
@@ -84,7 +84,8 @@ impl World {
         ))
     }
 
-    /// All copies have the same batches: none has a transaction open, and all know the same aborted ones. Then the auditor begins.
+    /// Once all replicas have the same batches, checks that none has an open transaction and that all know the same aborted ones. Then
+    /// starts the audit.
     pub(in super::super) fn compare_transactions(&mut self) -> Step {
         let Some(topic) = self.transactions.topic else { return Ok(()) };
         for id in self.partitions_with_transactions() {
@@ -109,7 +110,7 @@ impl World {
     }
 }
 
-/// Tells the ledger what a copy is the first to commit.
+/// Reports to the ledger the batches that this replica is the first to commit.
 fn note_committed(ledger: &mut Ledger, copy: &Partition) -> Step {
     let partition = copy.id().index.get();
     let batches = copy.tail().from(ledger.end_of(partition));

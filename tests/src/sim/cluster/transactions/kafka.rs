@@ -1,4 +1,4 @@
-//! Questions and answers in Kafka's protocol, the older and the newer.
+//! Encodes requests and decodes responses in Kafka's older and newer transaction protocols.
 
 use bytes::{Bytes, BytesMut};
 use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId};
@@ -23,7 +23,7 @@ use super::calls::{Ask, Dialect, Holder, Reply};
 use super::readers::{OFFSETS_IN, WAIT_MS};
 use super::{TOPIC, group_name, id_name};
 
-/// The version in which Java's client asks that.
+/// Returns the version that the Java client uses for a request.
 fn version_of(ask: &Ask, dialect: Dialect) -> i16 {
     let newer = i16::from(dialect == Dialect::Kafka);
     match ask {
@@ -144,7 +144,7 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
     }
 }
 
-/// The next whole answer, without its size.
+/// Takes the next complete response, without its size prefix.
 pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     let (_, length) = frame::split(received, u32::MAX).expect("nodes say what can be read")?;
     Some(received.split_to(length).split_off(frame::SIZE_BYTES))

@@ -1,5 +1,5 @@
-//! What each transaction has come to. Its producer's answers, the markers in its partitions and the offsets of its group all say something
-//! about that: the first word stands, and every later one has to agree.
+//! Tracks the outcome of each transaction. The responses to its producer, the markers in its partitions and the offsets of its group all
+//! reveal the outcome: the first observation fixes it, and every later one must agree.
 
 use core::ops::Range;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::broken;
 use super::calls::Holder;
 use crate::sim::checker::Violation;
 
-/// Names a record, and is its key.
+/// Identifies a record and serves as its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tag {
     transaction: u32,
@@ -39,11 +39,11 @@ impl Tag {
 
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// By number. Those of one id that are committed, are so in this order.
+    /// The transactions by number. Those of one id commit in this order.
     transactions: Vec<Transaction>,
-    /// Which producer was told that it is this holder.
+    /// The producer to which each holder identity was granted.
     granted: BTreeMap<Holder, usize>,
-    /// By id: the last incarnation that anybody was told.
+    /// For each id, the latest incarnation granted to any producer.
     newest: BTreeMap<usize, Incarnation>,
     logs: BTreeMap<u32, Log>,
 }
@@ -52,29 +52,29 @@ pub(super) struct Ledger {
 struct Transaction {
     by: Holder,
     has_offsets: bool,
-    /// The partition of each, and where it is committed there.
+    /// Each record's partition, and its offset once committed there.
     records: Vec<(u32, Option<Offset>)>,
-    /// Its producer has asked for that before another one was given its id.
+    /// Whether its producer requested the commit before another producer took over its id.
     may_commit: bool,
     is_acknowledged: bool,
-    /// Whether it is committed, and who has said so first.
+    /// Whether the transaction committed, and the first source that showed this.
     outcome: Option<(bool, &'static str)>,
 }
 
-/// What a partition has committed, on whichever node.
+/// The data that any node has committed for a partition.
 #[derive(Debug, Default)]
 struct Log {
     end: Offset,
-    /// With where the marker behind it stands, and whether that commits.
+    /// Each record, with the offset of the marker that follows it and whether that marker is a commit.
     records: BTreeMap<Offset, (Tag, Option<(Offset, bool)>)>,
-    /// Those that have none yet.
+    /// Offsets of the records that have no marker yet.
     open: BTreeMap<ProducerId, Vec<Offset>>,
-    /// Of each producer's last marker.
+    /// The epoch of each producer's last marker.
     epochs: BTreeMap<ProducerId, ProducerEpoch>,
     aborted: Vec<AbortedTransaction>,
 }
 
-// What producers do and hear.
+// Producer actions and responses.
 impl Ledger {
     pub(super) fn begin(&mut self, by: Holder, has_offsets: bool) -> u32 {
         let (may_commit, is_acknowledged) = (false, false);
@@ -89,19 +89,19 @@ impl Ledger {
         self.transactions.len() as u32 - 1
     }
 
-    /// How many transactions have begun.
+    /// Returns the number of transactions that have begun.
     pub(super) fn begun(&self) -> usize {
         self.transactions.len()
     }
 
-    /// Whether a producer has ended a transaction itself that was not among the first `begun`.
+    /// Returns whether a producer has itself ended a transaction that was not among the first `begun`.
     pub(super) fn has_ended_since(&self, by: Holder, begun: usize) -> bool {
         self.transactions[begun..]
             .iter()
             .any(|transaction| transaction.by == by && transaction.is_acknowledged)
     }
 
-    /// Names so many further records; gives the first.
+    /// Allocates tags for `count` more records and returns the first.
     pub(super) fn add_records(&mut self, transaction: u32, partition: u32, count: u32) -> Tag {
         let records = &mut self.transactions[transaction as usize].records;
         let place = records.len() as u32;
@@ -141,7 +141,7 @@ impl Ledger {
         self.settle(transaction, commits, "its producer is told so")
     }
 
-    /// Somebody says what a transaction has come to.
+    /// Records a transaction's outcome as observed by `witness`.
     pub(super) fn settle(&mut self, transaction: u32, commits: bool, witness: &'static str) -> Step {
         let found = &mut self.transactions[transaction as usize];
         let word = |commits| if commits { "committed" } else { "aborted" };
@@ -161,13 +161,13 @@ impl Ledger {
     }
 }
 
-// What partitions commit.
+// Data committed by partitions.
 impl Ledger {
     pub(super) fn end_of(&self, partition: u32) -> Offset {
         self.logs.get(&partition).map_or(Offset::ZERO, |log| log.end)
     }
 
-    /// Nothing is missing below that.
+    /// Notes that the partition's log is known completely up to `end`.
     pub(super) fn set_end(&mut self, partition: u32, end: Offset) {
         self.logs.entry(partition).or_default().end = end;
     }
@@ -208,7 +208,7 @@ impl Ledger {
             .try_for_each(|transaction| self.settle(transaction, commits, "a marker says so"))
     }
 
-    /// The first record within `offsets` whose marker is not below `high_watermark`.
+    /// Returns the first record within `offsets` whose marker is not below `high_watermark`.
     pub(super) fn first_undecided(
         &self,
         partition: u32,
@@ -220,16 +220,16 @@ impl Ledger {
         found.map(|(offset, _)| *offset)
     }
 
-    /// Aborted transactions by their markers, from `start` on.
+    /// Returns the aborted transactions from `start` on, in the order of their markers.
     pub(super) fn aborted_from(&self, partition: u32, start: Offset) -> Vec<AbortedTransaction> {
         let all = self.logs.get(&partition).into_iter().flat_map(|log| &log.aborted);
         all.filter(|aborted| aborted.marker >= start).copied().collect()
     }
 }
 
-// What readers are shown.
+// Data received by readers.
 impl Ledger {
-    /// A reader has come over `offsets`. Says whether there are aborted records among them.
+    /// Checks a read that covered `offsets`. Returns whether the range contains aborted records.
     pub(super) fn handle_read(
         &self,
         partition: u32,
@@ -275,7 +275,7 @@ impl Ledger {
         self.last_with_offsets(id, |_| true)
     }
 
-    /// The stable offsets of the group of an id were read, which have to be those of `floor` or of a later transaction.
+    /// Checks the stable offsets read for an id's group. They must be those of `floor` or of a later transaction.
     pub(super) fn handle_offsets(&mut self, id: usize, floor: Option<u32>, offsets: &[Offset]) -> Step {
         let wrong =
             |why: String| Err(broken(format!("the stable offsets of group {id} are {offsets:?}: {why}")));
@@ -293,7 +293,7 @@ impl Ledger {
         self.settle(number, true, "its offsets are given out")
     }
 
-    /// In the end, each that is committed is there with all its records. Says how many of them were not acknowledged.
+    /// Checks at the end that each committed transaction has all its records. Returns how many of those transactions were not acknowledged.
     pub(super) fn check_whole_partition(&self) -> Result<usize, Violation> {
         let committed =
             || self.transactions.iter().enumerate().filter(|(_, it)| matches!(it.outcome, Some((true, _))));

@@ -1,9 +1,9 @@
-//! Transactions in a cluster while things go wrong: producers write records to several partitions of a topic of their own together with
-//! offsets of a group, and readers ask any node for what is committed.
+//! Tests transactions in a cluster under faults. Producers write records to several partitions of a dedicated topic together with group
+//! offsets, and readers query any node for committed data.
 //!
-//! Reading order: this file (how a run begins and ends), `producers`, `readers`, `operator`, `calls` (how a question gets to a node, late or twice),
-//! `native` and `kafka` (its bytes). `ledger` knows what each transaction has come to, and judges all that is heard of it; `copies`
-//! tells it what partitions commit, and watches their last stable offsets.
+//! Reading order: this file (how a run begins and ends), `producers`, `readers`, `operator`, `calls` (how a request reaches a node,
+//! possibly late or twice), `native` and `kafka` (its encoding). `ledger` tracks each transaction's outcome and checks all observations
+//! against it. `copies` reports the partitions' commits to the ledger and checks their last stable offsets.
 
 mod calls;
 mod copies;
@@ -38,7 +38,7 @@ use crate::sim::{MILLISECOND, SECOND};
 
 /// The topic that transactions write to.
 const TOPIC: &str = "payments";
-/// What runs have to meet.
+/// The situations that runs must cover.
 pub(super) const WANTED: [&str; 13] = [
     "operator aborts",
     "operator's abort confirmed",
@@ -55,42 +55,42 @@ pub(super) const WANTED: [&str; 13] = [
     "stable offsets read",
 ];
 
-/// What the transactions of one run are like.
+/// The parameters of one run's transactions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Habits {
     partitions: u32,
-    /// Of each of the broker's own topics.
+    /// Number of partitions of each internal topic.
     internal_partitions: u32,
-    /// Producers at first.
+    /// Initial number of producers.
     producers: usize,
     /// The longest pause of a producer.
     pause_max: u64,
-    /// Of so many in a thousand requests a copy comes late.
+    /// Requests per thousand of which a duplicate arrives late.
     echoes: u64,
-    /// All speak Kafka's older protocol, and let any request come late. That tears transactions, whatever the broker does.
+    /// Whether all producers use Kafka's older protocol and let any request arrive late. That breaks atomicity whatever the broker does.
     is_careless: bool,
 }
 
-/// Something that is to happen about transactions.
+/// A scheduled event of the transactional workload.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Happening {
-    /// It is looked whether the topics are there.
+    /// Checks whether the topics exist.
     Prepare,
-    /// A question leaves.
+    /// A request is sent.
     Leave { call: u64 },
-    /// It is answered, or given up.
+    /// A request gets its response or times out.
     Return { call: u64 },
 }
 
-/// All about the transactions of one run.
+/// The transactional state of one run.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
     habits: Habits,
-    /// Once all topics are there.
+    /// Set once all topics exist.
     topic: Option<TopicId>,
     calls: Calls,
     producers: Vec<Producer>,
-    /// Transactional ids have the numbers from 1 to this one.
+    /// Transactional ids are numbered from 1 to this value.
     ids: usize,
     readers: Readers,
     ledger: Ledger,
@@ -98,7 +98,7 @@ pub(super) struct Transactions {
 }
 
 impl Plan {
-    /// There are transactions in this run, and little else.
+    /// Enables transactions for this run, with little other activity.
     pub(super) fn let_transact(&mut self, random: &mut Random, is_careless: bool) {
         self.transactions = Some(Habits {
             partitions: random.between(2, 3) as u32,
@@ -117,7 +117,7 @@ fn id_name(id: usize) -> String {
     format!("copier-{id}")
 }
 
-/// The group whose offsets the holders of a transactional id commit.
+/// Returns the group whose offsets the holders of a transactional id commit.
 fn group_name(id: usize) -> String {
     format!("group-{id}")
 }
@@ -143,7 +143,7 @@ impl World {
         Ok(())
     }
 
-    /// Asks for the topics that are missing; when none is, producers and readers begin.
+    /// Requests the missing topics. Once all exist, starts the producers and readers.
     fn prepare_transactions(&mut self) {
         let needs = [
             (TOPIC, Ask::CreateTopic),
@@ -161,7 +161,7 @@ impl World {
             (0..self.transactions.habits.producers).for_each(|_| self.add_producer(None));
             return self.begin_reading();
         }
-        // A second shard asks the first by mail: see `lessen_partitions`.
+        // Use a second shard, which forwards the request to the first by cross-shard message. See `lessen_partitions`.
         let second =
             self.nodes.iter().position(|node| node.shards.len() > 1).map(|node| (node, SHARD_PORT + 1));
         for ask in missing {
@@ -170,8 +170,8 @@ impl World {
         self.after(100 * MILLISECOND, SimEvent::Transact(Happening::Prepare));
     }
 
-    /// The broker's own topics have 50 partitions each, which take most of the time of a run, and no client can create them. So the
-    /// number is changed where one shard asks another for them. They keep it in the few runs that begin with one shard on every node.
+    /// Reduces the partition count of internal topics. Their 50 partitions each would take most of a run's time, and no client can create
+    /// them, so the count is changed in the cross-shard request. It stays at 50 in the few runs that start with one shard on every node.
     pub(super) fn lessen_partitions(&self, mail: &mut Mail) {
         if let (Some(habits), Mail::Command { command: Command::Create(topic), .. }) =
             (self.plan.transactions, mail)
@@ -181,13 +181,13 @@ impl World {
         }
     }
 
-    /// As any node knows it.
+    /// Returns the topic called `name`, as known to any node.
     fn topic_named(&self, name: &str) -> Option<&Topic> {
         let mut first_shards = self.nodes.iter().filter_map(|node| node.shards.first());
         first_shards.find_map(|shard| shard.host.inner().catalog().by_name(name))
     }
 
-    /// What has yet to happen when the faults are over.
+    /// Describes the work that is still outstanding after the faults have ended.
     pub(super) fn what_transactions_lack(&self) -> Option<String> {
         self.plan.transactions?;
         if self.transactions.topic.is_none() {
@@ -196,7 +196,7 @@ impl World {
         self.what_producers_lack().or_else(|| self.what_is_unstable()).or_else(|| self.what_readers_lack())
     }
 
-    /// All has come to rest, and was read.
+    /// Runs the final checks, once the cluster is quiescent and everything has been read.
     pub(super) fn judge_transactions(&mut self) -> Step {
         if self.plan.transactions.is_none() {
             return Ok(());
@@ -206,7 +206,7 @@ impl World {
         Ok(())
     }
 
-    /// Takes note of something that happens too often for the story.
+    /// Counts an event that is too frequent for the trace of notable events.
     fn count(&mut self, what: &'static str) {
         *self.met.entry(what).or_default() += 1;
     }

@@ -1,4 +1,4 @@
-//! Questions and answers in the native protocol.
+//! Encodes requests and decodes responses in the native protocol.
 
 use bytes::{Bytes, BytesMut};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
@@ -25,7 +25,7 @@ fn framed(api: Api, body: &impl Body) -> Bytes {
     frame::encode(api.number(), false, 0, 0, body, 0)
 }
 
-/// What a connection begins with.
+/// Returns the hello frame that starts a connection.
 pub(super) fn hello() -> Bytes {
     let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
     framed(Api::Hello, &HelloRequest { version_min, version_max, ..HelloRequest::default() })
@@ -103,7 +103,7 @@ pub(super) fn request(ask: &Ask, all: &Transactions, retention_bytes: Option<u64
     }]
 }
 
-/// The next whole answer but that to a hello.
+/// Takes the next complete response, skipping the response to a hello.
 pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     loop {
         let (frame, length) = split(received)?;
@@ -167,7 +167,7 @@ pub(super) fn reply(ask: &Ask, answer: &[u8]) -> Reply {
 fn refusal(number: u16, message: Option<String>) -> Option<Reply> {
     (number != 0).then(|| match Code::from_number(number) {
         Some(Code::Fenced) => Reply::Fenced,
-        // A node that has come back empty has yet to hear of the topic.
+        // A node that has restarted empty may not know the topic yet.
         Some(code) if code.may_pass() || code == Code::UnknownPartition => Reply::Again,
         code => Reply::Refused(format!("{number}, {code:?}, {message:?}")),
     })

@@ -1,5 +1,5 @@
-//! An operator aborts transactions as `txn abort` does: it looks up which one is open, and asks to abort that one. Copies of the request
-//! arrive late, when the producer or its successor has begun other transactions, which must not be aborted.
+//! Simulates an operator who aborts transactions as `txn abort` does: it looks up the open transaction and requests its abort. Duplicates
+//! of the request arrive late, after the producer or its successor has begun other transactions, which must not be aborted.
 
 use ringmain_wire::native::transactions::AbortTarget;
 

@@ -1,8 +1,8 @@
-//! Producers: they commit, abort, walk away, and are replaced while they go on as zombies.
+//! Simulates transactional producers. They commit, abort, abandon transactions, and are replaced while they continue as zombies.
 //!
-//! A transaction is a few rounds of questions that leave together, each repeated until it is answered. Copies of them come late. In Kafka's
-//! older protocol a late end or late offsets would fit the next transaction, and no broker can tell: there they have no copies, and who has
-//! lost an answer to one takes a new epoch before it goes on.
+//! A transaction consists of a few rounds of concurrent requests, each retried until it gets a response. Duplicates of them arrive late. In
+//! Kafka's older protocol a late end or late offsets would apply to the next transaction, and no broker can detect that. Those requests are
+//! therefore not duplicated there, and a producer that loses the response to one gets a new epoch before it continues.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,33 +15,33 @@ use super::broken;
 use super::calls::{Ask, Call, Caller, Dialect, Holder, Reply};
 use crate::sim::MILLISECOND;
 
-/// The time-out of those that begin when the faults are over: enough for the slowest network.
+/// Transaction timeout for producers that start after the faults end. It is long enough for the slowest network.
 const LONG_TIMEOUT_MS: u32 = 10_000;
-/// No more of them in a run.
+/// Maximum number of producers in a run.
 const PRODUCERS_MAX: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Producer {
     dialect: Dialect,
-    /// Its incarnation means nothing until it is told one.
+    /// The incarnation in it is meaningless until one is granted.
     holder: Holder,
-    /// The next one, by partition.
+    /// The next sequence number for each partition.
     sequences: BTreeMap<u32, i32>,
-    /// What it has yet to ask in this transaction.
+    /// The remaining rounds of requests in this transaction.
     rounds: VecDeque<Vec<Ask>>,
     round: u64,
-    /// Questions of this round without an answer, and what was heard last instead of one.
+    /// Number of this round's requests without a response, and the last failure received instead of one.
     unanswered: usize,
     last_heard: String,
-    /// A request is on its way that would fit its next transaction.
+    /// Whether a request is in flight that could apply to the next transaction.
     has_strays: bool,
-    /// Another one takes its id: it never asks for that again.
+    /// Whether another producer is taking over its id. A zombie never requests the id again.
     is_zombie: bool,
     is_done: bool,
 }
 
 impl World {
-    /// One begins, with the id of another or a new one.
+    /// Starts a producer, with another producer's id or a new one.
     pub(super) fn add_producer(&mut self, id: Option<usize>) {
         let dialect =
             *self.random.pick(&[Dialect::Native, Dialect::Native, Dialect::Kafka, Dialect::OlderKafka]);
@@ -64,7 +64,7 @@ impl World {
         self.begin_anew(index);
     }
 
-    /// It forgets its transaction, and asks for its id.
+    /// Has a producer discard its transaction and reinitialise its id.
     fn begin_anew(&mut self, index: usize) {
         let short = *self.random.pick(&[300, 1_000, 3_000]);
         let timeout_ms = if self.is_active() { short } else { LONG_TIMEOUT_MS };
@@ -95,7 +95,7 @@ impl World {
         asks.into_iter().for_each(|ask| self.call(pause, Call::new(caller, dialect, ask)));
     }
 
-    /// A round is over.
+    /// Continues a producer after a round has completed.
     fn go_on_producing(&mut self, index: usize) {
         let Producer { holder: Holder { id, .. }, ref rounds, .. } = self.transactions.producers[index];
         let is_open = !rounds.is_empty();
@@ -120,7 +120,7 @@ impl World {
         self.is_active() && producers.len() < PRODUCERS_MAX && !producers[index].is_zombie
     }
 
-    /// Another one begins. Where that has a new id, only the time-out ends what is open.
+    /// Abandons a producer and starts another one. If that has a new id, only the timeout ends the open transaction.
     fn walk_away(&mut self, index: usize) {
         let id = self.transactions.producers[index].holder.id;
         self.tell("transaction left open", [id as u64, 0, 0]);
@@ -156,7 +156,7 @@ impl World {
                 None => rounds.push_back(vec![Ask::Offsets { by, transaction }]),
             }
         }
-        // It aborts without waiting for what it has sent last, which arrives before or behind that.
+        // Abort without waiting for the last requests, which may arrive before or after the abort.
         if !commits && !is_older && self.random.chance(400) {
             for ask in rounds.pop_back().unwrap_or_default() {
                 let delay = self.random.below(4 * self.plan.delay_max + 4 * self.plan.disk_latency_max);
@@ -184,7 +184,7 @@ impl World {
         Ask::Produce { by: *by, partition, first, batch: builder.finish().expect("it is small") }
     }
 
-    /// A question is about to leave. Says whether its producer still wants that.
+    /// Called before a request is sent. Returns whether its producer still needs it.
     pub(super) fn producer_asks(&mut self, index: usize, round: u64, call: &mut Call) -> bool {
         if self.transactions.producers[index].round != round {
             return false;
@@ -192,7 +192,7 @@ impl World {
         if let Ask::End { transaction, commits: true, .. } = call.ask {
             self.transactions.ledger.handle_commit_asked(transaction);
         }
-        // It does not live to hear the answer.
+        // The producer dies before the response arrives.
         if matches!(call.ask, Ask::End { .. }) && self.may_be_replaced(index) && self.random.chance(30) {
             self.walk_away(index);
         }
@@ -270,14 +270,14 @@ impl World {
         Ok(())
     }
 
-    /// Each commits once more when the faults are over, unless it is a zombie.
+    /// Describes a producer that has not finished. After the faults end, each must commit once more unless it is a zombie.
     pub(super) fn what_producers_lack(&self) -> Option<String> {
         let producer = self.transactions.producers.iter().find(|producer| !producer.is_done)?;
         Some(format!("{:?} commits nothing; it has heard {}", producer.holder, producer.last_heard))
     }
 }
 
-/// Whether a request that came late would count for the next transaction.
+/// Returns whether a late request would apply to the next transaction.
 fn fits_the_next(call: &Call) -> bool {
     call.dialect == Dialect::OlderKafka && matches!(call.ask, Ask::End { .. } | Ask::Offsets { .. })
 }

@@ -1,5 +1,5 @@
-//! Readers of committed records and of stable offsets: one for each partition and one for the groups, all the time and at any node.
-//! When all is at rest, an auditor reads everything at every node.
+//! Simulates readers of committed records and stable offsets: one per partition and one for the groups, running continuously against any
+//! node. Once the cluster is quiescent, an auditor reads everything from every node.
 
 use std::collections::BTreeSet;
 
@@ -19,12 +19,12 @@ pub(super) const WAIT_MS: u32 = 200;
 /// The partitions for which groups have offsets.
 pub(super) const OFFSETS_IN: [u32; 2] = [0, 1];
 
-/// How far readers are.
+/// The readers' progress.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// By partition.
+    /// The next offset of each partition.
     next: Vec<Offset>,
-    /// What the auditor has yet to learn, once it has begun; and what it has asked in vain last.
+    /// Number of the auditor's outstanding queries once it has started, and its last failed query.
     audits: Option<usize>,
     last_heard: String,
 }
@@ -37,7 +37,8 @@ impl World {
         self.ask_for_offsets();
     }
 
-    /// Mostly where it was; else it goes back, into the midst of transactions and into segments.
+    /// Fetches from a partition, usually at the current position. Sometimes it seeks back, into the middle of transactions and into
+    /// segments.
     fn fetch_next(&mut self, partition: u32) {
         let start = self.agreement.start_of_id(self.transactions.partition(partition));
         let next = self.transactions.readers.next[partition as usize].max(start);
@@ -59,12 +60,13 @@ impl World {
         self.call(pause, Call::new(Caller::Reader, Dialect::Native, Ask::Committed { id }));
     }
 
-    /// A commit was acknowledged just now: whoever takes the group over must not be given what was before.
+    /// Reads a group's offsets right after a commit was acknowledged. A consumer that takes over the group must not get the earlier
+    /// offsets.
     pub(super) fn check_offsets(&mut self, id: usize) {
         self.call(0, Call::new(Caller::Checker, Dialect::Native, Ask::Committed { id }));
     }
 
-    /// All copies are equal.
+    /// Starts the audit. All replicas must have converged.
     pub(super) fn begin_audit(&mut self) {
         let mut calls = vec![Call::new(Caller::Auditor, Dialect::Native, Ask::Open)];
         let groups = (1..=self.transactions.ids).map(|id| Ask::Committed { id });
@@ -124,7 +126,7 @@ impl World {
         Ok(())
     }
 
-    /// Drops what a consumer of Kafka's drops, and has the rest judged. Gives where it goes on.
+    /// Filters batches as a Kafka consumer does, and checks the remaining records. Returns the next offset to read.
     fn read_batches(
         &mut self,
         partition: u32,
@@ -163,7 +165,7 @@ impl World {
     }
 }
 
-/// The records of a batch that is no marker.
+/// Returns the records of a batch that is not a marker.
 pub(super) fn tags_of(batch: &[u8]) -> Vec<(Offset, Tag)> {
     let reader = RecordReader::new(batch, 0).expect("batches stay as they were sent");
     let records = reader.records().map(|record| record.expect("records stay as they were sent"));
