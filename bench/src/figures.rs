@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_without_samples_is_a_dash() {
+    fn figure_without_samples_is_shown_as_a_dash() {
         let latency = LatencySummary { samples: 20, p50_us: Some(12.34), ..LatencySummary::default() };
         let mut out = String::new();
         let written = write_latency_row("echo", None, &latency, &mut out);
@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_is_late_or_always_busy_is_named() {
+    fn late_or_always_busy_client_is_flagged() {
         let at = |p50| LatencySummary { p50_us: p50, ..LatencySummary::default() };
         let is_bound = |lateness, busy| is_generator_bound(&at(Some(100.0)), &at(lateness), busy);
         assert!(is_bound(Some(51.0), 0.1) && !is_bound(Some(49.0), 0.1));

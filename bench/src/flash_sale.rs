@@ -148,10 +148,10 @@ impl FlashSale {
         };
         thread::scope(|scope| {
             let mut beside = None;
-            let mut begin_others = |told: Pulse| {
+            let mut begin_others = |progress: Pulse| {
                 let builder = || thread::Builder::new().name("bench-others".to_owned());
                 beside.get_or_insert_with(|| builder().spawn_scoped(scope, || self.run(&others, stop, None)));
-                pulse(told);
+                pulse(progress);
             };
             let sale = self.run(&sale, stop, Some(&mut begin_others))?;
             let beside = beside

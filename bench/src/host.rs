@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn stolen_time_is_told_in_cores() {
+    fn stolen_time_is_reported_in_cores() {
         let earlier = ProcessorTime::parse("cpu  100 0 50 800 10 0 0 40 7 0\ncpu0 1 2 3");
         let later = ProcessorTime::parse("cpu  150 0 60 900 10 0 0 80 9 0\n");
         assert_eq!(earlier, ProcessorTime { all: 1_000, stolen: 40 });

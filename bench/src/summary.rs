@@ -286,7 +286,7 @@ mod tests {
     use crate::result::{Content, Document, Outages};
 
     #[test]
-    fn a_run_tells_for_how_long_a_lost_node_was_missed() {
+    fn run_reports_the_outage_of_a_lost_node() {
         let kept = include_bytes!("../tests/fixtures/result-run.json");
         let Content::Run(mut run) = Document::parse(kept).unwrap().content else { panic!("another kind") };
         assert!(!run.render_text().contains("connections lost"));
@@ -299,7 +299,7 @@ mod tests {
     }
 
     #[test]
-    fn a_comparison_tells_what_was_not_acknowledged() {
+    fn comparison_reports_unacknowledged_requests() {
         let kept = include_bytes!("../tests/fixtures/result-comparison.json");
         let Content::Comparison(mut comparison) = Document::parse(kept).unwrap().content else {
             panic!("another kind")
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sweep_tells_how_many_figures_are_the_generators() {
+    fn sweep_reports_how_many_slots_are_generator_bound() {
         let kept = include_bytes!("../tests/fixtures/result-sweep.json");
         let Content::Sweep(mut sweep) = Document::parse(kept).unwrap().content else {
             panic!("another kind")

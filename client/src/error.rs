@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_nobody_in_charge_is_sent_to_the_health_of_the_cluster() {
+    fn missing_leader_error_points_to_cluster_health() {
         let group = |group: &str, code| ClientError::Group { group: group.to_owned(), code };
         for (error, begins) in [
             (ClientError::refused(ErrorCode::NotLeader.number(), ""), "no leader can be reached; "),

@@ -212,7 +212,7 @@ fn all_kinds_run_at_a_time_and_a_cancelled_one_ends_early() {
 }
 
 #[test]
-fn a_segment_is_written_anew_with_the_last_record_of_each_key() {
+fn segment_is_rewritten_with_the_last_record_of_each_key() {
     on_both("d", |directory, config| {
         let mut background = start(config());
         let request = segment(directory, 0, u64::MAX);
@@ -228,7 +228,7 @@ fn a_segment_is_written_anew_with_the_last_record_of_each_key() {
 }
 
 #[test]
-fn files_go_through_the_page_cache_where_the_filesystem_has_nothing_else() {
+fn files_use_the_page_cache_if_direct_io_is_unsupported() {
     on_both("e", |directory, config| {
         let mut background = start(BackgroundConfig { direct_io: false, ..config() });
         let request = segment(directory, 0, 1 << 20);
@@ -250,7 +250,7 @@ fn files_go_through_the_page_cache_where_the_filesystem_has_nothing_else() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "lets an inspection begin before its owner goes")]
-fn its_owner_may_go_while_it_works() {
+fn background_thread_can_be_dropped_while_it_works() {
     on_both("f", |directory, config| {
         let mut background = start(config());
         background.inspect(segment(directory, 0, 1 << 10));

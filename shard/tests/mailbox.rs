@@ -71,7 +71,7 @@ fn a_busy_sender_does_not_starve_another() {
 }
 
 #[test]
-fn each_of_many_senders_is_heard() {
+fn messages_of_each_of_many_senders_arrive() {
     let mut mailboxes = mesh::<usize>(130, 8);
     (1..130).for_each(|from| mailboxes[from].send(ShardId(0), from).expect("room"));
     assert!(std::iter::from_fn(|| mailboxes[0].receive()).eq((1..130).map(|from| (id(from), from))));
@@ -98,7 +98,7 @@ fn only_a_sleeper_is_woken_and_only_once() {
 }
 
 #[test]
-fn mail_to_a_shard_that_ended_comes_back() {
+fn message_to_a_stopped_shard_is_returned() {
     let mut mailboxes = mesh::<u8>(2, 8);
     drop(mailboxes.pop());
     assert_eq!(mailboxes[0].send(ShardId(1), 7), Err(SendError::Gone(7)));

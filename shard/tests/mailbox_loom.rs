@@ -129,7 +129,7 @@ fn no_wake_is_lost_from_two_senders() {
 }
 
 #[test]
-fn the_copy_that_is_broken_below_is_right_when_whole() {
+fn breakable_protocol_is_correct_with_all_its_parts() {
     everything_arrives::<Broken<true, true, true>>(&[2]);
 }
 
@@ -141,7 +141,7 @@ fn a_sleeper_without_its_fence_misses_mail() {
 
 #[test]
 #[should_panic(expected = "deadlock")]
-fn a_sleeper_that_does_not_look_again_misses_mail() {
+fn sleeper_that_does_not_recheck_misses_messages() {
     everything_arrives::<Broken<true, false, true>>(&[1]);
 }
 

@@ -41,7 +41,7 @@ fn create(http: &Http, name: &str, partitions: u32) {
 }
 
 #[test]
-fn who_asks_too_often_is_told_when_to_come_again() {
+fn a_rate_limited_client_learns_when_to_retry() {
     let directory = directory();
     let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(ANY);
     let node = setup.with_http_rate(NonZeroU32::MIN).start().expect("the node starts");
@@ -57,7 +57,7 @@ fn who_asks_too_often_is_told_when_to_come_again() {
 }
 
 #[test]
-fn what_is_only_validated_is_not_created() {
+fn validate_only_creates_nothing() {
     let directory = directory();
     let (node, http) = start(directory.path());
     let wish = json!({ "name": "orders", "configs": { "retention.ms": "60000" }, "validate_only": true });
@@ -70,7 +70,7 @@ fn what_is_only_validated_is_not_created() {
 }
 
 #[test]
-fn an_order_is_with_its_reader_at_the_first_poll_behind_its_acknowledgement() {
+fn a_record_is_returned_by_the_first_poll_after_its_acknowledgement() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, "orders", 10);
@@ -297,7 +297,7 @@ fn command_line(mut program: std::process::Command, words: &[&str], broker: &str
 }
 
 #[test]
-fn what_is_wrong_is_told_as_a_problem_with_its_status() {
+fn errors_are_reported_as_problems_with_their_status() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, "orders", 1);
@@ -384,7 +384,7 @@ fn records_are_waited_for_and_followed() {
 }
 
 #[test]
-fn a_time_to_come_is_the_end_also_while_records_come() {
+fn a_future_timestamp_resolves_to_the_end_while_records_arrive() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, "orders", 1);
@@ -548,7 +548,7 @@ fn delete_records(kafka: SocketAddr, topic: &str) {
 }
 
 #[test]
-fn keys_work_after_lines_are_gone_that_nobody_has_read() {
+fn idempotency_keys_work_after_unread_entries_are_deleted() {
     let directory = directory();
     let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1)).with_http(ANY);
     let node = setup.with_kafka(ANY, KafkaSettings::default()).start().expect("the node starts");
@@ -576,7 +576,7 @@ fn keys_work_after_lines_are_gone_that_nobody_has_read() {
 }
 
 #[test]
-fn a_topic_that_gets_much_uses_added_partitions_at_once_and_is_found_when_it_was_made_anew() {
+fn a_busy_topic_uses_added_partitions_immediately_and_is_found_after_recreation() {
     let directory = directory();
     let (_node, http) = start(directory.path());
     create(&http, "orders", 1);

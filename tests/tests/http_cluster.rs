@@ -116,7 +116,7 @@ fn a_request_with_a_key_lands_once_whichever_nodes_of_a_cluster_it_is_sent_to() 
 }
 
 #[test]
-fn who_reads_from_a_node_that_is_cut_off_is_told_to_leave_it() {
+fn a_disconnected_node_directs_its_readers_elsewhere() {
     let directory = directory();
     let ports = LoopbackPorts::reserve(3).expect("free ports");
     let mut nodes = start_three(directory.path(), &ports);

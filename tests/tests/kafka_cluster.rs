@@ -105,12 +105,12 @@ fn cluster(broker: SocketAddr, topic: &str) -> Option<Described> {
 /// Waits until all nodes report the same view, and returns it.
 fn agreed(nodes: &[SocketAddr]) -> Described {
     wait_for("the nodes agree", || {
-        let told: Option<Vec<_>> = nodes.iter().map(|&node| cluster(node, "orders")).collect();
+        let views: Option<Vec<_>> = nodes.iter().map(|&node| cluster(node, "orders")).collect();
         let is_known = |leaders: &[(i32, i32)]| leaders.iter().all(|&(id, _)| id >= 0);
-        let told = told.filter(|told| {
-            told.iter().all(|one| *one == told[0] && one.0.len() == nodes.len() && is_known(&one.1))
+        let views = views.filter(|views| {
+            views.iter().all(|one| *one == views[0] && one.0.len() == nodes.len() && is_known(&one.1))
         });
-        told.map(|mut told| told.remove(0))
+        views.map(|mut views| views.remove(0))
     })
 }
 
@@ -200,10 +200,10 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
         let code = response.topics[0].error_code;
         matches!(code, ErrorCode::None | ErrorCode::TopicAlreadyExists).then_some(())
     });
-    let (told, leaders) = agreed(&brokers);
+    let (views, leaders) = agreed(&brokers);
     let ports: BTreeSet<(i32, i32)> =
         (1..).zip(&brokers).map(|(id, broker)| (id, broker.port().into())).collect();
-    assert_eq!(told, ports);
+    assert_eq!(views, ports);
     assert!(leaders.iter().map(|(id, _)| id).collect::<BTreeSet<_>>().len() > 1, "{leaders:?}");
 
     for (index, &(leader, epoch)) in (0..).zip(&leaders) {
@@ -235,9 +235,9 @@ fn every_node_sends_clients_to_the_same_leaders_and_the_others_do_not_serve() {
     assert_eq!(fetched(&answer(waiting)), ErrorCode::NotLeaderOrFollower, "it is told at once");
     // Both of two replicas are needed, so some partitions now have no leader. Metadata must report that, not the stopped node.
     wait_for("the node that is gone is told of no more", || {
-        let told: Option<Vec<_>> = brokers.iter().map(|&node| cluster(node, "orders")).collect();
+        let views: Option<Vec<_>> = brokers.iter().map(|&node| cluster(node, "orders")).collect();
         let is_over =
             |(brokers, leaders): &Described| brokers.len() == 2 && leaders.iter().all(|&(id, _)| id != 1);
-        told.filter(|told| told.iter().all(is_over)).map(drop)
+        views.filter(|views| views.iter().all(is_over)).map(drop)
     });
 }

@@ -15,7 +15,7 @@ fn a_seed_decides_everything() {
 }
 
 #[test]
-fn a_hundred_seeds_break_no_promise() {
+fn a_hundred_seeds_violate_no_invariant() {
     let mut met = Coverage::default();
     for seed in 0..100 {
         let outcome = run(seed);
@@ -27,7 +27,7 @@ fn a_hundred_seeds_break_no_promise() {
 }
 
 #[test]
-fn a_cluster_loses_nothing_and_becomes_equal_again() {
+fn a_cluster_loses_nothing_and_converges() {
     for seed in 0..2 {
         let outcome = cluster::run(seed);
         assert_eq!(outcome.failure, None, "seed {seed}");
@@ -37,7 +37,7 @@ fn a_cluster_loses_nothing_and_becomes_equal_again() {
 }
 
 #[test]
-fn what_others_lost_is_kept() {
+fn known_data_loss_scenarios_lose_nothing() {
     for scenario in SCENARIOS {
         for seed in 0..1 {
             let outcome = cluster::run_scenario(scenario, seed);
@@ -48,7 +48,7 @@ fn what_others_lost_is_kept() {
 }
 
 #[test]
-fn a_cluster_whose_nodes_and_copies_come_and_go_loses_nothing() {
+fn a_cluster_with_changing_nodes_and_replicas_loses_nothing() {
     // The last seeds have found violations in the past.
     for seed in (0..8).chain([2665, 2893, 12085, 15604, 22092, 43188]) {
         let outcome = cluster::run_growing(seed);
@@ -76,7 +76,7 @@ fn a_transaction_that_a_late_request_ends_is_noticed() {
 }
 
 #[test]
-fn copies_stay_out_and_nodes_are_found_at_new_addresses() {
+fn disk_copies_stay_out_and_nodes_are_found_at_new_addresses() {
     let mut unmet = cluster::identity::WANTED.to_vec();
     for seed in 0..100 {
         let outcome = cluster::identity::run(seed);

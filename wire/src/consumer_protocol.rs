@@ -183,7 +183,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_others_write_is_read_and_what_is_cut_off_is_not() {
+    fn other_clients_subscriptions_are_read_and_truncated_ones_are_not() {
         // As Kafka 4 writes it: version 3, topics, no user data, nothing owned, no generation, no rack.
         let subscription = b"\0\x03\0\0\0\x01\0\x06orders\xff\xff\xff\xff\0\0\0\0\xff\xff\xff\xff\xff\xff";
         assert_eq!(decode_subscription(subscription), Some(vec!["orders"]));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_stand_in_front_and_anything_else_is_no_subscription() {
+    fn subscription_starts_with_topics_and_anything_else_is_rejected() {
         let subscription = b"\0\x03\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff";
         assert_eq!(decode_subscription(subscription), Some(vec!["a", "bc"]));
         assert_eq!(decode_subscription(&subscription[..9]), None);
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_has_stands_behind_its_topics_from_version_1_on() {
+    fn owned_partitions_follow_the_topics_from_version_1_on() {
         let kept = b"\0\x01\0\0\0\x01\0\x01a\0\0\0\x02xy\0\0\0\x01\0\x01a\0\0\0\x01\0\0\0\x07";
         let shares = Shares::from([("a".to_owned(), vec![PartitionIndex(7)])]);
         assert_eq!(decode_owned(kept), Some(shares));
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_native_member_keeps_is_what_it_owns_to_others_but_not_the_other_way_round() {
+    fn native_kept_partitions_read_as_owned_but_not_vice_versa() {
         let shares = Shares::from([("a".to_owned(), vec![PartitionIndex(7)])]);
         let keeping = encode_keeping(["a"].into_iter(), &shares);
         assert_eq!(decode_subscription(&keeping), Some(vec!["a"]));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn consumer_protocol_round_trips() {
         let subscription = encode_subscription(["a", "bc"].into_iter());
         assert_eq!(subscription, b"\0\0\0\0\0\x02\0\x01a\0\x02bc\xff\xff\xff\xff");
         let partitions = [PartitionIndex(0), PartitionIndex(7)];

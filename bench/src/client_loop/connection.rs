@@ -31,7 +31,7 @@ pub(super) struct Connection {
     pub(super) pipe: Pipe,
     pub(super) role: Role,
     /// Whether the poller is watching the socket for writability.
-    pub(super) watches_room: bool,
+    pub(super) watches_writable: bool,
     /// Whether the socket was lost. Outgoing data waits until there is a new one.
     pub(super) is_lost: bool,
     /// The partitions that a consumer reads.
@@ -78,7 +78,7 @@ impl Connection {
         Ok(Self {
             pipe: Pipe::new(socket)?,
             role,
-            watches_room: false,
+            watches_writable: false,
             is_lost: false,
             partitions,
             consumer: 0,
@@ -97,7 +97,7 @@ impl Connection {
     /// Continues on a new socket. Requests without a response are resent, and a consumer that `has_begun` fetches its next records.
     pub(super) fn resume(&mut self, socket: Socket, has_begun: bool) -> io::Result<()> {
         self.pipe = Pipe::new(socket)?;
-        (self.is_lost, self.watches_room) = (false, false);
+        (self.is_lost, self.watches_writable) = (false, false);
         match &mut self.role {
             Role::Producing(producing) => {
                 for (_, _, bytes) in &producing.waiting {
@@ -151,6 +151,6 @@ impl Producing {
 
 /// Removes and returns the request with the given number.
 pub(super) fn take_responded(waiting: &mut VecDeque<Waiting>, number: u32) -> Option<Sent> {
-    let place = waiting.iter().position(|&(waiting, ..)| waiting == number)?;
-    waiting.remove(place).map(|(_, sent, _)| sent)
+    let index = waiting.iter().position(|&(waiting, ..)| waiting == number)?;
+    waiting.remove(index).map(|(_, sent, _)| sent)
 }

@@ -36,11 +36,11 @@ pub use stop::Stop;
 /// Events taken from the kernel at once.
 const EVENTS_PER_WAIT: usize = 256;
 /// Records taken from the schedule before checking for responses again, so that a late client still reads from its target.
-const DUE_PER_TURN: usize = 256;
+const DUE_PER_ITERATION: usize = 256;
 /// How often a run that is blocked in the kernel checks for a stop request.
-const STOP_LOOKED_AT_EVERY: Duration = Duration::from_millis(100);
+const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the loop checks for re-established connections.
-const RECONNECTED_LOOKED_AT_EVERY: Duration = Duration::from_millis(1);
+const RECONNECT_CHECK_INTERVAL: Duration = Duration::from_millis(1);
 /// Once everything is acknowledged, a reader that receives nothing for this many nanoseconds is considered finished.
 const GIVEN_UP_AFTER: u64 = 3_000_000_000;
 /// The maximum time that a stopped run waits for the last responses.
@@ -55,14 +55,14 @@ pub(crate) struct Cast {
     /// Consumer connections, in any order.
     pub(crate) consumers: Vec<ConsumerLink>,
     /// The role of each reader that consumers read for.
-    pub(crate) readers: Vec<ReaderPart>,
+    pub(crate) readers: Vec<ReaderRole>,
     /// Reconnects to the current leaders when a connection is lost. With `None`, a lost connection ends the run.
     pub(crate) leaders: Option<Box<dyn Leaders>>,
 }
 
 /// The role of a reader in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ReaderPart {
+pub(crate) struct ReaderRole {
     /// When the reader's consumers start.
     pub(crate) begins: Begins,
     /// Whether the latency and count of this reader's records are measured.
@@ -157,7 +157,7 @@ struct Client<'a> {
 }
 
 struct ReaderState {
-    part: ReaderPart,
+    part: ReaderRole,
     reader: Reader,
     /// When the reader started, once it has.
     began: Option<u64>,
@@ -296,13 +296,13 @@ impl<'a> Client<'a> {
                 continue;
             }
             (state.began, state.latest) = (Some(now), now);
-            for place in 0..self.connections.len() {
-                let connection = &mut self.connections[place];
+            for connection_index in 0..self.connections.len() {
+                let connection = &mut self.connections[connection_index];
                 if let Role::Consuming { protocol, reader } = &mut connection.role
                     && *reader == index
                 {
                     protocol.start(&mut connection.pipe.outgoing);
-                    self.flush(place)?;
+                    self.flush(connection_index)?;
                 }
             }
         }
@@ -316,7 +316,7 @@ impl<'a> Client<'a> {
         }
         let linger = self.traffic.next_linger().unwrap_or(u64::MAX);
         let mut next = if self.now() < self.ends { self.ends } else { self.drained };
-        for _ in 0..DUE_PER_TURN {
+        for _ in 0..DUE_PER_ITERATION {
             let now = self.began.nanoseconds();
             let Some(schedule) = &mut self.schedule else { break };
             if !self.traffic.has_room() {
@@ -386,8 +386,8 @@ impl<'a> Client<'a> {
                 return self.handle_lost(index, LoopError::Io { during: "sending requests", error });
             }
         };
-        if watch != connection.watches_room {
-            connection.watches_room = watch;
+        if watch != connection.watches_writable {
+            connection.watches_writable = watch;
             let mut flags = epoll::EventFlags::IN;
             flags.set(epoll::EventFlags::OUT, watch);
             epoll::modify(&self.poller, &connection.pipe, epoll::EventData::new_u64(index as u64), flags)
@@ -492,7 +492,7 @@ impl<'a> Client<'a> {
 
     fn wait(&self, nanoseconds: u64, events: &mut Vec<epoll::Event>) -> Result<(), LoopError> {
         let is_searching = self.reconnector.as_ref().is_some_and(Reconnector::is_searching);
-        let longest = if is_searching { RECONNECTED_LOOKED_AT_EVERY } else { STOP_LOOKED_AT_EVERY };
+        let longest = if is_searching { RECONNECT_CHECK_INTERVAL } else { STOP_CHECK_INTERVAL };
         let wait = Duration::from_nanos(nanoseconds).min(longest);
         events::wait(&self.poller, events, Some(wait))
             .map_err(|error| LoopError::Io { during: "waiting for answers", error: error.into() })
@@ -504,7 +504,7 @@ impl<'a> Client<'a> {
 }
 
 impl ReaderState {
-    fn new(part: ReaderPart, streams: usize) -> Self {
+    fn new(part: ReaderRole, streams: usize) -> Self {
         Self { part, reader: Reader::new(streams), began: None, latest: 0, bytes: 0, caught_up: None }
     }
 

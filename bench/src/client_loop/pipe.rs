@@ -81,9 +81,9 @@ impl Pipe {
         match self.socket.read(&mut self.incoming[self.incoming_filled..]) {
             Ok(read) => {
                 self.incoming_filled += read;
-                let room = self.incoming.len();
-                if self.incoming_filled == room && room < INCOMING_BYTES_EAGER {
-                    self.incoming.resize(room * 2, 0);
+                let capacity = self.incoming.len();
+                if self.incoming_filled == capacity && capacity < INCOMING_BYTES_EAGER {
+                    self.incoming.resize(capacity * 2, 0);
                 }
                 Ok(Some(read))
             }
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn many_small_messages_are_read_in_large_pieces() {
+    fn many_small_messages_are_read_in_large_chunks() {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut peer, _) = listener.accept().unwrap();

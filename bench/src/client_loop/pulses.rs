@@ -14,8 +14,8 @@ pub(super) struct Pulses<'a> {
 impl<'a> Pulses<'a> {
     const EVERY: u64 = 1_000_000_000;
 
-    pub(super) fn new(ends: u64, tell: &'a mut dyn FnMut(Pulse)) -> Self {
-        Self { tell, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
+    pub(super) fn new(ends: u64, report: &'a mut dyn FnMut(Pulse)) -> Self {
+        Self { tell: report, planned: ends as f64 / 1e9, latest: 0, acknowledged_records: 0 }
     }
 
     pub(super) fn poll(&mut self, now: u64, ledger: &Ledger) {

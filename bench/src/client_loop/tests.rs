@@ -142,7 +142,7 @@ fn records_that_the_client_had_to_hold_back_are_charged_from_when_they_were_due(
 }
 
 #[test]
-fn answers_larger_than_the_buffer_and_refusals_are_told_apart_from_acceptances() {
+fn oversized_responses_and_refusals_are_distinguished_from_acceptances() {
     let response_bytes = 100_000;
     let (client, thread) = server(move |number| vec![u8::from(number % 3 != 0); response_bytes]);
     let ledger = run_to_end(client, &closed(4, 100.0), response_bytes).unwrap();
@@ -169,8 +169,8 @@ fn a_server_that_does_not_read_leaves_requests_unanswered_and_does_not_block_the
 }
 
 #[test]
-fn a_reader_that_has_not_begun_is_not_done_with_nothing() {
-    let part = ReaderPart { begins: Begins::AfterTraffic, measured: false, awaited: true };
+fn reader_that_has_not_started_does_not_count_as_done() {
+    let part = ReaderRole { begins: Begins::AfterTraffic, measured: false, awaited: true };
     let mut state = ReaderState::new(part, 1);
     let ledger = Ledger::new(1, 0, 1);
     assert!(!state.is_done(&ledger, 2 * GIVEN_UP_AFTER));
@@ -179,7 +179,7 @@ fn a_reader_that_has_not_begun_is_not_done_with_nothing() {
 }
 
 #[test]
-fn a_closed_connection_and_a_bad_answer_end_the_run() {
+fn closed_connection_and_invalid_response_end_the_run() {
     let (client, thread) = server(|number| if number < 5 { vec![1; 16] } else { Vec::new() });
     let ended = run_to_end(client, &closed(1, 1_000.0), 16).map(|_| ());
     assert!(matches!(ended, Err(LoopError::Closed { connection: 0, unanswered: 1 })), "{ended:?}");
@@ -206,7 +206,7 @@ impl Leaders for Successors {
 }
 
 #[test]
-fn a_lost_connection_is_made_again_and_takes_what_had_no_answer() {
+fn lost_connection_is_reestablished_and_resends_pending_requests() {
     let (client, first) = server(|number| if number < 5 { vec![1; 16] } else { Vec::new() });
     let (successor, second) = server(|_| vec![1; 16]);
     let leaders: Box<dyn Leaders> = Box::new(Successors(vec![Some(successor), None]));
@@ -219,7 +219,7 @@ fn a_lost_connection_is_made_again_and_takes_what_had_no_answer() {
 }
 
 #[test]
-fn an_answer_too_many_ends_the_run() {
+fn unsolicited_response_ends_the_run() {
     let (client, thread) = server(|_| vec![1; 32]);
     let ended = run_to_end(client, &open(20.0, 200.0), 16).map(|_| ());
     assert!(matches!(ended, Err(LoopError::Unasked { connection: 0 })), "{ended:?}");
@@ -228,7 +228,7 @@ fn an_answer_too_many_ends_the_run() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the stop comes behind the end of the window")]
-fn a_run_that_is_told_to_stop_waits_no_longer_for_answers() {
+fn stopped_run_does_not_keep_waiting_for_responses() {
     let stop = Stop::default();
     let asked = stop.clone();
     let (client, _server) = server(move |_| {
@@ -244,7 +244,7 @@ fn a_run_that_is_told_to_stop_waits_no_longer_for_answers() {
 }
 
 #[test]
-fn a_run_that_is_told_to_stop_ends_its_window_there() {
+fn stopped_run_ends_its_measured_window_early() {
     let (client, _server) = server(|_| vec![0; 16]);
     let (stop, other) = (Stop::default(), Stop::default());
     assert!(!other.is_requested());

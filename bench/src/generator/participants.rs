@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::client_loop::{Begins, Cast, ConsumerLink, ReaderPart};
+use crate::client_loop::{Begins, Cast, ConsumerLink, ReaderRole};
 use crate::clock::nanoseconds;
 use crate::scenario::{Keys, Scenario};
 use crate::target::{Link, Partition, Producer, Target, TargetError};
@@ -85,20 +85,20 @@ fn connect_producer(
 }
 
 /// Returns each reader and the number of consumers among which it splits the partitions.
-fn reader_parts(scenario: &Scenario, verify: bool) -> Vec<(ReaderPart, usize)> {
+fn reader_parts(scenario: &Scenario, verify: bool) -> Vec<(ReaderRole, usize)> {
     let mut parts = Vec::new();
     if scenario.consumers > 0 {
-        let live = ReaderPart { begins: Begins::At(0), measured: true, awaited: true };
+        let live = ReaderRole { begins: Begins::At(0), measured: true, awaited: true };
         parts.extend((0..scenario.fan_out).map(|_| (live, scenario.consumers as usize)));
     } else if verify {
-        parts.push((ReaderPart { begins: Begins::AfterTraffic, measured: false, awaited: true }, 1));
+        parts.push((ReaderRole { begins: Begins::AfterTraffic, measured: false, awaited: true }, 1));
     }
     let load = scenario.load();
     // Spread the start times over the measured window, so that each reader has a larger backlog than the previous one.
     let step = load.measured / (scenario.catch_up_readers + 1);
     parts.extend((1..=scenario.catch_up_readers).map(|reader| {
         let begins = Begins::At(nanoseconds(load.warm_up + step * reader));
-        (ReaderPart { begins, measured: false, awaited: false }, 1)
+        (ReaderRole { begins, measured: false, awaited: false }, 1)
     }));
     parts
 }

@@ -447,7 +447,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_without_a_topic_are_not_asked_for_for_ever() {
+    fn names_of_missing_topics_are_not_requested_forever() {
         let mut cluster = Cluster::new(vec![Endpoint { host: "broker".to_owned(), port: 1 }]);
         assert_eq!(cluster.want("oders"), Ok(None));
         assert_eq!(cluster.stale(), ["oders"]);
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_not_gone_at_once_because_another_node_has_not_heard_of_it() {
+    fn topic_is_not_dropped_just_because_another_node_does_not_know_it_yet() {
         let id = TopicId([1; 16]);
         let is_gone = |cluster: &mut Cluster, now, code: ErrorCode| {
             let (error, name) = (code.number(), "orders".to_owned());

@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flush_tells_what_no_future_has_told() {
+    fn flush_reports_failures_that_no_future_has_reported() {
         let mut receipts = Receipts::default();
         fail(&mut receipts, 0, 2, 2).iter_mut().for_each(handle);
         assert_eq!(receipts.take_failure(), None);
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_without_a_flush_take_no_memory_and_the_first_untold_one_stays() {
+    fn failures_without_a_flush_take_no_memory_and_the_first_unreported_one_stays() {
         let mut receipts = Receipts::default();
         let mut held = fail(&mut receipts, 0, 1, 1);
         for serial in 1..1_000 {

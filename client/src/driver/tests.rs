@@ -111,7 +111,7 @@ pub(super) fn record(partition: u32, value: &[u8]) -> ProduceRecord<'_> {
 }
 
 #[tokio::test]
-async fn a_refused_connection_is_an_error_at_once() {
+async fn refused_connection_is_an_immediate_error() {
     // Bound and dropped: nothing listens there now.
     let port = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
     let address = format!("127.0.0.1:{port}");
@@ -122,7 +122,7 @@ async fn a_refused_connection_is_an_error_at_once() {
 }
 
 #[tokio::test]
-async fn records_go_out_and_come_back_over_cut_connections() {
+async fn records_round_trip_despite_broken_connections() {
     let served = Served::start(2).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let producer = client.producer(ProducerConfig { batch_bytes: 500, ..ProducerConfig::default() });
@@ -161,7 +161,7 @@ async fn records_go_out_and_come_back_over_cut_connections() {
 }
 
 #[tokio::test]
-async fn all_who_wait_for_a_missing_topic_hear_of_it() {
+async fn all_waiters_for_a_missing_topic_get_the_error() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let both = async { tokio::join!(client.topic("missing"), client.topic("missing")) };
@@ -174,7 +174,7 @@ async fn all_who_wait_for_a_missing_topic_hear_of_it() {
 }
 
 #[tokio::test]
-async fn partitions_that_others_added_are_read_at_once() {
+async fn partitions_added_by_others_are_read_immediately() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     assert_eq!(client.topic(TOPIC).await.unwrap().partitions(), 4);
@@ -186,7 +186,7 @@ async fn partitions_that_others_added_are_read_at_once() {
 }
 
 #[tokio::test]
-async fn a_seek_does_not_bring_back_a_partition_that_is_read_no_further() {
+async fn seek_does_not_bring_back_an_unassigned_partition() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let consumer = client.consumer(ConsumerConfig::default());
@@ -221,7 +221,7 @@ async fn a_full_buffer_makes_send_wait_and_a_dropped_send_takes_nothing() {
 }
 
 #[tokio::test]
-async fn a_record_that_finds_no_room_in_time_says_so() {
+async fn record_that_times_out_on_a_full_buffer_reports_it() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     client.topic(TOPIC).await.unwrap();
@@ -239,7 +239,7 @@ async fn a_record_that_finds_no_room_in_time_says_so() {
 }
 
 #[tokio::test]
-async fn a_flush_tells_the_first_failure_once_and_a_close_waits_for_deliveries() {
+async fn flush_reports_the_first_failure_once_and_close_waits_for_deliveries() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let producer = client.producer(ProducerConfig::default());
@@ -297,7 +297,7 @@ async fn futures_that_are_dropped_half_way_lose_and_repeat_nothing() {
 }
 
 #[tokio::test]
-async fn a_dropped_producer_says_how_many_records_it_abandoned() {
+async fn dropped_producer_logs_how_many_records_it_abandoned() {
     let log = Arc::new(Mutex::new(Vec::new()));
     let writer = Log(Arc::clone(&log));
     let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(move || writer.clone()).finish();
@@ -379,7 +379,7 @@ impl Drop for Elsewhere {
 }
 
 #[test]
-fn whoever_waits_hears_that_the_runtime_has_ended() {
+fn waiters_are_notified_when_the_runtime_ends() {
     let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let broker = Elsewhere::start(1);
     let ending = runtime();
@@ -398,7 +398,7 @@ fn whoever_waits_hears_that_the_runtime_has_ended() {
 }
 
 #[test]
-fn the_blocking_facade_does_the_same() {
+fn blocking_facade_behaves_like_the_async_client() {
     let broker = Elsewhere::start(2);
     let client = crate::blocking::Client::connect(&broker.address, ClientConfig::default()).unwrap();
     assert_eq!(client.list_topics(false).unwrap()[0].name, TOPIC);

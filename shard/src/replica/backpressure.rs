@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_room_hears_what_may_give_it_some() {
+    fn full_replica_accepts_messages_that_may_free_capacity() {
         let mut copy = without_room();
         assert_eq!(hear(&mut copy, (2, 1), append(at(20), Vec::new(), [20, 5])), None, "there is still none");
         let partition = copy.0.partition(ID).unwrap();
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_room_answers_each_round_once() {
+    fn full_replica_responds_once_per_round() {
         let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
         copy.1.note_room(ID, Some(TOO_MANY_BYTES));
         let Role::Follower(following) = &mut copy.1.copies.get_mut(&ID).unwrap().role else {
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_finds_out_what_a_copy_without_room_has() {
+    fn new_leader_learns_what_a_full_replica_has() {
         let mut copy = without_room();
         let vote = Body::RequestVote { position: at(20), is_real: true };
         assert_eq!(hear(&mut copy, (3, 2), vote), None, "it is not durable");
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_without_room_says_what_it_lacks_once_it_has_some() {
+    fn full_replica_reports_what_it_lacks_once_it_has_capacity() {
         let (mut store, mut replicas) = (store(1 << 20), Replicas::new(NodeId(1), 1));
         let [me, other] = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let id = PartitionId::default();

@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn only_an_answer_to_what_was_asked_later_shows_that_a_leader_leads() {
+    fn only_a_response_to_a_later_request_confirms_leadership() {
         let mut leader = Leader::new();
         let first = leader.1.start_leadership_check(ID).unwrap();
         let round = leader.asks(Mono(1)).unwrap();
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_is_lost_is_repeated() {
+    fn lost_leadership_confirmation_is_repeated() {
         let mut leader = Leader::new();
         let call = leader.1.start_leadership_check(ID).unwrap();
         leader.asks(Mono(1)).unwrap();

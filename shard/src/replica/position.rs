@@ -180,7 +180,7 @@ mod tests {
         }
 
         #[test]
-        fn two_replicas_find_where_their_logs_part_in_a_few_rounds(
+        fn two_replicas_find_where_their_logs_diverge_in_a_few_rounds(
             common in epochs(), own in epochs(), other in epochs(),
         ) {
             let base = common.iter().map(|row| row.0).max().unwrap_or(0);

@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_never_used_again_and_the_table_is_bounded() {
+    fn connection_ids_are_never_reused_and_the_table_is_bounded() {
         let mut connections = Connections::at_most(2, 1, Duration::ZERO);
         let first = insert(&mut connections).expect("room");
         let second = insert(&mut connections).expect("room");
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_and_peers_keep_only_their_own_kind_out() {
+    fn clients_and_peers_have_separate_limits() {
         let mut connections = Connections::at_most(2, 1, Duration::ZERO);
         let clients = [(); 2].map(|()| insert(&mut connections).expect("room"));
         let peer = connections.insert(any_descriptor(), Party::Peer).expect("room of its own");
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn only_those_that_still_send_linger() {
+    fn only_connections_that_still_send_linger() {
         let mut connections = Connections::at_most(2, 1, Duration::from_nanos(10));
         let quiet = insert(&mut connections).expect("room");
         let sending = insert(&mut connections).expect("room");
@@ -326,7 +326,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "was closed before")]
-    fn asking_a_closed_connection_for_something_is_a_bug() {
+    fn using_a_closed_connection_is_a_bug() {
         let mut connections = Connections::at_most(1, 0, Duration::ZERO);
         let id = insert(&mut connections).expect("room");
         end(&mut connections, id);

@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn every_address_has_its_share_of_the_time() {
+    fn every_address_gets_its_fraction_of_the_timeout() {
         let mut dials = resolved();
         assert_eq!(dials.next(DIAL, Mono(20)), Ok((loopback(1), Mono(60))));
         dials.handle_started(DIAL, OPERATION, Mono(60));
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_server_that_is_silent_is_waited_for_as_long_as_asked() {
+    fn silent_name_server_is_awaited_until_the_timeout() {
         let mut dials = Dials::default();
         dials.insert_named(DIAL, "peer".to_owned(), 7, Mono(100));
         assert_eq!(dials.poll_late(Mono(99)), None);
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_without_an_address_ends_it() {
+    fn name_without_an_address_fails_the_dial() {
         let mut dials = Dials::default();
         dials.insert_named(DIAL, "peer".to_owned(), 7, Mono(100));
         let error = DialError::Unresolved("no such name".to_owned());

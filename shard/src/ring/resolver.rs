@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_asked_for_twice_is_looked_up_once_and_then_anew() {
+    fn concurrent_requests_for_a_name_share_one_lookup_and_later_ones_repeat_it() {
         let doorbell = Doorbell::create().expect("descriptors are left");
         let mut resolver = Resolver::ringing(doorbell.clone());
         for _ in 0..2 {
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_leads_nowhere_is_told_with_the_reason() {
+    fn unresolvable_name_is_reported_with_the_reason() {
         // The resolver rejects this name itself, without querying a name server.
         let error = addresses_of("no name at all").expect_err("it has blanks");
         assert!(error.to_string().starts_with("the name no name at all leads to no address: "), "{error}");

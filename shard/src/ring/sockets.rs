@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_in_use_is_told_even_if_its_owner_shares_it() {
+    fn port_in_use_is_reported_even_if_its_owner_shares_it() {
         let stranger = BoundSocket::bind_shared(loopback(), 1).expect("a port is free");
         let address = stranger[0].address();
         let shared = stranger.into_iter().next();
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_takes_little_for_clients_that_do_not_read() {
+    fn kernel_buffers_little_for_clients_that_do_not_read() {
         let own = BoundSocket::bind(loopback()).expect("a port is free");
         let address = own.address();
         let listeners = Listeners::listen(Sockets { own: Some(own), ..Sockets::default() }).expect("bound");

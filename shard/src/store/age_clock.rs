@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_goes_as_time_does_is_believed() {
+    fn steadily_advancing_clock_is_trusted() {
         let mut clock = AgeClock::default();
         assert_eq!(read(&mut clock, 5, 1_000), 1_000);
         assert_eq!(read(&mut clock, 5 + 90 * HOUR_MS, 90 * HOUR_MS), 90 * HOUR_MS, "time has passed");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_that_is_put_right_in_time_was_never_believed() {
+    fn clock_jump_corrected_in_time_is_never_trusted() {
         let mut clock = AgeClock::default();
         read(&mut clock, 0, 0);
         assert_eq!(read(&mut clock, 1, 720 * HOUR_MS), 1);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_word_is_compared_with_when_the_broker_was_there_last() {
+    fn first_reading_is_compared_with_when_the_broker_last_ran() {
         let mut clock = AgeClock::default();
         clock.set_last_seen(TimestampMs(1_000 * HOUR_MS));
         assert_eq!(read(&mut clock, 0, 2_000 * HOUR_MS), 1_000 * HOUR_MS);

@@ -450,7 +450,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_of_a_file_is_made_than_is_wanted_yet() {
+    fn file_is_prepared_only_as_far_as_needed() {
         let mut preparation = Preparation::new(FILE.bytes);
         preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
         assert!(is_write_at(end(&mut preparation, Ok(FileOutcome::Done)), 0));
@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_file_is_used_again_as_it_is() {
+    fn previous_file_is_reused_as_it_is() {
         let mut preparation = Preparation::new(FILE.bytes);
         preparation.add_spare(Mono(0), "logs/0.spare".to_owned());
         let mut effects: Effects<()> = Vec::new();
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn former_files_that_somebody_has_removed_are_not_missed() {
+    fn externally_removed_previous_files_are_not_an_error() {
         let mut preparation = Preparation::new(FILE.bytes);
         for spare in ["logs/0.spare", "logs/1.spare"] {
             preparation.add_spare(Mono(0), spare.to_owned());
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn half_of_a_first_file_will_do_where_there_is_no_room_for_all_of_it() {
+    fn half_of_a_first_file_suffices_if_the_whole_does_not_fit() {
         let first = PrepareFile { number: 0, bytes: 4 * FIRST_FILE_BYTES_MIN };
         let mut preparation = Preparation::new(first.bytes);
         preparation.start(first, "logs/0".to_owned(), &mut Effects::<()>::new());
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_disk_that_was_full_all_of_it_is_wanted_because_nothing_is_appended_until_then() {
+    fn after_a_full_disk_the_whole_file_is_prepared_because_appends_wait_for_it() {
         let mut preparation = Preparation::new(FILE.bytes);
         preparation.start(FILE, "logs/1".to_owned(), &mut Effects::<()>::new());
         end(&mut preparation, Ok(FileOutcome::Done));

@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn they_stay_long_while_only_small_batches_come_for_some_seconds() {
+    fn pauses_stay_long_during_a_few_seconds_of_small_batches() {
         let (mut pauses, mut now) = (Pauses::default(), Mono(0));
         verdicts(&mut pauses, &mut now, 1, 500 << 10, 1);
         let found = verdicts(&mut pauses, &mut now, 1_100, 4096, 1);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rush_ends_them_before_the_next_verdict_is_due() {
+    fn traffic_spike_ends_long_pauses_before_the_next_verdict_is_due() {
         let (mut pauses, mut now) = (Pauses::default(), Mono(0));
         verdicts(&mut pauses, &mut now, 26, 500 << 10, 1);
         assert_eq!(verdicts(&mut pauses, &mut now, 5, 500 << 10, 9), [true, true, true, false, false]);

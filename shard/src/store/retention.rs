@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_old_goes_from_the_oldest_on() {
+    fn expired_records_are_removed_oldest_first() {
         assert_eq!(wanted(Some(500), None, 1_500), None, "not older than that");
         assert_eq!(wanted(Some(500), None, 1_501), Some(Offset(2)));
         assert_eq!(
@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn records_without_a_time_are_as_old_as_the_last_change_of_their_file_and_stay_while_they_have_none() {
+    fn records_without_a_timestamp_age_from_their_file_mtime_and_stay_until_they_have_a_file() {
         let none = TimestampMs(-1);
         let wanted = |segments, now| first_younger(&partition_with(segments, none), 500, ages(now));
         assert_eq!(wanted([-1, -1], 1_000), None);
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_still_to_come_counts_as_that_of_the_arrival() {
+    fn future_timestamp_counts_as_the_arrival_time() {
         let wanted = |segments, in_log, now| {
             first_younger(&partition_with(segments, TimestampMs(in_log)), 50, ages(now))
         };
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_go_as_long_as_the_rest_has_the_bytes_to_be_kept() {
+    fn oldest_segments_are_removed_while_the_rest_meets_retention_bytes() {
         let in_log = batch(1, 0, 4, 2).len() as u64;
         assert_eq!(wanted(None, Some(in_log + 101), 0), None);
         assert_eq!(wanted(None, Some(in_log + 100), 0), Some(Offset(2)));

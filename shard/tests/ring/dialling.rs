@@ -71,7 +71,7 @@ fn answer(listener: &TcpListener) {
 }
 
 #[test]
-pub(crate) fn a_connection_that_was_asked_for_is_as_one_that_was_accepted() {
+pub(crate) fn dialled_connection_behaves_like_an_accepted_one() {
     let (listener, address) = listener();
     // A name with both IPv4 and IPv6 addresses, only one of which has a listener.
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
@@ -86,7 +86,7 @@ pub(crate) fn a_connection_that_was_asked_for_is_as_one_that_was_accepted() {
 }
 
 #[test]
-fn who_does_not_listen_refuses_at_once() {
+fn dial_without_a_listener_is_refused_immediately() {
     let (listener, address) = listener();
     drop(listener);
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
@@ -97,7 +97,7 @@ fn who_does_not_listen_refuses_at_once() {
 }
 
 #[test]
-fn who_does_not_answer_is_given_up_in_time() {
+fn unanswered_dial_times_out() {
     let (_silent, address) = silent();
     let (running, told) = dial(address.to_string(), Duration::from_millis(50));
     assert_eq!(told.recv_timeout(TIMEOUT), Ok((DialToken(1), Err(DialError::TimedOut))));
@@ -105,7 +105,7 @@ fn who_does_not_answer_is_given_up_in_time() {
 }
 
 #[test]
-fn what_leads_nowhere_is_told_with_the_reason() {
+fn unreachable_address_is_reported_with_the_reason() {
     for address in ["33092", "no name at all:33092"] {
         let (running, told) = dial(address.to_owned(), TIMEOUT);
         let (_, outcome) = told.recv_timeout(TIMEOUT).expect("told");
@@ -115,7 +115,7 @@ fn what_leads_nowhere_is_told_with_the_reason() {
 }
 
 #[test]
-fn a_loop_stops_although_nobody_answers_its_dial() {
+fn event_loop_stops_although_its_dial_is_pending() {
     let (_silent, address) = silent();
     let (running, told) = dial(address.to_string(), 100 * TIMEOUT);
     assert!(told.recv_timeout(Duration::from_millis(50)).is_err(), "nobody answers");

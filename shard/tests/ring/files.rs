@@ -250,7 +250,7 @@ pub(crate) fn names_are_created_once_and_removed() {
 }
 
 #[test]
-fn directories_are_created_and_removed_as_often_as_one_likes() {
+fn creating_and_removing_directories_is_idempotent() {
     let batches = vec![
         vec![create_directory("a/b")],
         vec![create_directory("a")],
@@ -349,7 +349,7 @@ fn writing_to_a_file_opened_for_reading_fails() {
 }
 
 #[test]
-fn a_full_disk_is_told_as_such() {
+fn full_disk_is_reported_as_such() {
     let full = Path::new("/dev/full");
     let directory = directory();
     std::os::unix::fs::symlink(full, directory.path().join("full")).expect("writable");
@@ -406,7 +406,7 @@ fn a_loop_that_stops_waits_for_its_writes() {
 }
 
 #[test]
-fn a_file_gets_room_and_further_names_which_are_counted() {
+fn file_gets_allocated_space_and_hard_links_which_are_counted() {
     let link = |to: &str| FileOperation::Link { from: "log".to_owned(), to: to.to_owned() };
     let status = || FileOperation::Status { path: "other/name".to_owned() };
     let steps = [

@@ -94,7 +94,7 @@ fn no_wake_is_lost_in_a_hundred_thousand_messages_between_sleepers() {
 }
 
 #[test]
-fn nor_with_many_in_flight_or_spinning_now_and_then() {
+fn no_wake_is_lost_with_many_in_flight_or_occasional_spinning() {
     play(20, 10_000, Duration::ZERO);
     play(3, 10_000, Duration::from_micros(20));
 }

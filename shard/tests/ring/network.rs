@@ -79,7 +79,7 @@ impl<H: Host<Mail = ()>> Host for Hurried<H> {
 }
 
 #[test]
-fn answers_leave_before_it_is_known_how_long_to_sleep() {
+fn responses_are_sent_before_the_deadline_is_computed() {
     let host = Hurried { host: Reacting::with(echo), is_sending: false };
     let running = Running::start(host, |_| ());
     let mut stream = running.connect();
@@ -117,7 +117,7 @@ impl<H: Host<Mail = ()>> Host for Patient<H> {
 }
 
 #[test]
-fn answers_leave_before_the_rest_of_their_turn() {
+fn responses_are_sent_before_the_rest_of_their_iteration() {
     let (arrived, arrives) = mpsc::channel();
     let host = Patient { host: Reacting::with(echo), is_sending: false, arrives };
     let running = Running::start(host, |_| ());
@@ -313,7 +313,7 @@ fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &m
 }
 
 #[test]
-fn a_send_completes_only_when_a_slow_peer_has_room_for_all_of_it() {
+fn send_completes_only_when_a_slow_peer_can_take_all_of_it() {
     let (tell, told) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
     let mut stream = running.connect();
@@ -358,7 +358,7 @@ fn a_closing_connection_sends_what_it_was_given_before() {
 }
 
 #[test]
-fn a_closing_connection_is_cut_when_its_peer_does_not_read() {
+fn closing_connection_is_aborted_when_its_peer_does_not_read() {
     let (tell, told) = mpsc::channel();
     let running =
         Running::start(Reacting::with(flood(tell, true)), |config| config.linger = Duration::from_millis(50));
@@ -381,7 +381,7 @@ fn a_loop_stops_although_a_peer_does_not_read() {
 }
 
 #[test]
-fn connections_beyond_the_limit_are_closed_and_make_room_when_they_go() {
+fn connections_beyond_the_limit_are_closed_and_closed_ones_free_their_slot() {
     let running = Running::start(Reacting::with(echo), |config| config.connections_max = 2);
     let mut first = running.connect();
     let mut second = running.connect();
@@ -416,7 +416,7 @@ fn a_loop_that_takes_no_new_connections_serves_those_it_has() {
 }
 
 #[test]
-fn what_was_asked_of_a_connection_that_failed_meanwhile_comes_back() {
+fn buffers_given_to_a_connection_that_failed_meanwhile_are_returned() {
     let (tell, told) = mpsc::channel();
     let (go_on, wait) = mpsc::channel();
     let mut victim = None;
@@ -475,7 +475,7 @@ fn a_host_that_panics_takes_only_its_own_loop_down() {
 }
 
 #[test]
-fn what_is_asked_of_a_connection_that_ends_in_the_same_turn_as_another_comes_to_nothing() {
+fn effects_on_a_connection_that_ends_in_the_same_iteration_as_another_are_dropped() {
     let ((accepted, are_accepted), (reset, are_reset)) = (mpsc::channel(), mpsc::channel());
     let (tell, told) = mpsc::channel();
     let mut open = Vec::new();

@@ -28,7 +28,7 @@ fn system_calls_of_linux_4_4_are_enough() {
         crate::files::what_was_written_durably_is_read_back();
         crate::files::names_are_created_once_and_removed();
         crate::network::an_echo_takes_two_enters_and_idleness_none();
-        crate::dialling::a_connection_that_was_asked_for_is_as_one_that_was_accepted();
+        crate::dialling::dialled_connection_behaves_like_an_accepted_one();
         crate::start::deadlines_are_kept_asleep_and_spinning();
     });
     old.join().expect("all of it works there");

@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_acknowledged_or_read_may_not_go() {
+    fn acknowledged_or_read_records_may_not_be_lost() {
         let mut ledger = Ledger::default();
         ledger.handle(acknowledged(0, 0)).unwrap();
         assert_eq!(

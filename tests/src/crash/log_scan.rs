@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_nobody_was_told_of_may_be_missed() {
+    fn only_unacknowledged_and_unread_groups_may_be_lost() {
         let group = group(2, 0, TOPIC, &[4, 5]);
         assert!(group.is_unknown_to_all(TOPIC, &ledger_with(4, 3)));
         assert!(!group.is_unknown_to_all(TOPIC, &ledger_with(5, 3)), "acknowledged");
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn groups_are_found_by_their_headers_behind_gaps_and_up_to_the_end() {
+    fn groups_are_found_by_their_headers_after_gaps_and_up_to_the_end() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let salt = LogSalt(5);
         let mut block = vec![0; BLOCK_BYTES];

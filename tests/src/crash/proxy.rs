@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_dropped_after_its_request_was_forwarded_whole() {
+    fn response_is_dropped_after_its_request_was_forwarded_whole() {
         let (mut client, client_side) = pair();
         let (broker_side, mut broker) = pair();
         let limits = Limits { requests: Limits::NEVER, answers: 2 };

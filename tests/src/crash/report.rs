@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_short_is_no_event() {
+    fn truncated_line_is_not_an_event() {
         for line in ["", "named", "acknowledged 1 2 3", "marked 1 2", "connected 1", "shouted 1"] {
             assert_eq!(Event::parse(line), None, "{line}");
         }

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_before_an_acknowledged_group_is_left_alone() {
+    fn groups_before_an_acknowledged_one_are_not_torn() {
         let groups = [group(1, 0, TOPIC, &[5]), group(2, 0, TOPIC, &[0])];
         assert_eq!(tearable_sequences(&groups, 1), [0_u64; 0]);
     }

@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn values_tell_records_apart() {
+    fn values_distinguish_records() {
         let values: std::collections::BTreeSet<_> = (0..PARTITIONS)
             .flat_map(|partition| (0..200).map(move |number| value(PartitionIndex(partition), number)))
             .collect();

@@ -258,7 +258,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_goes_wrong_second_makes_a_difference() {
+    fn second_fault_always_has_an_effect() {
         assert_eq!(beside((Fault::Killed, 2), (Fault::Stopped, 2)), Some((Fault::Stopped, 0)));
         assert_eq!(beside((Fault::Killed, 2), (Fault::Stopped, 1)), Some((Fault::Stopped, 1)));
         // Recreating the node's ballast file would free the space briefly, or permanently.

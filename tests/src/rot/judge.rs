@@ -28,18 +28,22 @@ use super::workload::{TOPICS, Written, WrittenPartition};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Outcome {
     /// Nothing is reported, and recovery finds the same data as before.
-    MeansNothing,
+    HarmlessFlip,
     /// The damage is reported, and everything is still served.
-    ToldAllServed,
+    ReportedAllServed,
     /// The damage is reported, and the affected data is not served.
-    ToldPartRefused,
+    ReportedPartRefused,
     /// The damage is reported, and the node refuses to start.
-    ToldStartRefused,
+    ReportedStartRefused,
 }
 
 /// All outcomes.
-pub(super) const OUTCOMES: [Outcome; 4] =
-    [Outcome::MeansNothing, Outcome::ToldAllServed, Outcome::ToldPartRefused, Outcome::ToldStartRefused];
+pub(super) const OUTCOMES: [Outcome; 4] = [
+    Outcome::HarmlessFlip,
+    Outcome::ReportedAllServed,
+    Outcome::ReportedPartRefused,
+    Outcome::ReportedStartRefused,
+];
 
 /// Classifies flips, using the directory's contents from before any corruption.
 #[derive(Debug)]
@@ -99,15 +103,15 @@ impl Judge {
         }
         let after = match start(&self.root, &self.written).map_err(violation)? {
             Ok(after) => after,
-            Err(_) if is_damage => return Ok(Outcome::ToldStartRefused),
+            Err(_) if is_damage => return Ok(Outcome::ReportedStartRefused),
             Err(error) => return Err(violation(format!("no start is made, which nobody tells: {error}"))),
         };
         self.judge_kind(flip, &findings, &after).map_err(violation)?;
         match (findings.is_empty(), after.records == self.before.records) {
-            (true, _) if after == self.before => Ok(Outcome::MeansNothing),
+            (true, _) if after == self.before => Ok(Outcome::HarmlessFlip),
             (true, _) => Err(violation(format!("nothing is told, but a start finds {after:?}"))),
-            (false, true) => Ok(Outcome::ToldAllServed),
-            (false, false) if is_damage => Ok(Outcome::ToldPartRefused),
+            (false, true) => Ok(Outcome::ReportedAllServed),
+            (false, false) if is_damage => Ok(Outcome::ReportedPartRefused),
             (false, false) => Err(violation(format!(
                 "{} of {} records are left, and that is no damage: {findings:?}",
                 after.records, self.before.records

@@ -12,10 +12,10 @@ use super::served::Served;
 use super::workload::Written;
 
 /// With at least this many flips, every kind of file must have been hit in meaningful bytes.
-const PROVES_SOMETHING: u64 = 100;
+const COVERAGE_FLIPS_MIN: u64 = 100;
 
 /// Minimum number of corrupt segment batches that must be fetched.
-const SWEEPS_ENOUGH: u64 = 50;
+const SWEPT_BATCHES_MIN: u64 = 50;
 
 /// The number of flips by kind of file and outcome.
 #[derive(Debug)]
@@ -77,7 +77,7 @@ impl CorruptionReport {
 
     /// Checks that the flips covered enough for the run to be meaningful.
     pub(super) fn check_proof(&self) -> Result<(), CorruptionError> {
-        if self.options.flips < PROVES_SOMETHING {
+        if self.options.flips < COVERAGE_FLIPS_MIN {
             return Ok(());
         }
         let told = |kind| OUTCOMES[1..].iter().map(|&outcome| self.flips(kind, outcome)).sum::<u64>();
@@ -85,16 +85,16 @@ impl CorruptionReport {
         if let Some(kind) = KINDS.into_iter().find(|kind| told(*kind) == 0) {
             return too_little(&format!("no bit of a {kind} was told"));
         }
-        if self.swept_batches < SWEEPS_ENOUGH {
+        if self.swept_batches < SWEPT_BATCHES_MIN {
             return too_little(&format!(
                 "only {} rotten batches of segments were asked for",
                 self.swept_batches
             ));
         }
-        if self.flips(FileKind::Log, Outcome::MeansNothing) == 0 {
+        if self.flips(FileKind::Log, Outcome::HarmlessFlip) == 0 {
             return too_little("no bit of a log meant nothing");
         }
-        let refused = KINDS.iter().map(|kind| self.flips(*kind, Outcome::ToldPartRefused)).sum::<u64>();
+        let refused = KINDS.iter().map(|kind| self.flips(*kind, Outcome::ReportedPartRefused)).sum::<u64>();
         if refused == 0 { too_little("no bit took anything") } else { Ok(()) }
     }
 
@@ -125,10 +125,10 @@ impl CorruptionReport {
 
 const fn name(outcome: Outcome) -> &'static str {
     match outcome {
-        Outcome::MeansNothing => "means_nothing",
-        Outcome::ToldAllServed => "told_all_served",
-        Outcome::ToldPartRefused => "told_part_refused",
-        Outcome::ToldStartRefused => "told_start_refused",
+        Outcome::HarmlessFlip => "means_nothing",
+        Outcome::ReportedAllServed => "told_all_served",
+        Outcome::ReportedPartRefused => "told_part_refused",
+        Outcome::ReportedStartRefused => "told_start_refused",
     }
 }
 

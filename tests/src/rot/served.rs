@@ -14,9 +14,9 @@ use crate::broker::{Broker, BrokerError, BrokerOptions, BrokerProblem};
 use crate::crash::place;
 
 /// Number of records between two read start offsets. Every large segment contains at least one such offset.
-const HERE_AND_THERE: i64 = 500;
+const SEEK_INTERVAL_RECORDS: i64 = 500;
 /// Phrases with which the broker's log reports any kind of damage.
-const NAMED_AS: &[&str] = &["damaged", "rotted", "is gone"];
+const DAMAGE_PHRASES: &[&str] = &["damaged", "rotted", "is gone"];
 
 /// What a broker served from the corrupt directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +33,9 @@ impl Served {
     /// Checks that this matches the outcome found without a broker.
     pub(super) fn check(self, outcome: Outcome) -> Result<(), CorruptionError> {
         let expected = match outcome {
-            Outcome::MeansNothing | Outcome::ToldAllServed => Self::All,
-            Outcome::ToldPartRefused => Self::Part,
-            Outcome::ToldStartRefused => Self::Nothing,
+            Outcome::HarmlessFlip | Outcome::ReportedAllServed => Self::All,
+            Outcome::ReportedPartRefused => Self::Part,
+            Outcome::ReportedStartRefused => Self::Nothing,
         };
         if self == expected {
             return Ok(());
@@ -76,7 +76,7 @@ pub(super) fn serve_and_read(
 
 pub(super) fn is_named(log: &Path) -> Result<bool, CorruptionError> {
     let text = fs::read_to_string(log).map_err(CorruptionError::io("reading the broker's log"))?;
-    Ok(NAMED_AS.iter().any(|word| text.contains(word)))
+    Ok(DAMAGE_PHRASES.iter().any(|word| text.contains(word)))
 }
 
 /// Reads a partition at scattered offsets and then from start to end. Returns whether any read was refused.
@@ -89,7 +89,7 @@ pub(super) fn read_partition(
     let (_, end) = reader.ends()?;
     let mut refused = false;
     // Index files are used only by reads that start in the middle of a segment.
-    for place in (HERE_AND_THERE / 2..end.get()).step_by(HERE_AND_THERE as usize) {
+    for place in (SEEK_INTERVAL_RECORDS / 2..end.get()).step_by(SEEK_INTERVAL_RECORDS as usize) {
         reader.next = Offset(place);
         refused |= !reader.fetch(&mut check)?;
     }

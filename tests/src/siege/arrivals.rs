@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 
 use super::error::SiegeError;
 use super::goals::{Figures, Goal, Judgement};
-use super::run::{Place, raise_open_files, stand_elsewhere};
+use super::run::{Place, raise_open_files, run_at_idle_priority};
 use crate::broker::BrokerOptions;
 use crate::crash::clock::Stopwatch;
 
@@ -59,7 +59,7 @@ pub fn run(options: &ArrivalsOptions) -> Result<(), SiegeError> {
     let tls = Tls::trusting_file(certificates.join(BrokerOptions::AUTHORITY)).map_err(refused)?;
     let security = Security::from(tls).with_login(Login::new(USER, PASSWORD));
     // Real clients run on their own machines, and they do most of the work.
-    stand_elsewhere()?;
+    run_at_idle_priority()?;
     let before = runtime.block_on(longest_turn(&native, &security)).map_err(refused)?;
     let began = Stopwatch::start();
     let clients = arrive(&runtime, options.clients, &native, &security)?;

@@ -102,12 +102,12 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
     let mut measure = |name: &'static str, crowd: &dyn Fn(&mut Crowd) -> Result<(), SiegeError>| {
         // Restart the node for each crowd, so that leftover work from the previous one is not measured.
         let broker = place.start()?;
-        let mut told = Crowd::connect(broker.kafka_address())?;
-        told.commit("first", 0..1)?;
-        told.list()?;
+        let mut connection = Crowd::connect(broker.kafka_address())?;
+        connection.commit("first", 0..1)?;
+        connection.list()?;
         let (longest_before, long_before) = turns(native)?;
         let begun = Stopwatch::start();
-        crowd(&mut told)?;
+        crowd(&mut connection)?;
         let took = begun.elapsed();
         let (longest, long) = turns(native)?;
         figures.add(name, (long - long_before) as f64, "turns above 10 ms", Goal::Below(LONG_TURNS));
@@ -309,12 +309,13 @@ impl Crowd {
         reads: &ConsumerGroupHeartbeatRequest<'_>,
     ) -> Result<(), SiegeError> {
         let ids: Vec<String> = (0..members).map(|number| format!("{group}-{number}")).collect();
-        let mut told: Vec<(i32, Vec<TopicPartitions>)> = vec![(0, Vec::new()); members];
+        let mut connection: Vec<(i32, Vec<TopicPartitions>)> = vec![(0, Vec::new()); members];
         let started = Stopwatch::start();
         while started.left_of(COMMAND_RESPONSE_TIMEOUT).is_some() {
-            let beats = ids.iter().zip(&told).map(|(id, told)| beat(group, id, told, reads));
+            let beats =
+                ids.iter().zip(&connection).map(|(id, connection)| beat(group, id, connection, reads));
             let answers = self.ask_all(beats, HEARTBEAT)?;
-            for ((epoch, has), answer) in told.iter_mut().zip(&answers) {
+            for ((epoch, has), answer) in connection.iter_mut().zip(&answers) {
                 let (_, heard) =
                     ConsumerGroupHeartbeatResponse::decode(answer, HEARTBEAT).map_err(unreadable)?;
                 if heard.error_code != ErrorCode::None {
@@ -328,7 +329,7 @@ impl Crowd {
                     *has = assignment.topic_partitions;
                 }
             }
-            let has = told.iter().flat_map(|(_, has)| has).map(|topic| topic.partitions.len());
+            let has = connection.iter().flat_map(|(_, has)| has).map(|topic| topic.partitions.len());
             if has.sum::<usize>() == partitions {
                 return Ok(());
             }

@@ -40,7 +40,7 @@ fn fetch_both(session: &mut Session, topic: TopicId, places: [(u32, Offset); 2])
 }
 
 #[test]
-fn a_client_is_given_more_with_every_answer_that_it_takes() {
+fn fetch_responses_grow_with_each_one_that_the_client_reads() {
     let (_directory, node, mut producer, topic) = start(256 * MEBIBYTE);
     append(&mut producer, topic, &filler(64, 2_000), 16 * MEBIBYTE);
     let (mut consumer, _) = Session::connect(node.native()).unwrap();

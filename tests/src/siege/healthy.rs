@@ -79,7 +79,7 @@ impl Healthy {
             }),
             consumer: thread::spawn(move || run_consumer(reading, topic, &for_consumer)),
             asker: thread::spawn(move || {
-                run_asker(asking, parts, &for_asker)
+                run_metadata_requester(asking, parts, &for_asker)
                     .map_err(|error| SiegeError::Healthy { during: "asking", error })
             }),
         })
@@ -129,7 +129,7 @@ fn run_producer(
 }
 
 /// Requests metadata from each shard in turn. Every shard serves it from memory.
-fn run_asker(
+fn run_metadata_requester(
     mut sessions: Vec<Session>,
     parts: usize,
     shared: &Shared,

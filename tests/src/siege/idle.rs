@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_client_is_answered_however_often_it_asks() {
+    fn an_idle_client_gets_a_response_to_every_request() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));

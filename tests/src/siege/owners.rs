@@ -22,12 +22,12 @@ pub(super) struct Owners {
 impl Owners {
     /// Queries the broker and checks that every owner is within its limit on every shard.
     pub(super) fn ask(session: &mut Session) -> Result<Self, SiegeError> {
-        let (told, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
+        let (stats, _): (StatsResponse, _) = session.request(Api::Stats, &StatsRequest { shards: None })?;
         let mut owners = Self::default();
-        for Counter { name, value } in told.shards.iter().flat_map(|shard| shard.counters.clone()) {
+        for Counter { name, value } in stats.shards.iter().flat_map(|shard| shard.counters.clone()) {
             *owners.counters.entry(name).or_default() += value;
         }
-        for MemoryUse { owner, bytes, bytes_max } in told.shards.into_iter().flat_map(|shard| shard.memory) {
+        for MemoryUse { owner, bytes, bytes_max } in stats.shards.into_iter().flat_map(|shard| shard.memory) {
             if bytes_max.is_some_and(|bytes_max| bytes > bytes_max + EXCESS_BYTES_MAX) {
                 return Err(SiegeError::broken(format!(
                     "every owner of memory keeps to its bound: {owner} holds {bytes} bytes of {bytes_max:?}"

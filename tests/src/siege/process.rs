@@ -13,7 +13,7 @@ use super::error::SiegeError;
 /// The clock tick that `/proc` uses on this architecture.
 const TICK: Duration = Duration::from_millis(10);
 /// Index of the user and system time fields after the process name. The name may contain anything and ends at the last parenthesis.
-const TIMES_PLACE: usize = 11;
+const TIMES_FIELD_INDEX: usize = 11;
 
 /// How long threads ran, and how long they were runnable but waiting for a core. The latter reflects other load on the machine, not the
 /// process's own work.
@@ -80,7 +80,7 @@ impl Process {
 
 fn parse_cpu_time(stat: &str) -> Option<Duration> {
     let (_, behind_name) = stat.rsplit_once(')')?;
-    let mut times = behind_name.split_whitespace().skip(TIMES_PLACE);
+    let mut times = behind_name.split_whitespace().skip(TIMES_FIELD_INDEX);
     let [user, system]: [u32; 2] = [times.next()?.parse().ok()?, times.next()?.parse().ok()?];
     TICK.checked_mul(user.checked_add(system)?)
 }

@@ -15,7 +15,7 @@ use super::error::SiegeError;
 use super::goals::{Figures, Goal, Judgement};
 use super::healthy::Healthy;
 use super::latencies::{Latencies, milliseconds, ratio};
-use super::run::{Place, pause, raise_open_files, stand_elsewhere};
+use super::run::{Place, pause, raise_open_files, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::{Session, SessionError};
 
@@ -59,7 +59,7 @@ pub fn run(options: &RebalancesOptions) -> Result<(), SiegeError> {
     let healthy = Healthy::start(native, 3)?;
     pause(options.calm);
     let besieging = || -> Result<Latencies, SiegeError> {
-        stand_elsewhere()?;
+        run_at_idle_priority()?;
         healthy.enter(1);
         let groups = (0..options.groups).map(|number| Group::gather(native, format!("group-{number}")));
         let mut groups = groups.collect::<Result<Vec<_>, _>>()?;

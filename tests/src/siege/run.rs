@@ -82,13 +82,13 @@ pub(super) fn raise_open_files() -> Result<(), SiegeError> {
 
 /// Gives the calling thread, and those that it starts, idle priority to approximate a separate machine. They get only the CPU time that the
 /// broker and the well-behaved clients leave, and are preempted by them immediately.
-pub(super) fn stand_elsewhere() -> Result<(), SiegeError> {
+pub(super) fn run_at_idle_priority() -> Result<(), SiegeError> {
     become_idle().map_err(SiegeError::io("taking idle priority"))
 }
 
 /// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system
 /// call, and megabytes keep it there for milliseconds.
-pub(super) const HANDED_BYTES_MAX: usize = 16 * 1024;
+pub(super) const SYSCALL_BYTES_MAX: usize = 16 * 1024;
 
 /// Sleeps for `time`.
 pub(crate) fn pause(time: Duration) {

@@ -12,7 +12,7 @@ use super::goals::{Figures, Goal, Judgement};
 use super::latencies::{Latencies, milliseconds, ratio};
 use super::partitions::{MEMORY_BYTES, Topics, create, load, produce_everywhere};
 use super::process::Process;
-use super::run::{Place, pause, stand_elsewhere};
+use super::run::{Place, pause, run_at_idle_priority};
 use crate::broker::Broker;
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
@@ -121,7 +121,7 @@ fn measure_scraped(
 
 /// Scrapes every second until the sender of `stopped` is dropped. Returns the duration of each scrape.
 fn scrape_on(http: &Http, partitions: usize, stopped: Receiver<()>) -> Result<Latencies, SiegeError> {
-    stand_elsewhere()?;
+    run_at_idle_priority()?;
     let mut taken = Latencies::default();
     loop {
         let took = scrape(http, partitions)?;
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_scrape_that_leaves_partitions_out_is_none() {
+    fn a_scrape_that_omits_partitions_fails() {
         // Avoid the system's temporary directory, which may be in memory.
         let directory = tempfile::tempdir_in(concat!(env!("CARGO_MANIFEST_DIR"), "/../target")).unwrap();
         let setup = Setup::new(ServeOptions::small(directory.path().to_owned(), 1));

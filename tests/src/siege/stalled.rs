@@ -19,7 +19,7 @@ use super::latencies::{Latencies, ratio};
 use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
-use super::run::{HANDED_BYTES_MAX, Place, pause, ports, stand_elsewhere};
+use super::run::{Place, SYSCALL_BYTES_MAX, pause, ports, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 
@@ -99,7 +99,7 @@ pub fn run(options: &StalledOptions) -> Result<(), SiegeError> {
     let watch = MemoryWatch::start(Process::of(broker.process_id()))?;
     let cores_before = Process::of(broker.process_id()).core_times()?;
     let besieging = || -> Result<_, SiegeError> {
-        stand_elsewhere()?;
+        run_at_idle_priority()?;
         healthy.enter(1);
         let mut clients = besiege(&ports, topic, batches, options.clients)?;
         let started = Stopwatch::start();
@@ -146,9 +146,9 @@ impl StalledReport {
         let mut figures = Figures::of("stalled: others meanwhile, times that before".to_owned());
         let Seen { parts, asked, .. } = &self.healthy;
         let goal = Goal::BelowWhenQuiet(2.0);
-        figures.add("p99 of producing", ratio(&parts[0], &all_behind(parts)), "x", goal);
+        figures.add("p99 of producing", ratio(&parts[0], &merge_all_but_first(parts)), "x", goal);
         figures.add("p99 of producing while they arrive", ratio(&parts[0], &parts[1]), "x", Goal::Told);
-        figures.add("p99 of asking for metadata", ratio(&asked[0], &all_behind(asked)), "x", goal);
+        figures.add("p99 of asking for metadata", ratio(&asked[0], &merge_all_but_first(asked)), "x", goal);
         figures.add("p99 of asking while they arrive", ratio(&asked[0], &asked[1]), "x", Goal::Told);
         figures.add("resident memory", self.memory.growth(), "x", goal);
         figures
@@ -156,7 +156,7 @@ impl StalledReport {
 }
 
 /// Merges the latencies of all parts but the first.
-fn all_behind(parts: &[Latencies]) -> Latencies {
+fn merge_all_but_first(parts: &[Latencies]) -> Latencies {
     let mut all = Latencies::default();
     parts[1..].iter().for_each(|part| all.append(part.clone()));
     all
@@ -259,7 +259,7 @@ impl Stalled {
     fn send_on(&mut self) -> Result<(), SiegeError> {
         while !self.is_cut && self.sent < self.bytes.len() {
             let left = &self.bytes[self.sent..];
-            match self.socket.write(&left[..left.len().min(HANDED_BYTES_MAX)]) {
+            match self.socket.write(&left[..left.len().min(SYSCALL_BYTES_MAX)]) {
                 Ok(written) => self.sent += written,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if matches!(error.kind(), ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {

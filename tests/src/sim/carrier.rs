@@ -193,7 +193,7 @@ impl World {
         self.node.shard(index).host.poll_awaited(now, &mut effects);
         self.node.shard(index).host.finish_turn(now, &mut effects);
         self.note("turn", [u64::from(index), told, effects.len() as u64]);
-        self.hear_of_truncations(index, &before_cuts)?;
+        self.handle_completed_truncations(index, &before_cuts)?;
         self.check_shard(index, &effects)?;
         self.start_effects(index, effects)?;
         if self.node.is_up(start) {

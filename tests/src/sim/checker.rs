@@ -67,7 +67,7 @@ struct History {
     /// Records that were readable until a truncation removed them. Responses from before the truncation may arrive long after it.
     cut: BTreeSet<(Offset, RecordTag)>,
     /// Records below this offset may be gone.
-    log_start_asked: Offset,
+    log_start_requested: Offset,
     log_start: Offset,
     high_watermark: Offset,
     /// Whether the partition was ever truncated, which explains gaps in a producer's sequence.
@@ -208,7 +208,7 @@ impl Checker {
     /// Notes that records below `offset` may be deleted.
     pub(super) fn handle_log_start(&mut self, partition: PartitionId, offset: Offset) {
         let history = self.histories.entry(partition).or_default();
-        history.log_start_asked = history.log_start_asked.max(offset);
+        history.log_start_requested = history.log_start_requested.max(offset);
     }
 
     /// Notes that a topic was created.
@@ -220,12 +220,12 @@ impl Checker {
     }
 
     /// Notes a request to delete whichever topic has this name when the request is executed.
-    pub(super) fn handle_deletion_asked(&mut self, name: &str) {
+    pub(super) fn handle_deletion_requested(&mut self, name: &str) {
         *self.deletions_open.entry(name.to_owned()).or_default() += 1;
     }
 
     /// Notes the response to a deletion: `topic` was deleted, or no topic was.
-    pub(super) fn handle_deletion_answered(&mut self, name: &str, topic: Option<TopicId>) {
+    pub(super) fn handle_deletion_response(&mut self, name: &str, topic: Option<TopicId>) {
         *self.deletions_open.entry(name.to_owned()).or_default() -= 1;
         if let Some(topic) = topic {
             self.topics.entry(topic).or_default().gone = true;
@@ -261,10 +261,10 @@ impl Checker {
             "the marks of {id} are out of order: log start {log_start}, high watermark {high_watermark}, end {end}"
         );
         ensure!(
-            log_start <= history.log_start_asked,
+            log_start <= history.log_start_requested,
             "I1",
             "the log start of {id} is {log_start}, and only {} was asked for",
-            history.log_start_asked
+            history.log_start_requested
         );
         history.high_watermark = high_watermark;
         history.log_start = log_start;
@@ -358,12 +358,13 @@ impl Checker {
             history.high_watermark
         );
         ensure!(
-            partition.log_start() >= history.log_start && partition.log_start() <= history.log_start_asked,
+            partition.log_start() >= history.log_start
+                && partition.log_start() <= history.log_start_requested,
             "I6",
             "{id} begins at {}, it began at {} and {} was asked for",
             partition.log_start(),
             history.log_start,
-            history.log_start_asked
+            history.log_start_requested
         );
         let by_offset: BTreeMap<Offset, RecordTag> = found.iter().copied().collect();
         let mut last_of_key = BTreeMap::new();
@@ -585,7 +586,7 @@ impl Checker {
 impl History {
     /// Returns whether a record observed at `offset` may be missing without a truncation.
     fn may_lack(&self, offset: Offset) -> bool {
-        offset < self.log_start_asked || self.damaged
+        offset < self.log_start_requested || self.damaged
     }
 }
 

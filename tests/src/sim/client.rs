@@ -132,7 +132,7 @@ impl World {
     }
 
     /// Delivers a connection event to a client.
-    pub(super) fn tell_client(&mut self, index: usize, name: ConnectionId, what: Dial) {
+    pub(super) fn notify_client_of_connection(&mut self, index: usize, name: ConnectionId, what: Dial) {
         let now = Duration::from_nanos(self.now);
         let core = &mut self.clients[index].core;
         match what {
@@ -310,7 +310,7 @@ impl World {
                     ErrorCode::OffsetOutOfRange | ErrorCode::UnknownTopicOrPartition => Ok(()),
                     ErrorCode::PartitionDamaged => {
                         let goes_on =
-                            reading.map(|reading| self.judge_refusal(index, reading)).transpose()?;
+                            reading.map(|reading| self.check_read_refusal(index, reading)).transpose()?;
                         if let Some(offset) = goes_on.flatten() {
                             self.read_from(index, &topic, partition, offset);
                         }
@@ -339,11 +339,11 @@ impl World {
             }
             (Question::Delete(name), Ok(Answer::Deleted(deleted))) => {
                 self.met.topics_deleted += 1;
-                self.checker.handle_deletion_answered(&name, Some(deleted.id));
+                self.checker.handle_deletion_response(&name, Some(deleted.id));
                 Ok(())
             }
             (Question::Delete(name), Err(error)) if error.code() == ErrorCode::UnknownTopicOrPartition => {
-                self.checker.handle_deletion_answered(&name, None);
+                self.checker.handle_deletion_response(&name, None);
                 Ok(())
             }
             (Question::Begin(name, partition), Ok(Answer::Offset(begin))) => {

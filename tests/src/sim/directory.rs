@@ -79,7 +79,7 @@ impl<'a> SimDirectory<'a> {
     }
 
     /// Returns the file to write, creating it if necessary, provided that there is space for it up to `end`.
-    fn file_with_room(&mut self, path: &str, end: u64) -> Result<Inode, DirectoryError> {
+    fn file_with_space(&mut self, path: &str, end: u64) -> Result<Inode, DirectoryError> {
         let inode = match self.disk.find(path) {
             Some(inode) if self.disk.full && self.disk.file_bytes(inode) < end => Err(FileError::Full),
             Some(inode) => Ok(inode),
@@ -143,7 +143,7 @@ impl Directory for SimDirectory<'_> {
 
     fn write(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DirectoryError> {
         let stepped = self.step(path, "write");
-        let inode = self.file_with_room(path, position + bytes.len() as u64)?;
+        let inode = self.file_with_space(path, position + bytes.len() as u64)?;
         let keep = if stepped.is_ok() { 1000 } else { *self.random.pick(&[0, 300, 700, 999]) };
         self.disk.write_now(inode, position, bytes, keep, self.random);
         stepped?;
@@ -152,7 +152,7 @@ impl Directory for SimDirectory<'_> {
 
     fn write_deferred(&mut self, path: &str, position: u64, bytes: &[u8]) -> Result<(), DirectoryError> {
         let stepped = self.step(path, "write");
-        let inode = self.file_with_room(path, position + bytes.len() as u64)?;
+        let inode = self.file_with_space(path, position + bytes.len() as u64)?;
         if stepped.is_ok() {
             self.disk.write_cached(inode, position, bytes);
         } else {
@@ -308,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_fail_only_where_they_are_to() {
+    fn reads_fail_only_when_configured_to() {
         let mut disk = Disk::default();
         with(&mut disk, 0, settle).unwrap();
         disk.read_errors = 500;
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_nobodys_fault_but_ours() {
+    fn a_missing_file_is_not_an_injected_fault() {
         let mut disk = Disk::default();
         with(&mut disk, 0, |directory| {
             for missing in [

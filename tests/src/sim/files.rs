@@ -169,7 +169,7 @@ impl World {
                 self.met.log_files_reused += u64::from(parse_log_file_name(&to).is_some());
                 self.disk.rename(&from, &to).map(|()| FileOutcome::Done)
             }
-            Work::Link { from, to } => self.disk.link_anew(&from, &to).map(|()| FileOutcome::Done),
+            Work::Link { from, to } => self.disk.link_exclusive(&from, &to).map(|()| FileOutcome::Done),
             Work::Status { path } => self.disk.status(&path),
             Work::Allocate { inode, bytes } => self.disk.allocate(inode, bytes).map(|()| FileOutcome::Done),
             Work::CreateDirectory { path } => self.disk.create_directory(&path).map(|()| FileOutcome::Done),

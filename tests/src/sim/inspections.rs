@@ -27,7 +27,7 @@ impl World {
     /// Starts a segment inspection that a shard requested.
     pub(super) fn start_inspection(&mut self, shard: u16, request: InspectionRequest) -> Step {
         let kind = request.kind;
-        self.note_rotten(shard, &request);
+        self.note_corruption_at_inspection(shard, &request);
         let inspection = Inspection::new(request, FileId(FILES | kind as u32));
         if self.node.shard(shard).inspections.insert(kind, inspection).is_some() {
             let what = format!("shard {shard} wants two inspections of one kind at a time");
@@ -56,7 +56,7 @@ impl World {
         }
         let Some(inspection) = inspections.remove(&kind) else { return Ok(()) };
         let inspected = inspection.finish();
-        self.judge_inspected(shard, &inspected.request, &inspected.result)?;
+        self.check_inspection_result(shard, &inspected.request, &inspected.result)?;
         self.arrived(shard, Arrival::Inspected { inspected });
         Ok(())
     }

@@ -90,19 +90,19 @@ impl LogImage {
         });
         let damaged = hit
             .filter(|(place, seen)| seen.intact && after.groups.get(*place).is_none_or(|left| !left.intact));
-        damaged.map(|(_, seen)| seen.group).filter(|group| after.tells_durable(group)).collect()
+        damaged.map(|(_, seen)| seen.group).filter(|group| after.proves_durable(group)).collect()
     }
 
     /// Returns the file and byte range of each intact group, from generation `from` on, that other groups show to have been durable.
-    pub(super) fn told_durable(&self, from: Generation) -> Vec<(&str, Range<u64>)> {
+    pub(super) fn proven_durable_ranges(&self, from: Generation) -> Vec<(&str, Range<u64>)> {
         let told =
-            |seen: &Seen| seen.intact && seen.group.generation() >= from && self.tells_durable(&seen.group);
+            |seen: &Seen| seen.intact && seen.group.generation() >= from && self.proves_durable(&seen.group);
         let groups = self.groups.iter().filter(|&(_, seen)| told(seen));
         groups.map(|((path, start), seen)| (path.as_str(), *start..*start + seen.length)).collect()
     }
 
     /// Returns whether an intact header shows that a group was durable.
-    pub(super) fn tells_durable(&self, group: &Group) -> bool {
+    pub(super) fn proves_durable(&self, group: &Group) -> bool {
         self.marks.get(&group.log).is_some_and(|&mark| group.sequence <= mark)
     }
 }

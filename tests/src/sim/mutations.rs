@@ -248,7 +248,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
 /// Runs the mutant's simulator with the arguments `words`.
 fn simulate(copy: &Path, words: &[String]) -> io::Result<Outcome> {
     let run = Command::new(copy.join("target/release/sim")).args(words).output()?;
-    if let Some((seed, promise)) = broken_promise(&String::from_utf8_lossy(&run.stdout)) {
+    if let Some((seed, promise)) = first_reported_violation(&String::from_utf8_lossy(&run.stdout)) {
         return Ok(Outcome::Seed { seed, promise });
     }
     if !matches!(run.status.code(), Some(0 | 1)) {
@@ -265,7 +265,7 @@ fn cargo(copy: &Path, words: &[&str]) -> io::Result<Output> {
 }
 
 /// Returns the first failing seed in a run's output, and the invariant that it violated.
-fn broken_promise(printed: &str) -> Option<(String, String)> {
+fn first_reported_violation(printed: &str) -> Option<(String, String)> {
     let mut lines = printed.lines();
     let seed = lines.find_map(|line| line.strip_prefix("seed ")?.strip_suffix(" broke a promise"))?;
     Some((seed.to_owned(), lines.next().unwrap_or_default().to_owned()))
@@ -369,8 +369,8 @@ mod tests {
         let printed = "the last that happened:\n1 node starts\nseed 7 broke a promise\nI4: node 1 commits\nanother batch\n\
                        seed 9 broke a promise\nI1: none";
         let caught = Some(("7".to_owned(), "I4: node 1 commits".to_owned()));
-        assert_eq!(broken_promise(printed), caught);
-        assert_eq!(broken_promise("2000 clusters, no promise broken"), None);
+        assert_eq!(first_reported_violation(printed), caught);
+        assert_eq!(first_reported_violation("2000 clusters, no promise broken"), None);
         let tested = "running 2 tests\ntest one ... ok\ntest two ... FAILED\n\nfailures:\n";
         assert_eq!(failed_test(tested).as_deref(), Some("two"));
         assert_eq!(failed_test("test one ... ok\n"), None);

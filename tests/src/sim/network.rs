@@ -162,7 +162,7 @@ impl World {
             self.note("refused", [client as u64, u64::from(shard), 0]);
             self.links.remove(&id);
             self.clients[client].links.remove(&name);
-            self.tell_client(client, name, Dial::Refused);
+            self.notify_client_of_connection(client, name, Dial::Refused);
             return;
         }
         let connection = self.node.shard(shard).name_connection(id);
@@ -174,7 +174,7 @@ impl World {
             link.receive = Receive::Ended;
         }
         self.arrived(shard, Arrival::Accepted { connection });
-        self.tell_client(client, name, Dial::Connected);
+        self.notify_client_of_connection(client, name, Dial::Connected);
     }
 
     /// Sends data from a client.
@@ -223,7 +223,7 @@ impl World {
             if let Some(link) = self.links.get_mut(&id) {
                 link.client_open = false;
             }
-            self.tell_client(client, name, Dial::Closed);
+            self.notify_client_of_connection(client, name, Dial::Closed);
         }
         self.forget_if_over(id);
     }
@@ -274,7 +274,7 @@ impl World {
         let Some(link) = self.links.get_mut(&id) else { return };
         if all && core::mem::take(&mut link.client_sends) && link.client_open {
             let (client, name) = (link.client, link.name);
-            self.tell_client(client, name, Dial::Sent);
+            self.notify_client_of_connection(client, name, Dial::Sent);
         }
         self.try_receive(id);
     }
@@ -317,7 +317,7 @@ impl World {
         self.note("cut", [id, 0, 0]);
         self.fail(id);
         let delay = self.random.schedule.between(1, 3000) * MICROSECOND;
-        self.after(delay, SimEvent::ClientHears { link: id });
+        self.after(delay, SimEvent::NotifyClientClosed { link: id });
     }
 
     /// Resets the server side of all links after the node has gone down.
@@ -334,7 +334,7 @@ impl World {
             link.up = Pipe::default();
             link.down = Pipe::default();
             let delay = self.random.schedule.between(1, 2000) * MICROSECOND;
-            self.after(delay, SimEvent::ClientHears { link: id });
+            self.after(delay, SimEvent::NotifyClientClosed { link: id });
         }
     }
 
@@ -434,7 +434,7 @@ impl World {
         link.server = ServerPhase::Gone;
         if link.client_open && !link.cut {
             let delay = self.random.schedule.between(1, 2000) * MICROSECOND;
-            self.after(delay, SimEvent::ClientHears { link: id });
+            self.after(delay, SimEvent::NotifyClientClosed { link: id });
         }
         self.forget_if_over(id);
     }

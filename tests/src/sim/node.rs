@@ -50,7 +50,7 @@ pub(super) struct Node {
     /// Partitions that lacked a segment at a start that reported corruption. They still lack it after those logs are gone.
     pub(super) unreadable: Vec<PartitionId>,
     /// Whether a start has reported a torn tail since the node last served.
-    cut_told: bool,
+    cut_reported: bool,
     /// Whether a disk operation has failed since the last start.
     pub(super) disk_failed: bool,
     /// A shard whose truncation may not be durable yet.
@@ -166,10 +166,10 @@ impl World {
         let rot_expected = self.node.rotten.iter().any(|group| group.generation() >= oldest);
         self.verify()?;
         let mut directory = SimDirectory::new(&mut self.disk, &mut self.random.disk, steps_left, errors);
-        let mut cut_told = false;
-        let booted = boot(&mut directory, options, &mut |report| cut_told = !report.cuts.is_empty());
+        let mut cut_reported = false;
+        let booted = boot(&mut directory, options, &mut |report| cut_reported = !report.cuts.is_empty());
         let trouble = directory.trouble;
-        self.node.cut_told |= cut_told;
+        self.node.cut_reported |= cut_reported;
         self.note(
             "boot",
             [u64::from(shards), u64::from(booted.is_ok()), trouble.map_or(9, |trouble| trouble as u64)],
@@ -183,8 +183,8 @@ impl World {
     /// Verifies the directory before a start. Without corruption, the only damage allowed is a redundant copy whose write was interrupted
     /// by a power loss.
     fn verify(&mut self) -> Step {
-        self.rot.forget_told();
-        if self.node.flipped || self.has_metadata_rotted() {
+        self.rot.clear_reported_damage();
+        if self.node.flipped || self.is_metadata_corrupted() {
             return Ok(());
         }
         let read_errors = core::mem::take(&mut self.disk.read_errors);
@@ -219,7 +219,7 @@ impl World {
             Some(Trouble::Failed) => self.met.boots_failed += 1,
             Some(Trouble::Full) => {}
             None if self.node.flipped && matches!(error, BootError::MetadataDamaged)
-                || self.has_metadata_rotted() && matches!(error, BootError::MetadataSegment(_)) =>
+                || self.is_metadata_corrupted() && matches!(error, BootError::MetadataSegment(_)) =>
             {
                 self.met.rot += 1;
                 self.node.given_up = true;
@@ -246,7 +246,7 @@ impl World {
             let what = format!("rot below a mark is not reported; cut instead: {:?}", booted.report.cuts);
             return Err(Violation { invariant: "I14", what });
         }
-        if self.node.flipped && self.node.cut_told {
+        if self.node.flipped && self.node.cut_reported {
             // The corruption may have been above the last durable LSN on disk. That data is lost, and the loss was reported.
             self.node.given_up = true;
             return Ok(());
@@ -258,13 +258,13 @@ impl World {
         let epoch = booted.leader_epoch();
         self.checker.handle_started(epoch)?;
         self.checker.check_topics(&booted.catalog.topics().map(|topic| topic.id).collect())?;
-        self.node.cut_told = false;
+        self.node.cut_reported = false;
         let rot_reported = !booted.report.rot.is_empty();
         self.node.recovered.clear();
         for partition in booted.partitions.iter().flatten() {
             self.node.recovered.push((partition.id(), partition.end().get()));
-            if !self.node.flipped && !self.has_metadata_rotted() {
-                self.check_rot_told(partition)?;
+            if !self.node.flipped && !self.is_metadata_corrupted() {
+                self.check_corruption_reported(partition)?;
             }
             match stored::batches(&self.disk, partition, partition.high_watermark()) {
                 Ok(stored) => self.checker.check_contents(partition, &stored, true, rot_reported)?,
@@ -489,7 +489,7 @@ impl World {
         let loss = self.disk.handle_power_loss(&mut self.random.disk);
         let after = LogImage::of(&self.disk, self.node.salt);
         // A durable LSN that was only in the cache is lost, and then nothing distinguishes the corruption from a torn tail.
-        self.node.rotten.retain(|group| !before.tells_durable(group) || after.tells_durable(group));
+        self.node.rotten.retain(|group| !before.proves_durable(group) || after.proves_durable(group));
         loss
     }
 

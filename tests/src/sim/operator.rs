@@ -115,7 +115,7 @@ impl World {
     }
 
     /// Handles truncations that completed asynchronously.
-    pub(super) fn hear_of_truncations(
+    pub(super) fn handle_completed_truncations(
         &mut self,
         shard: u16,
         before: &BTreeMap<PartitionId, Contents>,
@@ -129,7 +129,7 @@ impl World {
                 Ok(cut) => {
                     self.truncated(shard, id, cut, true, before.get(&id).cloned().unwrap_or_default());
                 }
-                Err(Reason::PartitionDamaged) => self.judge_truncation_refused(id)?,
+                Err(Reason::PartitionDamaged) => self.check_truncation_refusal(id)?,
                 Err(_) => {}
             }
         }

@@ -16,7 +16,7 @@ pub(super) struct Plan {
     /// Duration of the faults and the workload, in nanoseconds.
     pub(super) active: u64,
     /// Mean time between two actions of one client.
-    pub(super) wish_gap: u64,
+    pub(super) action_gap: u64,
     /// When and how the node goes down.
     pub(super) endings: Vec<(u64, Ending)>,
     /// Whether the node restarts with different shard counts.
@@ -115,10 +115,10 @@ impl Plan {
         let is_tight = random.chance(80);
         let tail_bytes_max = if is_tight { TAIL_BYTES_TIGHT } else { TAIL_BYTES_AMPLE };
         let rot = random.chance(120);
-        let wish_gap = *random.pick(&[MILLISECOND, 3 * MILLISECOND, 8 * MILLISECOND, 25 * MILLISECOND]);
+        let action_gap = *random.pick(&[MILLISECOND, 3 * MILLISECOND, 8 * MILLISECOND, 25 * MILLISECOND]);
         Self {
             active,
-            wish_gap: if is_tight { 3 * MILLISECOND } else { wish_gap },
+            action_gap: if is_tight { 3 * MILLISECOND } else { action_gap },
             endings,
             shards_vary: random.chance(300),
             boot_crashes: random.chance(200),

@@ -15,7 +15,7 @@ pub(super) enum SimEvent {
     /// Some bytes are transferred over a link.
     Deliver { link: u64, direction: Direction },
     /// A client learns that its connection is gone.
-    ClientHears { link: u64 },
+    NotifyClientClosed { link: u64 },
     /// The linger timeout for a closing connection's last send expires.
     Linger { link: u64 },
     /// A client processes its pending work.

@@ -87,7 +87,7 @@ impl Corruption {
     }
 
     /// Clears the reported damage before a new verification.
-    pub(super) fn forget_told(&mut self) {
+    pub(super) fn clear_reported_damage(&mut self) {
         self.told.clear();
     }
 
@@ -145,7 +145,7 @@ impl World {
     }
 
     /// Checks a response which says that a client's next record is damaged. Returns where the client may resume.
-    pub(super) fn judge_refusal(
+    pub(super) fn check_read_refusal(
         &mut self,
         index: usize,
         reading: Reading,
@@ -265,7 +265,7 @@ impl World {
     }
 
     /// Checks that the verification before this start reported every corrupt batch of a recovered partition.
-    pub(super) fn check_rot_told(&self, partition: &Partition) -> Step {
+    pub(super) fn check_corruption_reported(&self, partition: &Partition) -> Step {
         for &extent in partition.segments().extents() {
             let path = segment_file_name(partition.id(), extent.name());
             let hits = self.hits_now(partition.id(), extent);
@@ -294,12 +294,12 @@ impl World {
     }
 
     /// Returns whether meaningful bytes of the metadata log were corrupted.
-    pub(super) fn has_metadata_rotted(&self) -> bool {
+    pub(super) fn is_metadata_corrupted(&self) -> bool {
         self.rot.has_hit(PartitionId::METADATA)
     }
 
     /// Records the corruption that exists when an inspection begins. The inspection must find it.
-    pub(super) fn note_rotten(&mut self, shard: u16, request: &InspectionRequest) {
+    pub(super) fn note_corruption_at_inspection(&mut self, shard: u16, request: &InspectionRequest) {
         let hits = self.hits_now(request.partition, request.extent);
         let found = Segment::find(&self.disk, request.partition, request.extent.name());
         let rotten = found.into_iter().flat_map(|found| found.rotten(&self.disk));
@@ -308,7 +308,7 @@ impl World {
     }
 
     /// Compares an inspection's findings with the injected corruption.
-    pub(super) fn judge_inspected(
+    pub(super) fn check_inspection_result(
         &mut self,
         shard: u16,
         request: &InspectionRequest,
@@ -362,7 +362,7 @@ impl World {
     }
 
     /// Checks that a truncation which had to look up its batch was rightly refused as damaged.
-    pub(super) fn judge_truncation_refused(&self, partition: PartitionId) -> Step {
+    pub(super) fn check_truncation_refusal(&self, partition: PartitionId) -> Step {
         let has_failed = self.rot.reads_failed.contains_key(&partition);
         if has_failed || self.rot.has_hit(partition) || self.checker.is_damaged(partition) {
             return Ok(());

@@ -69,7 +69,7 @@ impl World {
             _ => {}
         }
         self.wake_client(index, MICROSECOND);
-        let gap = self.random.workload.between(self.plan.wish_gap / 4, self.plan.wish_gap * 7 / 4);
+        let gap = self.random.workload.between(self.plan.action_gap / 4, self.plan.action_gap * 7 / 4);
         self.after(gap, SimEvent::Wish { client: index });
         Ok(())
     }
@@ -193,7 +193,7 @@ impl World {
 
     fn delete_topic(&mut self, index: usize) {
         let name = (*self.random.workload.pick(TOPICS)).to_owned();
-        self.checker.handle_deletion_asked(&name);
+        self.checker.handle_deletion_requested(&name);
         self.ask(
             index,
             Request::DeleteTopic(DeleteTopicRequest { name: name.clone() }),
@@ -261,7 +261,7 @@ impl World {
     }
 
     /// Describes what keeps a run from becoming quiescent.
-    pub(super) fn what_is_left(&self) -> String {
+    pub(super) fn describe_remaining_work(&self) -> String {
         let undrained: Vec<usize> =
             (0..self.clients.len()).filter(|&index| !self.clients[index].is_drained()).collect();
         format!(

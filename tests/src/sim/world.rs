@@ -172,7 +172,7 @@ impl World {
                 self.deliver(link, direction);
                 Ok(())
             }
-            SimEvent::ClientHears { link } => {
+            SimEvent::NotifyClientClosed { link } => {
                 self.client_hears(link);
                 Ok(())
             }
@@ -262,7 +262,7 @@ impl World {
             return Ok(());
         }
         if self.now > until {
-            let what = self.what_is_left();
+            let what = self.describe_remaining_work();
             return Err(Violation { invariant: "liveness", what });
         }
         self.after(5 * MILLISECOND, SimEvent::CheckHealed);

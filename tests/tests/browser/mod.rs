@@ -76,8 +76,8 @@ impl Browser {
 
     /// Evaluates an expression in the page and returns its value.
     pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
-        let wish = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
-        let mut answer = self.command("Runtime.evaluate", wish);
+        let params = json!({ "expression": expression, "returnByValue": true, "awaitPromise": true });
+        let mut answer = self.command("Runtime.evaluate", params);
         assert!(answer["exceptionDetails"].is_null(), "{expression}: {}", answer["exceptionDetails"]);
         answer["result"]["value"].take()
     }

@@ -58,8 +58,8 @@ impl Cluster {
     }
 
     /// Returns a node's address for native clients.
-    pub(super) fn native(&self, place: usize) -> SocketAddr {
-        self.nodes[place].as_ref().unwrap().native()
+    pub(super) fn native(&self, node_index: usize) -> SocketAddr {
+        self.nodes[node_index].as_ref().unwrap().native()
     }
 
     /// Prepares three nodes without starting them.
@@ -77,40 +77,40 @@ impl Cluster {
     }
 
     fn start_all(&mut self) {
-        (0..3).for_each(|place| self.start_node(place));
-        (0..3).for_each(|place| self.wait_for(place));
+        (0..3).for_each(|node_index| self.start_node(node_index));
+        (0..3).for_each(|node_index| self.wait_for(node_index));
     }
 
-    pub(super) fn stop_node(&mut self, place: usize) {
-        self.nodes[place].take().unwrap().stop().unwrap();
+    pub(super) fn stop_node(&mut self, node_index: usize) {
+        self.nodes[node_index].take().unwrap().stop().unwrap();
     }
 
     /// Enables TLS for a node from its next start.
-    pub(super) fn encrypt(&mut self, place: usize, settings: TlsSettings, trusted: PathBuf) {
-        self.encrypted[place] = Some((settings, trusted));
+    pub(super) fn encrypt(&mut self, node_index: usize, settings: TlsSettings, trusted: PathBuf) {
+        self.encrypted[node_index] = Some((settings, trusted));
     }
 
-    pub(super) fn start_node(&mut self, place: usize) {
-        let peer = &self.peers[place];
-        let small = ServeOptions::small(self.directories[place].path().to_owned(), self.shards);
+    pub(super) fn start_node(&mut self, node_index: usize) {
+        let peer = &self.peers[node_index];
+        let small = ServeOptions::small(self.directories[node_index].path().to_owned(), self.shards);
         let setup = Setup::new(ServeOptions { node: peer.node, ..small });
         let setup = setup.with_groups(GroupSettings {
             initial_rebalance_delay: Duration::ZERO,
             ..GroupSettings::default()
         });
-        let setup = setup.with_driver((place == 2).then_some(Driver::Epoll));
-        let setup = match &self.encrypted[place] {
+        let setup = setup.with_driver((node_index == 2).then_some(Driver::Epoll));
+        let setup = match &self.encrypted[node_index] {
             Some((settings, _)) => setup.with_tls(settings.clone()),
             None => setup,
         };
         let setup = self.traces.iter().cloned().fold(setup, Setup::with_traces);
         let rpc = SocketAddr::from(([127, 0, 0, 1], peer.port));
-        self.nodes[place] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
+        self.nodes[node_index] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
     }
 
     /// Waits until a node reports no problem with the cluster.
-    pub(super) fn wait_for(&self, place: usize) {
-        let client = self.client(place);
+    pub(super) fn wait_for(&self, node_index: usize) {
+        let client = self.client(node_index);
         wait(
             || client.describe_cluster().unwrap(),
             |cluster| cluster.problems.is_empty() && cluster.controller != NO_NODE,
@@ -118,15 +118,15 @@ impl Cluster {
     }
 
     /// Returns a client that uses only one node.
-    pub(super) fn client(&self, place: usize) -> Client {
-        self.client_told(place).through_one_node()
+    pub(super) fn client(&self, node_index: usize) -> Client {
+        self.client_bootstrapped_from(node_index).through_one_node()
     }
 
     /// Returns a client that discovers the other nodes through the given one.
-    fn client_told(&self, place: usize) -> Client {
-        let node = self.nodes[place].as_ref().unwrap();
+    fn client_bootstrapped_from(&self, node_index: usize) -> Client {
+        let node = self.nodes[node_index].as_ref().unwrap();
         let (address, config) = (node.native().to_string(), ClientConfig::default());
-        let client = match &self.encrypted[place] {
+        let client = match &self.encrypted[node_index] {
             Some((_, trusted)) => {
                 Client::connect_with(&address, config, Tls::trusting_file(trusted).unwrap())
             }
@@ -166,26 +166,26 @@ pub(super) fn read(client: &Client, topic: &str, partition: u32, count: usize) -
 }
 
 #[test]
-fn partitions_are_written_read_and_searched_through_nodes_that_have_no_copy() {
+fn partitions_are_written_read_and_searched_through_nodes_without_a_replica() {
     let mut cluster = Cluster::start();
-    let clients: Vec<Client> = (0..3).map(|place| cluster.client(place)).collect();
+    let clients: Vec<Client> = (0..3).map(|node_index| cluster.client(node_index)).collect();
     // Each node lacks a replica of one partition.
     create(&clients[0], "orders", 3, 2);
     for partition in 0..3 {
         let mut expected = Vec::new();
-        for (place, client) in clients.iter().enumerate() {
+        for (node_index, client) in clients.iter().enumerate() {
             let producer = client.producer(ProducerConfig::default());
-            let value = format!("{partition} from {place}");
-            let time = TimestampMs(1_000 * (place as i64 + 1));
+            let value = format!("{partition} from {node_index}");
+            let time = TimestampMs(1_000 * (node_index as i64 + 1));
             let record = ProduceRecord {
                 partition: Some(PartitionIndex(partition)),
                 timestamp: Some(time),
                 ..ProduceRecord::new(&value)
             };
             let delivered = producer.send("orders", &record).unwrap().wait().unwrap();
-            assert_eq!(delivered.offset.map(|offset| offset.get()), Some(place as i64));
+            assert_eq!(delivered.offset.map(|offset| offset.get()), Some(node_index as i64));
             producer.close().unwrap();
-            expected.push((place as i64, value));
+            expected.push((node_index as i64, value));
         }
         for client in &clients {
             assert_eq!(read(client, "orders", partition, 3), expected);
@@ -222,18 +222,18 @@ fn partitions_are_written_read_and_searched_through_nodes_that_have_no_copy() {
     drop(clients);
 
     // A restarted node has no more replicas than before.
-    for place in 0..3 {
-        cluster.nodes[place].take().unwrap().stop().unwrap();
-        cluster.start_node(place);
-        cluster.wait_for(place);
-        let client = cluster.client(place);
+    for node_index in 0..3 {
+        cluster.nodes[node_index].take().unwrap().stop().unwrap();
+        cluster.start_node(node_index);
+        cluster.wait_for(node_index);
+        let client = cluster.client(node_index);
         for partition in 0..3 {
             let expected: Vec<_> =
                 (0..3_i64).map(|from| (from, format!("{partition} from {from}"))).collect();
             assert_eq!(
                 read(&client, "orders", partition, 3),
                 expected,
-                "partition {partition}, node {place}"
+                "partition {partition}, node {node_index}"
             );
         }
     }
@@ -252,16 +252,16 @@ fn topics_from_before_the_cluster_are_read_through_all_nodes() {
     alone.stop().unwrap();
 
     cluster.start_all();
-    for place in 0..3 {
-        let found = read(&cluster.client(place), "orders", 0, 1);
-        assert_eq!(found, [(0, "from before".to_owned())], "through node {}", place + 1);
+    for node_index in 0..3 {
+        let found = read(&cluster.client(node_index), "orders", 0, 1);
+        assert_eq!(found, [(0, "from before".to_owned())], "through node {}", node_index + 1);
     }
 }
 
 #[test]
-fn a_client_that_was_told_one_node_goes_to_leaders_itself_and_outlives_that_node() {
+fn a_client_bootstrapped_from_one_node_finds_leaders_and_outlives_that_node() {
     let mut cluster = Cluster::start();
-    let client = cluster.client_told(0);
+    let client = cluster.client_bootstrapped_from(0);
     create(&client, "orders", 6, 3);
     let producer = client.producer(ProducerConfig::default());
     let mut sent: usize = 0;
@@ -292,7 +292,7 @@ fn a_client_that_was_told_one_node_goes_to_leaders_itself_and_outlives_that_node
 }
 
 #[test]
-fn a_topic_has_one_copy_where_that_is_asked_for_by_the_new_number() {
+fn a_topic_has_one_replica_when_requested_with_the_new_number() {
     let cluster = Cluster::start();
     let client = cluster.client(0);
     let request = |name: &str, replication_factor| CreateTopicRequest {
@@ -308,7 +308,7 @@ fn a_topic_has_one_copy_where_that_is_asked_for_by_the_new_number() {
 }
 
 #[test]
-fn what_is_committed_is_found_and_read_where_nobody_leads() {
+fn committed_records_are_found_and_read_without_a_leader() {
     let mut cluster = Cluster::start();
     let client = cluster.client(0);
     create(&client, "orders", 1, 3);
@@ -320,8 +320,8 @@ fn what_is_committed_is_found_and_read_where_nobody_leads() {
     drop(producer);
     let known = |start| client.known_offset_of("orders", PartitionIndex(0), start).unwrap().get();
     wait(|| known(Start::End), |end| *end == 3);
-    for place in [2, 1] {
-        cluster.nodes[place].take().unwrap().stop().unwrap();
+    for node_index in [2, 1] {
+        cluster.nodes[node_index].take().unwrap().stop().unwrap();
     }
     wait(|| client.describe_replicas("orders").unwrap(), |topic| topic.partitions[0].leader == NO_NODE);
 
@@ -364,15 +364,15 @@ fn directories_of_the_first_release_become_the_first_of_a_cluster() {
         alone.stop().unwrap();
 
         cluster.start_all();
-        for place in 0..3 {
-            let client = cluster.client(place);
-            assert_eq!(ends(&client), before, "{name} through node {place}");
+        for node_index in 0..3 {
+            let client = cluster.client(node_index);
+            assert_eq!(ends(&client), before, "{name} through node {node_index}");
             for (topic, index, start, end) in &before {
                 let consumer = client.consumer(ConsumerConfig::default());
                 consumer.assign(topic, *index, Start::Beginning).unwrap();
                 let records = consumer.records().take((end - start) as usize);
                 let offsets: Vec<i64> = records.map(|record| record.unwrap().offset.get()).collect();
-                assert!(offsets.into_iter().eq(*start..*end), "{topic}/{index} through node {place}");
+                assert!(offsets.into_iter().eq(*start..*end), "{topic}/{index} through node {node_index}");
             }
         }
     }
@@ -389,8 +389,8 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
         };
         topic.partitions.len() == 3 && topic.partitions.iter().all(is_well)
     };
-    for place in 0..3 {
-        let client = cluster.client(place);
+    for node_index in 0..3 {
+        let client = cluster.client(node_index);
         let topic = wait(|| client.describe_replicas("orders").unwrap(), is_whole);
         let leaders: Vec<NodeId> = topic.partitions.iter().map(|partition| partition.leader).collect();
         assert!(leaders.iter().all(|leader| *leader != NO_NODE), "{topic:?}");

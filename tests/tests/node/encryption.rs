@@ -91,7 +91,7 @@ impl Authority {
 }
 
 /// Returns the port that is advertised to a Kafka client on this connection.
-fn port_told(connection: &mut (impl Read + Write)) -> i32 {
+fn advertised_kafka_port(connection: &mut (impl Read + Write)) -> i32 {
     const VERSION: i16 = 12;
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
     connection.write_all(&request.encode(7, "test", VERSION).into_bytes()).unwrap();
@@ -119,10 +119,10 @@ fn clients_of_every_port_are_served_with_tls_and_those_without_as_before() {
     for version in [&TLS12, &TLS13] {
         let mut client = authority.connect(encrypted, version);
         for _ in 0..3 {
-            assert_eq!(port_told(&mut client), i32::from(encrypted.port()));
+            assert_eq!(advertised_kafka_port(&mut client), i32::from(encrypted.port()));
         }
     }
-    assert_eq!(port_told(&mut TcpStream::connect(plain).unwrap()), i32::from(plain.port()));
+    assert_eq!(advertised_kafka_port(&mut TcpStream::connect(plain).unwrap()), i32::from(plain.port()));
 
     let mut misplaced = TcpStream::connect(encrypted).unwrap();
     misplaced.write_all(b"\0\0\0\x11\0\x12\0\x02\0\0\0\0\0\x07kafkajs").unwrap();
@@ -139,7 +139,7 @@ fn clients_of_every_port_are_served_with_tls_and_those_without_as_before() {
 }
 
 #[test]
-fn a_native_client_without_tls_is_told_where_that_is_needed() {
+fn a_native_client_without_tls_gets_an_error_where_tls_is_required() {
     let (authority, data) = (Authority::new(), directory());
     let setup = Setup::new(ServeOptions::small(data.path().to_owned(), 1));
     let node = setup.with_tls(authority.settings(1, true)).start().unwrap();

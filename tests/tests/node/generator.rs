@@ -19,7 +19,7 @@ fn batches_appended(client: &Client) -> u64 {
 }
 
 #[test]
-fn what_a_run_counts_is_what_the_node_counts() {
+fn generator_counts_match_the_node_counts() {
     let directory = directory();
     let options = ServeOptions::small(directory.path().to_owned(), 2);
     let node = Beside::start(options).expect("the node starts");

@@ -140,7 +140,7 @@ fn offsets_survive_restarts_with_fewer_and_more_shards_out_of_memory_and_out_of_
 }
 
 #[test]
-fn members_on_any_shard_meet_and_who_waits_holds_no_stop_up() {
+fn members_join_from_any_shard_and_a_waiting_member_does_not_block_shutdown() {
     let directory = directory();
     let node = start_node(directory.path(), 3);
     let mut wires: Vec<Wire> = (0..6).map(|_| Wire::connect(node.native())).collect();

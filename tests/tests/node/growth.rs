@@ -27,35 +27,36 @@ impl Nodes {
         Self { running, directories, ports: LoopbackPorts::reserve(4).unwrap() }
     }
 
-    fn rpc(&self, place: usize) -> SocketAddr {
-        self.ports.addresses().nth(place).unwrap()
+    fn rpc(&self, node_index: usize) -> SocketAddr {
+        self.ports.addresses().nth(node_index).unwrap()
     }
 
     /// Returns the setup of a node that joins through the first one, with the given id or any.
-    fn setup(&self, place: usize, id: Option<u32>) -> Setup {
-        let small = ServeOptions::small(self.directories[place].path().to_owned(), 1 + place as u16 % 2);
-        let join = (place > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
+    fn setup(&self, node_index: usize, id: Option<u32>) -> Setup {
+        let small =
+            ServeOptions::small(self.directories[node_index].path().to_owned(), 1 + node_index as u16 % 2);
+        let join = (node_index > 0).then(|| ("127.0.0.1".to_owned(), self.rpc(0).port()));
         let setup = Setup::new(ServeOptions { node: id.map_or(small.node, NodeId), ..small });
-        let setup = setup.with_peers(self.rpc(place), Vec::new()).with_join(join.into_iter().collect());
+        let setup = setup.with_peers(self.rpc(node_index), Vec::new()).with_join(join.into_iter().collect());
         setup.with_any_id(id.is_none())
     }
 
-    fn start(&mut self, place: usize, id: Option<u32>) -> NodeId {
-        let node = self.setup(place, id).start().unwrap();
-        self.running[place].insert(node).node()
+    fn start(&mut self, node_index: usize, id: Option<u32>) -> NodeId {
+        let node = self.setup(node_index, id).start().unwrap();
+        self.running[node_index].insert(node).node()
     }
 
-    fn stop(&mut self, place: usize) {
-        self.running[place].take().unwrap().stop().unwrap();
+    fn stop(&mut self, node_index: usize) {
+        self.running[node_index].take().unwrap().stop().unwrap();
     }
 
-    fn client(&self, place: usize) -> Client {
-        client_of(self.running[place].as_ref().unwrap())
+    fn client(&self, node_index: usize) -> Client {
+        client_of(self.running[node_index].as_ref().unwrap())
     }
 
     /// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
-    fn until_any_may_be_lost(&self, members: usize) {
-        for client in (0..members).map(|place| self.client(place)) {
+    fn wait_until_fault_tolerant(&self, members: usize) {
+        for client in (0..members).map(|node_index| self.client(node_index)) {
             let voters = || client.layout(false).unwrap().nodes.iter().filter(|node| node.votes).count();
             wait(voters, |voters| *voters == members);
             let names =
@@ -69,8 +70,8 @@ impl Nodes {
     }
 
     /// Waits until a node knows `members` members and no partition is moving.
-    fn at_rest(&self, place: usize, members: usize) -> LayoutResponse {
-        let client = self.client(place);
+    fn at_rest(&self, node_index: usize, members: usize) -> LayoutResponse {
+        let client = self.client(node_index);
         let is_at_rest =
             |layout: &LayoutResponse| layout.nodes.len() == members && layout.under_way.is_empty();
         wait(|| client.layout(true).unwrap(), is_at_rest)
@@ -85,7 +86,7 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
         let first = nodes.start(0, None);
         let before = ends(&nodes.client(0));
         assert!(before.iter().any(|(.., start, end)| end > start), "{before:?}");
-        assert_eq!([1, 2, 3].map(|place| nodes.start(place, None)), [1, 2, 3].map(NodeId));
+        assert_eq!([1, 2, 3].map(|node_index| nodes.start(node_index, None)), [1, 2, 3].map(NodeId));
         nodes.at_rest(1, 4);
         nodes.client(1).decommission(DecommissionRequest { node: first, ..Default::default() }).unwrap();
         let layout = nodes.at_rest(1, 3);
@@ -111,14 +112,14 @@ fn a_directory_of_each_release_becomes_the_first_of_three_and_leaves_all_its_rec
 #[test]
 fn new_added_and_internal_partitions_avoid_a_node_that_is_down() {
     let mut nodes = Nodes::new();
-    for place in 0..4 {
-        nodes.start(place, Some(place as u32 + 1));
+    for node_index in 0..4 {
+        nodes.start(node_index, Some(node_index as u32 + 1));
     }
     nodes.at_rest(0, 4);
     let client = nodes.client(0);
     create(&client, "grown", 1, 2);
     nodes.stop(2);
-    for client in [0, 1, 3].map(|place| nodes.client(place)) {
+    for client in [0, 1, 3].map(|node_index| nodes.client(node_index)) {
         wait(|| client.describe_cluster().unwrap().nodes[2].reachable, |is_reachable| !is_reachable);
     }
 
@@ -173,9 +174,12 @@ fn a_group_of_a_single_node_goes_on_beside_a_second_one() {
 }
 
 #[test]
-fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_again() {
+fn the_last_of_three_continues_after_accepted_loss_and_partitions_move_again() {
     let mut nodes = Nodes::new();
-    assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));
+    assert_eq!(
+        [0, 1, 2].map(|node_index| nodes.start(node_index, Some(node_index as u32 + 1))),
+        [1, 2, 3].map(NodeId)
+    );
     nodes.at_rest(0, 3);
     let client = nodes.client(0);
     create(&client, "orders", 1, 3);
@@ -189,14 +193,14 @@ fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_aga
         |topic| topic.partitions[0].replicas.iter().all(|replica| replica.in_sync && replica.lag == 0),
     );
 
-    for place in [1, 2] {
-        nodes.stop(place);
-        nodes.directories[place] = directory();
+    for node_index in [1, 2] {
+        nodes.stop(node_index);
+        nodes.directories[node_index] = directory();
     }
     let loss = wait(|| client.recover(None).unwrap(), |loss| loss.away.len() == 2);
     assert!(client.recover(Some(loss.cluster_id)).is_err(), "they may come back with their records");
-    for place in [1, 2] {
-        nodes.start(place, Some(place as u32 + 1));
+    for node_index in [1, 2] {
+        nodes.start(node_index, Some(node_index as u32 + 1));
     }
     let loss =
         wait(|| client.recover(None).unwrap(), |loss| loss.away.is_empty() && !loss.partitions.is_empty());
@@ -220,11 +224,14 @@ fn the_last_of_three_goes_on_when_people_accept_the_loss_and_partitions_move_aga
 }
 
 #[test]
-fn partitions_whose_only_copies_are_lost_are_listed_by_a_node_of_several_shards() {
+fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shards() {
     let mut nodes = Nodes::new();
-    assert_eq!([0, 1, 2].map(|place| nodes.start(place, Some(place as u32 + 1))), [1, 2, 3].map(NodeId));
+    assert_eq!(
+        [0, 1, 2].map(|node_index| nodes.start(node_index, Some(node_index as u32 + 1))),
+        [1, 2, 3].map(NodeId)
+    );
     nodes.at_rest(0, 3);
-    nodes.until_any_may_be_lost(3);
+    nodes.wait_until_fault_tolerant(3);
     let client = nodes.client(1);
     client.create_topic_with_replicas(CreateTopicRequest::new("clicks", 12)).unwrap();
     let places =
@@ -233,12 +240,12 @@ fn partitions_whose_only_copies_are_lost_are_listed_by_a_node_of_several_shards(
     let lost: Vec<u32> = lost.map(|(index, _)| index).collect();
     assert_eq!(lost.len(), 8, "{places:?}");
 
-    [0, 2].into_iter().for_each(|place| nodes.stop(place));
-    for place in [0, 2] {
-        nodes.directories[place] = directory();
+    [0, 2].into_iter().for_each(|node_index| nodes.stop(node_index));
+    for node_index in [0, 2] {
+        nodes.directories[node_index] = directory();
         let join = vec![("127.0.0.1".to_owned(), nodes.rpc(1).port())];
-        nodes.running[place] =
-            Some(nodes.setup(place, Some(place as u32 + 1)).with_join(join).start().unwrap());
+        nodes.running[node_index] =
+            Some(nodes.setup(node_index, Some(node_index as u32 + 1)).with_join(join).start().unwrap());
     }
     let loss = wait(|| client.recover(None).unwrap(), |loss| loss.emptied.len() == 2);
     let mut listed: Vec<u32> = loss.partitions.iter().map(|orphan| orphan.index.get()).collect();

@@ -7,7 +7,7 @@ use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use super::cluster::{Cluster, create, wait};
 
 #[test]
-fn every_node_names_partition_and_key_whoever_leads_and_says_who_did_not_answer() {
+fn every_node_reports_the_hot_partition_and_key_and_lists_unresponsive_nodes() {
     let mut cluster = Cluster::start_with(3);
     let client = cluster.client(0);
     create(&client, "orders", 100, 3);

@@ -48,7 +48,7 @@ fn ask(http: &Http, method: &str, path: &str, login: &str, headers: &[(&str, &st
 }
 
 #[test]
-fn who_has_to_log_in_is_served_nothing_before_and_as_himself_after() {
+fn a_client_that_must_log_in_is_served_only_afterwards_and_as_its_user() {
     let directory = directory();
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
@@ -86,7 +86,7 @@ fn who_has_to_log_in_is_served_nothing_before_and_as_himself_after() {
 }
 
 #[test]
-fn who_lacks_a_permission_is_refused_also_where_the_node_itself_looks() {
+fn a_client_without_permission_is_refused_also_for_lookups_by_the_node() {
     let directory = directory();
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
@@ -188,7 +188,7 @@ fn parallel_guesses_are_throttled_and_others_still_log_in() {
 }
 
 #[test]
-fn people_log_in_at_the_console_with_a_cookie_that_no_other_page_can_use() {
+fn console_logins_use_a_cookie_that_no_other_page_can_use() {
     let directory = directory();
     make_users(directory.path());
     let (node, http) = start(directory.path(), Demand::Required);
@@ -229,7 +229,7 @@ fn people_log_in_at_the_console_with_a_cookie_that_no_other_page_can_use() {
 }
 
 #[test]
-fn where_logins_are_optional_only_wrong_ones_are_refused_and_where_there_are_none_nobody_looks() {
+fn optional_auth_rejects_only_wrong_credentials_and_disabled_auth_ignores_them() {
     let directory = directory();
     make_users(directory.path());
     for (demand, of_wrong) in [(Demand::Optional, 401), (Demand::Off, 200)] {
@@ -242,7 +242,7 @@ fn where_logins_are_optional_only_wrong_ones_are_refused_and_where_there_are_non
 }
 
 #[test]
-fn what_the_gateway_says_to_its_own_node_is_refused_of_anybody_else() {
+fn internal_gateway_requests_are_refused_from_other_clients() {
     use ringmain_wire::native::vouching::{CheckPasswordRequest, Hidden};
     let directory = directory();
     make_users(directory.path());

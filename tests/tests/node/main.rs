@@ -168,7 +168,7 @@ fn times(client: &Client, topic: &str, index: PartitionIndex, count: usize) -> V
 }
 
 #[test]
-fn a_topic_may_have_its_records_time_from_the_broker_and_give_that_up_again() {
+fn a_topic_can_switch_to_log_append_time_and_back() {
     const LONG_AGO: TimestampMs = TimestampMs(1_000_000);
     let directory = directory();
     let node = start_node(directory.path(), 2);
@@ -214,7 +214,7 @@ fn a_topic_may_have_its_records_time_from_the_broker_and_give_that_up_again() {
 }
 
 #[test]
-fn the_shards_tell_what_they_hold_and_have_done() {
+fn shards_report_their_usage_and_counters() {
     let directory = directory();
     let node = start_node(directory.path(), 3);
     let client = client_of(&node);
@@ -254,7 +254,7 @@ fn the_shards_tell_what_they_hold_and_have_done() {
 }
 
 #[test]
-fn the_first_question_of_a_client_may_be_about_a_topic_it_does_not_know() {
+fn the_first_request_of_a_client_may_be_for_a_topic_it_does_not_know() {
     let directory = directory();
     let node = start_node(directory.path(), 2);
     let request = CreateTopicRequest {

@@ -19,7 +19,7 @@ fn send(producer: &Producer, value: &str) -> Result<Delivered, ClientError> {
 }
 
 #[test]
-fn what_was_not_sent_says_so_is_not_told_again_and_is_not_stored() {
+fn an_unsent_record_is_reported_once_as_unsent_and_is_not_stored() {
     let mut broker = TestBroker::builder().topic("orders", 1).start().unwrap();
     let client = broker.blocking_client().unwrap();
     let patient = client.producer(ProducerConfig::default());

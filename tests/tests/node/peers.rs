@@ -99,7 +99,7 @@ fn a_node_connects_to_its_peers_and_lets_them_in() {
 }
 
 #[test]
-fn a_clock_that_is_an_hour_off_is_told() {
+fn a_clock_that_is_an_hour_off_is_reported() {
     let directory = directory();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();

@@ -77,7 +77,7 @@ async fn all_clones_of_a_consumer_hear_of_the_end() {
 }
 
 #[test]
-fn it_ends_behind_markers_and_aborted_records_and_before_an_open_transaction() {
+fn a_range_ends_after_markers_and_aborted_records_and_before_an_open_transaction() {
     let broker = TestBroker::builder().topic("orders", 1).start().unwrap();
     let client = broker.blocking_client().unwrap();
     let timeout = Duration::from_secs(600);
@@ -96,7 +96,7 @@ fn it_ends_behind_markers_and_aborted_records_and_before_an_open_transaction() {
 }
 
 #[test]
-fn it_ends_in_a_gap_that_compaction_has_left() {
+fn a_range_ends_in_a_gap_left_by_compaction() {
     let directory = directory();
     let mut options = ServeOptions::small(directory.path().to_owned(), 1);
     options.upkeep.compaction_every = Duration::from_millis(20);
@@ -117,7 +117,7 @@ fn it_ends_in_a_gap_that_compaction_has_left() {
 }
 
 #[test]
-fn lag_is_of_now_also_where_nothing_is_fetched() {
+fn lag_is_current_even_when_nothing_is_fetched() {
     let broker = TestBroker::builder().topic("orders", 4).start().unwrap();
     let client = broker.blocking_client().unwrap();
     let records = |lag: Vec<PartitionLag>| lag.iter().map(PartitionLag::records).collect::<Vec<_>>();

@@ -39,7 +39,7 @@ async fn an_async_test_keeps_its_client_and_its_group_over_a_restart() {
 }
 
 #[test]
-fn brokers_at_the_same_time_keep_apart_with_and_without_io_uring() {
+fn concurrent_test_brokers_are_isolated_with_and_without_io_uring() {
     let all = Barrier::new(4);
     let test = |number: u32| {
         let is_in_container = number % 2 == 1;

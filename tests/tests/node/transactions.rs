@@ -124,7 +124,7 @@ fn an_open_transaction_holds_readers_back_until_an_operator_aborts_it() {
 }
 
 #[test]
-fn a_producer_ends_when_its_id_is_taken_and_goes_on_after_a_time_out() {
+fn a_producer_is_fenced_when_its_id_is_taken_and_continues_after_a_timeout() {
     on_a_node(|client, _| {
         let mut first = producer(client, LONG);
         let open = stored(&mut first, 1, "fenced");
@@ -186,7 +186,7 @@ fn offsets_count_with_their_transaction_and_a_group_passes_markers() {
 }
 
 #[test]
-fn the_outcome_of_a_commit_that_is_given_up_is_told_afterwards() {
+fn the_outcome_of_a_cancelled_commit_is_reported_afterwards() {
     on_a_node(|client, address| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {

@@ -30,7 +30,7 @@ fn create(http: &Http, partitions: u32) {
 }
 
 #[test]
-fn a_packed_body_is_stored_as_it_was_before() {
+fn a_compressed_body_is_stored_decompressed() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, 1);
@@ -68,7 +68,7 @@ fn the_console_writes_through_a_proxy_that_names_another_host() {
 }
 
 #[test]
-fn a_stream_goes_on_behind_records_that_are_gone() {
+fn a_stream_resumes_after_deleted_records() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, 1);
@@ -92,7 +92,7 @@ fn a_stream_goes_on_behind_records_that_are_gone() {
 }
 
 #[test]
-fn a_group_goes_on_at_a_time() {
+fn a_group_resumes_from_a_timestamp() {
     let directory = directory();
     let (node, http) = start(directory.path());
     create(&http, 1);

@@ -65,7 +65,7 @@ fn a_write_cut_short_leaves_the_one_before() {
 }
 
 #[test]
-fn what_is_written_of_a_slot_replaces_all_that_is_read_of_it() {
+fn slot_write_replaces_everything_that_is_read_from_it() {
     let mut longer = sample(1);
     longer.logs = logs(400);
     // This checkpoint has only zeroes in the second block.
@@ -103,7 +103,7 @@ fn each_reason_has_its_error() {
 }
 
 #[test]
-fn one_that_does_not_fit_says_how_much_it_takes() {
+fn oversized_checkpoint_reports_its_size() {
     let mut large = sample(1);
     large.logs = logs(600);
     let refused = large.encode(SLOT_BYTES).unwrap_err();

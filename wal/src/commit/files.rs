@@ -212,7 +212,7 @@ mod tests {
     const LOG_BYTES_MAX: u64 = 65_536;
 
     #[test]
-    fn one_file_is_asked_for_at_a_time_and_one_stands_ready_ahead() {
+    fn one_file_is_requested_at_a_time_and_one_is_kept_ready() {
         let mut files = LogFiles::new(8192, 16384, LOG_BYTES_MAX);
         assert!(!files.has_room(4096));
         assert_eq!(files.poll_prepare(0), Some(PrepareFile { number: 0, bytes: 8192 }));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_first_file_that_found_little_room_the_next_one_is_asked_for_at_once() {
+    fn next_file_is_requested_immediately_after_a_first_file_short_of_space() {
         let mut files = LogFiles::new(8192, 16384, LOG_BYTES_MAX);
         files.poll_prepare(0);
         files.handle_ready(0, 4096);
@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn no_file_is_asked_for_beyond_the_limit_until_others_are_forgotten() {
+    fn no_file_is_requested_beyond_the_limit_until_others_are_released() {
         let mut files = filled(6);
         assert_eq!(files.live_bytes(), LOG_BYTES_MAX, "the one ahead counts");
         assert_eq!((files.place(Sequence(15), 8192), files.live_bytes()), ((7, 0), LOG_BYTES_MAX));
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_lets_files_go_gets_one_beyond_the_limit_and_nothing_is_made_ahead_there() {
+    fn group_that_releases_files_may_exceed_the_limit_by_one_without_preparing_ahead() {
         let mut files = filled(6);
         files.place(Sequence(15), 4096);
         files.allow_exceeding_limit(true);

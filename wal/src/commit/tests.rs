@@ -45,7 +45,7 @@ fn header(write: &GroupWrite) -> GroupHeader {
 }
 
 #[test]
-fn a_lone_append_leaves_at_once_stamped_and_intact() {
+fn lone_append_is_written_immediately_stamped_and_intact() {
     let mut commit = ready(config());
     assert_eq!(append(&mut commit, 200), 1);
     let write = commit.poll_group(0).unwrap();
@@ -66,7 +66,7 @@ fn a_lone_append_leaves_at_once_stamped_and_intact() {
 }
 
 #[test]
-fn groups_of_the_log_with_the_metadata_note_since_when_they_have_none() {
+fn metadata_log_groups_record_since_when_they_have_had_no_metadata() {
     let mut commit = ready(GroupCommitConfig { log: LogId::METADATA, ..config() });
     let mut noted = |id, length| {
         commit.append_batch(id, LeaderEpoch(5), Offset(77), 3, &vec![0xab; length]).unwrap();
@@ -127,7 +127,7 @@ fn changes_keep_their_order_among_batches() {
 }
 
 #[test]
-fn carried_batches_states_and_floors_are_entries_like_others() {
+fn relogged_batches_states_and_truncation_points_are_ordinary_entries() {
     let mut commit = ready(config());
     let state = [0xee; 200];
     commit.append_state(partition(1), Offset(40), &state).unwrap();
@@ -221,7 +221,7 @@ fn memory_handed_out_is_aligned_and_the_copy_is_not_made_again() {
 }
 
 #[test]
-fn without_room_groups_gather_until_a_file_is_ready() {
+fn without_space_groups_accumulate_until_a_file_is_ready() {
     let mut commit = GroupCommit::new(GroupCommitConfig { first_file_bytes: 8192, ..config() });
     append(&mut commit, 100);
     assert!(commit.poll_group(0).is_none(), "no file yet");
@@ -295,7 +295,7 @@ fn a_file_with_a_group_in_flight_is_never_forgotten() {
 
 #[test]
 #[should_panic(expected = "must fit a log")]
-fn a_limit_that_leaves_no_room_for_rolling_is_our_bug() {
+fn limit_without_space_for_rolling_is_a_bug() {
     let _ = GroupCommit::new(GroupCommitConfig { log_bytes_max: 4 * 65_536 - 1, ..config() });
 }
 
@@ -324,7 +324,7 @@ fn an_idle_log_closes_the_gap_exactly_once() {
 }
 
 #[test]
-fn an_append_puts_the_mark_only_group_off() {
+fn append_postpones_the_durable_lsn_only_group() {
     let mut commit = ready(config());
     append(&mut commit, 100);
     commit.poll_group(0).unwrap();
@@ -355,7 +355,7 @@ fn no_deadline_is_given_that_could_not_be_met() {
 }
 
 #[test]
-fn the_last_files_of_a_log_are_not_spent_on_marks() {
+fn last_log_files_are_not_spent_on_durable_lsn_groups() {
     let config = GroupCommitConfig { log_bytes_max: 4 * 65_536, ..config() };
     let file_bytes = config.file_bytes;
     let mut commit = ready(config);
@@ -428,6 +428,6 @@ fn a_failed_write_ends_everything() {
 
 #[test]
 #[should_panic(expected = "not in flight")]
-fn a_completion_of_nothing_is_our_bug() {
+fn unexpected_completion_is_a_bug() {
     ready(config()).handle_written(Sequence(1));
 }

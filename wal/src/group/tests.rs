@@ -73,7 +73,7 @@ fn damage(bytes: &[u8]) -> GroupDamage {
 }
 
 #[test]
-fn a_group_parses_back_also_with_bytes_behind_it() {
+fn group_round_trips_even_with_trailing_bytes() {
     let (header, heads, mut bytes) = sample();
     assert_eq!(bytes.len(), 2 * BLOCK_BYTES);
     bytes.extend([7; 100]);
@@ -149,7 +149,7 @@ fn headers_that_contradict_themselves_are_out_of_bounds() {
 }
 
 #[test]
-fn other_directories_and_newer_formats_are_told_from_damage() {
+fn foreign_directories_and_newer_formats_are_distinguished_from_damage() {
     let (_, _, bytes) = sample();
     assert_eq!(damage(&forge(&bytes, 8, &1_u64.to_le_bytes())), GroupDamage::Foreign);
     assert_eq!(damage(&forge(&bytes, 4, &3_u16.to_le_bytes())), GroupDamage::FormatVersion { found: 3 });

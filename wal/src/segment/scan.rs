@@ -228,7 +228,7 @@ mod tests {
         })]
 
         #[test]
-        fn pieces_of_any_size_give_every_batch_once(
+        fn chunks_of_any_size_yield_every_batch_once(
             batches in prop::collection::vec(1..20_u32, 0..12),
             piece_bytes in 1..1500_usize,
         ) {

@@ -58,7 +58,7 @@ fn replicated() -> PartitionState {
 }
 
 #[test]
-fn shared_files_stand_in_front_of_a_state_that_older_versions_refuse() {
+fn linked_segments_precede_a_state_that_older_versions_refuse() {
     for bare in [sample(), replicated()] {
         let mut state = bare.clone();
         state.segments[1].shared = Some(SharedFile { id: 7 << 48 | 9, bytes: 1 << 26 });
@@ -77,7 +77,7 @@ fn shared_files_stand_in_front_of_a_state_that_older_versions_refuse() {
 }
 
 #[test]
-fn transactions_stand_in_front_of_a_state_that_older_versions_refuse() {
+fn transactions_precede_a_state_that_older_versions_refuse() {
     let (producer, epoch) = (ProducerId(4), ProducerEpoch(2));
     let decided = ringmain_wire::batch::CoordinatorPosition { epoch: LeaderEpoch(3), offset: Offset(77) };
     let transactions = TransactionsState {
@@ -112,7 +112,7 @@ fn a_compacted_partition_has_a_format_of_its_own() {
 }
 
 #[test]
-fn a_copy_remembers_up_to_where_deletions_may_be_gone() {
+fn replica_remembers_up_to_where_tombstones_may_be_gone() {
     let mut state = replicated();
     state.replication.as_mut().unwrap().forgotten_upto = Offset(700);
     let encoded = state.encode();
@@ -158,7 +158,7 @@ fn a_replica_remembers_its_vote_the_voters_and_epochs_without_records() {
 }
 
 #[test]
-fn nothing_settled_is_a_state_too() {
+fn state_with_nothing_flushed_is_valid() {
     let nothing = PartitionState::default();
     assert_eq!(PartitionState::decode(&nothing.encode()), Ok(nothing));
     let deleted = PartitionState { log_start: Offset(7), ..PartitionState::default() };
@@ -187,7 +187,7 @@ fn other_versions_flags_and_lengths_are_refused() {
 }
 
 #[test]
-fn what_contradicts_itself_is_neither_read_nor_written() {
+fn inconsistent_state_is_neither_read_nor_written() {
     let wrongs: [fn(&mut PartitionState); 15] = [
         |state| state.log_start = Offset(-1),
         |state| state.flushed_end = Offset(449),
@@ -277,7 +277,7 @@ proptest! {
     })]
 
     #[test]
-    fn every_state_comes_back(state in states()) {
+    fn every_state_round_trips(state in states()) {
         prop_assert_eq!(PartitionState::decode(&state.encode()), Ok(state));
     }
 

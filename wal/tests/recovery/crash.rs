@@ -117,7 +117,7 @@ proptest! {
     }
 
     #[test]
-    fn a_former_generation_in_recycled_files_is_never_taken_for_this_one(
+    fn previous_generation_in_recycled_files_is_never_taken_for_this_one(
         former in steps(),
         steps in steps(),
         seed in any::<u64>(),
@@ -133,7 +133,7 @@ proptest! {
     }
 
     #[test]
-    fn a_log_closed_in_order_needs_no_look_behind_its_end(steps in steps(), seed in any::<u64>()) {
+    fn cleanly_closed_log_needs_no_scan_beyond_its_end(steps in steps(), seed in any::<u64>()) {
         let mut log = Log::new(config(), seed);
         run(&mut log, &steps);
         log.commit.close();

@@ -48,7 +48,7 @@ fn a_first_file_too_small_for_the_first_group_stays_empty() {
 }
 
 #[test]
-fn rot_at_either_side_of_a_roll_is_skipped() {
+fn corruption_at_either_side_of_a_roll_is_skipped() {
     for side in 0..2 {
         let mut log = four_files();
         let victim = usize::try_from(first_in(&log, 2).0).unwrap() - 1 - side;
@@ -73,7 +73,7 @@ fn one_wrong_bit_does_not_hide_a_last_group_that_begins_a_file() {
 }
 
 #[test]
-fn a_wholly_zeroed_file_in_the_middle_is_rot() {
+fn zeroed_file_in_the_middle_is_corruption() {
     let mut log = four_files();
     log.disk.files.get_mut(&1).unwrap().fill(0);
     let (groups, report) = replay(&mut log.disk).unwrap();
@@ -84,7 +84,7 @@ fn a_wholly_zeroed_file_in_the_middle_is_rot() {
 }
 
 #[test]
-fn what_stood_in_a_file_that_is_gone_from_the_middle_is_rot() {
+fn file_missing_from_the_middle_is_corruption() {
     for is_end_lost in [false, true] {
         let mut log = four_files();
         log.disk.files.remove(&1);
@@ -104,7 +104,7 @@ fn what_stood_in_a_file_that_is_gone_from_the_middle_is_rot() {
 }
 
 #[test]
-fn a_block_that_the_device_does_not_give_costs_what_stood_in_it() {
+fn unreadable_block_loses_only_its_contents() {
     let mut log = four_files();
     let write = log.writes[1].clone();
     for block in 0..3_u64 {
@@ -120,7 +120,7 @@ fn a_block_that_the_device_does_not_give_costs_what_stood_in_it() {
 }
 
 #[test]
-fn a_group_past_the_mark_that_the_device_does_not_give_is_cut_and_said_so() {
+fn unreadable_group_past_the_durable_lsn_is_truncated_and_reported() {
     let mut log = four_files();
     let write = log.writes.last().unwrap().clone();
     for block in 0..3_u64 {
@@ -133,7 +133,7 @@ fn a_group_past_the_mark_that_the_device_does_not_give_is_cut_and_said_so() {
 }
 
 #[test]
-fn blocks_behind_the_last_group_that_the_device_does_not_give_take_nothing() {
+fn unreadable_blocks_after_the_last_group_lose_nothing() {
     let mut log = four_files();
     let last = log.writes.last().unwrap().clone();
     let behind = last.position + last.bytes.len() as u64;
@@ -213,7 +213,7 @@ fn a_log_whose_first_files_were_recycled_is_replayed_from_the_first_that_is_left
 }
 
 #[test]
-fn a_recycled_beginning_that_is_lost_is_rot_and_the_log_goes_on_behind_it() {
+fn lost_start_of_a_recycled_log_is_corruption_and_the_log_continues_after_it() {
     for lost in 1..4 {
         let mut log = recycled();
         log.disk.files.get_mut(&2).unwrap()[..lost * 12_288].fill(0);
@@ -227,7 +227,7 @@ fn a_recycled_beginning_that_is_lost_is_rot_and_the_log_goes_on_behind_it() {
 }
 
 #[test]
-fn a_recycled_log_in_which_nothing_is_found_is_rot_too() {
+fn recycled_log_without_any_group_is_corruption() {
     for filler in [0, 0x77] {
         let mut log = recycled();
         log.disk.files.values_mut().for_each(|file| file.fill(filler));
@@ -240,7 +240,7 @@ fn a_recycled_log_in_which_nothing_is_found_is_rot_too() {
 }
 
 #[test]
-fn the_first_group_behind_recycled_files_was_durable_whatever_the_marks_on_disk_say() {
+fn first_group_after_recycled_files_was_durable_regardless_of_the_lsns_on_disk() {
     let mut log = Log::new(config(), 1);
     while log.writes.len() < 5 {
         log.append_durably(10_000);
@@ -270,7 +270,7 @@ fn the_first_group_behind_recycled_files_was_durable_whatever_the_marks_on_disk_
 }
 
 #[test]
-fn a_recycled_log_that_was_served_begins_with_nothing_behind_its_end() {
+fn served_recycled_log_never_starts_beyond_its_end() {
     let mut log = recycled();
     let first = first_in(&log, 2);
     for (last, given, rotten) in [(first, 1, 0), (first.previous(), 0, 1), (first.next(), 2, 0)] {
@@ -281,7 +281,7 @@ fn a_recycled_log_that_was_served_begins_with_nothing_behind_its_end() {
 }
 
 #[test]
-fn what_another_version_wrote_is_refused_not_cut() {
+fn data_of_another_version_is_refused_not_truncated() {
     let mut log = four_files();
     let write = log.writes[1].clone();
     let bytes = log.disk.group_mut(&write);
@@ -296,7 +296,7 @@ fn what_another_version_wrote_is_refused_not_cut() {
 }
 
 #[test]
-fn a_log_that_was_served_ends_where_it_ended_then_and_is_rotten_before() {
+fn served_log_keeps_its_end_and_damage_before_it_is_corruption() {
     let mut log = four_files();
     let last = log.writes.len() as u64 - 2;
     let config = ReplayConfig { served_upto: Some(Sequence(last)), ..replay_config(&log.disk) };

@@ -34,7 +34,7 @@ proptest! {
     })]
 
     #[test]
-    fn a_flipped_bit_at_or_below_the_mark_is_reported_and_costs_only_what_it_hit(
+    fn bit_flip_at_or_below_the_durable_lsn_is_reported_and_loses_only_what_it_hit(
         groups in 2..40_usize,
         victim in any::<prop::sample::Index>(),
         place in any::<prop::sample::Index>(),
@@ -68,7 +68,7 @@ proptest! {
     }
 
     #[test]
-    fn whatever_is_overwritten_no_intact_group_up_to_the_mark_is_withheld_and_nothing_else_is_made_up(
+    fn any_overwrite_yields_all_intact_durable_groups_and_nothing_else(
         groups in 2..40_usize,
         hits in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
     ) {
@@ -114,7 +114,7 @@ fn an_unreadable_directory_loses_the_group_but_not_the_chain() {
 }
 
 #[test]
-fn damaged_entries_are_named_by_partition_and_the_others_are_given() {
+fn damaged_entries_are_reported_by_partition_and_the_others_are_replayed() {
     let mut log = log_of(6, 4);
     let write = log.writes[2].clone();
     for which in [0, 2] {
@@ -130,7 +130,7 @@ fn damaged_entries_are_named_by_partition_and_the_others_are_given() {
 }
 
 #[test]
-fn rot_that_runs_into_a_hole_above_the_mark_is_both_reported_and_cut() {
+fn corruption_that_runs_into_a_hole_above_the_durable_lsn_is_reported_and_truncated() {
     let mut log = log_of(6, 5);
     for _ in 0..3 {
         log.append(0, 200);
@@ -151,7 +151,7 @@ fn rot_that_runs_into_a_hole_above_the_mark_is_both_reported_and_cut() {
 }
 
 #[test]
-fn the_mark_only_group_of_an_idle_log_turns_loss_of_its_last_group_into_rot() {
+fn durable_lsn_group_of_an_idle_log_makes_loss_of_its_last_group_corruption() {
     let mut log = log_of(3, 6);
     log.pump();
     log.now_ns += 10_000_000;

@@ -23,7 +23,7 @@ fn one_in_flight() -> Log {
 }
 
 #[test]
-fn a_group_torn_at_any_sector_is_cut_and_a_whole_one_is_not() {
+fn group_torn_at_any_sector_is_truncated_and_a_whole_one_is_not() {
     let log = one_in_flight();
     let write = &log.in_flight[0];
     let sectors = write.bytes.len() / SECTOR_BYTES;
@@ -85,7 +85,7 @@ fn any_holes_among_groups_in_flight_end_the_log_at_the_first() {
 }
 
 #[test]
-fn without_a_mark_on_disk_a_lost_last_group_is_cut_and_said_so() {
+fn without_a_durable_lsn_on_disk_a_lost_last_group_is_truncated_and_reported() {
     let mut log = Log::new(config(), 3);
     log.append_durably(200);
     log.append_durably(2000);
@@ -117,7 +117,7 @@ fn one_wrong_bit_in_the_header_of_the_last_group_hides_nothing() {
 }
 
 #[test]
-fn more_damage_in_that_header_is_told_as_a_group_that_is_gone() {
+fn more_damage_in_the_last_header_is_reported_as_a_lost_group() {
     let mut log = Log::new(config(), 3);
     log.append_durably(200);
     log.append_durably(2000);
@@ -174,7 +174,7 @@ fn forged(salt: LogSalt, generation: Generation) -> Vec<u8> {
 }
 
 #[test]
-fn a_record_that_looks_like_a_group_does_not_turn_a_torn_tail_into_rot() {
+fn record_that_looks_like_a_group_does_not_turn_a_torn_tail_into_corruption() {
     for (salt, is_corruption) in [(LogSalt(1), false), (SALT, true)] {
         let mut log = Log::new(config(), 4);
         log.append_durably(200);

@@ -174,7 +174,7 @@ mod tests {
     use crate::batch::tests::generated::seeded;
 
     #[test]
-    fn names_and_bits_lead_back_to_their_codec() {
+    fn codec_names_and_bits_round_trip() {
         for codec in Codec::ALL {
             assert_eq!(Codec::from_bits(codec.bits()), Some(codec));
             assert_eq!(codec.name().parse(), Ok(codec));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn large_inputs_come_back_behind_what_was_there() {
+    fn large_inputs_round_trip_and_append_to_the_output() {
         for length in [0, 1, 32 * 1024, 64 * 1024, 400_000] {
             let input = mixed_bytes(length);
             for codec in Codec::ALL {
@@ -257,7 +257,7 @@ mod tests {
         }
 
         #[test]
-        fn hostile_streams_give_an_error_or_a_bounded_answer(
+        fn hostile_streams_give_an_error_or_bounded_output(
             input in proptest::collection::vec(any::<u8>(), 1..2_000),
             damage in proptest::collection::vec((any::<proptest::sample::Index>(), any::<u8>()), 1..4),
             cut in any::<proptest::sample::Index>(),

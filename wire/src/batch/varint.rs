@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_leave_their_type_are_refused() {
+    fn numbers_that_overflow_their_type_are_refused() {
         let too_long = BatchError::Varint { bytes_max: 5 };
         assert_eq!(read_i32(&mut [0x80, 0x80, 0x80, 0x80, 0x80, 0x00].as_slice()), Err(too_long));
         assert_eq!(read_i32(&mut [0x80, 0x80, 0x80, 0x80, 0x10].as_slice()), Err(too_long));
@@ -121,7 +121,7 @@ mod tests {
         #![proptest_config(seeded(1_000))]
 
         #[test]
-        fn any_number_comes_back_and_takes_the_bytes_predicted(
+        fn any_number_round_trips_with_the_predicted_size(
             wide in any::<i64>(),
             shift in 0..64_u32,
             tail in any::<u8>(),

@@ -362,7 +362,7 @@ mod tests {
     use crate::native::frame::{Api, FRAME_BYTES_MAX_DEFAULT, access, split};
 
     #[test]
-    fn kinds_are_numbered_in_order_where_no_api_is() {
+    fn kinds_are_numbered_consecutively_outside_the_api_range() {
         for (place, kind) in (KINDS_FROM..).zip(Kind::ALL) {
             assert_eq!((kind.number(), Kind::from_number(place)), (place, Some(*kind)));
             assert!((1..=VERSION).contains(&kind.since()));
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn batches_follow_the_body_as_slices_of_where_they_lie() {
+    fn batches_follow_the_body_as_zero_copy_slices() {
         let batches = Bytes::from_static(b"first batch, second batch");
         let payload = [batches.slice(..11), Bytes::new(), batches.slice(13..)];
         let body = Refusal { reason: 7, message: "no".to_owned() };
@@ -390,7 +390,7 @@ mod tests {
 
     /// Pins the bytes of the version 1 greeting. A failure here means that older nodes can no longer read the body.
     #[test]
-    fn the_greeting_is_for_ever() {
+    fn greeting_encoding_never_changes() {
         let from = Introduction {
             cluster: Some([1; 16]),
             node: NodeId(2),

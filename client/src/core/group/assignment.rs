@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_to_move_does_and_only_when_it_was_given_back() {
+    fn only_necessary_partitions_move_and_only_after_revocation() {
         let round =
             |members: &[JoinedGroupMember]| assigned(Assignor::Cooperative, members, &[("orders", 6)]);
         let first = round(&[keeping("a", &[0, 2, 4]), keeping("b", &[1, 3, 5]), keeping("c", &[])]);
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_two_keep_or_what_is_not_there_goes_to_nobody() {
+    fn doubly_claimed_or_nonexistent_partitions_are_not_assigned() {
         let members = [keeping("a", &[0, 1, 9]), keeping("b", &[1, 2, 3])];
         assert_eq!(
             assigned(Assignor::Cooperative, &members, &[("orders", 4)]),
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_wait_for_who_still_keeps_them() {
+    fn ranges_wait_for_their_current_owners_to_revoke() {
         let members = [keeping("a", &[0, 1, 2]), member("b", None, &["orders"])];
         assert_eq!(assigned(Assignor::Range, &members, &[("orders", 4)]), ["a orders:0,1", "b orders:3"]);
     }
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_neighbours_and_the_first_ones_get_one_more() {
+    fn ranges_are_contiguous_and_the_first_members_get_one_more() {
         let four = ["c1", "c2", "c3", "c4"].map(|id| member(id, None, &["orders"]));
         let assignments = assigned(Assignor::Range, &four, &[("orders", 10)]);
         assert_eq!(assignments, ["c1 orders:0,1,2", "c2 orders:3,4,5", "c3 orders:6,7", "c4 orders:8,9"]);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn only_who_reads_a_topic_gets_some_of_it_and_who_keeps_its_id_comes_first() {
+    fn only_subscribers_get_partitions_and_static_members_come_first() {
         let members = [
             member("b", None, &["orders", "images"]),
             member("a", None, &["orders"]),

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_one_key_wait_for_each_other_and_for_nobody_else() {
+    fn records_wait_only_for_records_of_the_same_key() {
         let mut lines = lines("aab--ab");
         assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2, 3, 4]);
         "b-a".chars().for_each(|key| lines.finish(line(key)));
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn before_a_partition_goes_the_gaps_are_closed_and_nothing_behind_them_begins() {
+    fn before_revocation_gaps_are_completed_and_no_later_record_starts() {
         let mut lines = lines("aabab");
         assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
         "ab".chars().for_each(|key| lines.finish(line(key)));
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_begins_of_a_partition_that_is_lost() {
+    fn no_record_of_a_lost_partition_starts() {
         let mut lines = lines("aab");
         assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
         lines.finish(line('a'));

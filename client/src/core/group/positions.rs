@@ -308,7 +308,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_transaction_is_refused_offsets_when_records_went_back_without_theirs() {
+    fn transaction_offsets_are_refused_after_records_were_returned_uncommitted() {
         let (mut places, orders) = (Places::default(), (Arc::from("orders"), PartitionIndex(0)));
         let begun = Begun { partition: orders.clone(), offset: Offset(0), committed: None };
         places.begin(begun.clone());
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn all_that_was_given_out_is_done_at_once_and_nothing_else_is_looked_at() {
+    fn all_delivered_records_complete_at_once_without_scanning_other_partitions() {
         let mut places = Places::default();
         let partition = |index| (Arc::from("orders"), PartitionIndex(index));
         let begin = |places: &mut Places, index| {

@@ -63,7 +63,7 @@ fn without_a_breaker_records_are_taken_whatever_has_failed() {
 }
 
 #[test]
-fn five_failures_open_it_and_thirty_seconds_later_one_record_tries() {
+fn five_failures_open_the_breaker_and_thirty_seconds_later_one_record_probes() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     fail(&mut world, producer, 5);
     assert_eq!(refused_for(&mut world, producer), 30 * SECOND);
@@ -83,7 +83,7 @@ fn five_failures_open_it_and_thirty_seconds_later_one_record_tries() {
 }
 
 #[test]
-fn a_try_that_fails_opens_it_again_and_one_that_is_abandoned_does_not() {
+fn failed_probe_reopens_the_breaker_and_an_abandoned_one_does_not() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     fail(&mut world, producer, 5);
     world.advance(30 * SECOND);
@@ -96,7 +96,7 @@ fn a_try_that_fails_opens_it_again_and_one_that_is_abandoned_does_not() {
 }
 
 #[test]
-fn mistakes_of_the_caller_do_not_open_it() {
+fn caller_errors_do_not_open_the_breaker() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     for _ in 0..6 {
         world.broker.produce_errors.push_back(Some(ErrorCode::MessageTooLarge));
@@ -106,7 +106,7 @@ fn mistakes_of_the_caller_do_not_open_it() {
 }
 
 #[test]
-fn records_that_are_never_taken_open_it() {
+fn records_that_are_never_accepted_open_the_breaker() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     let error = ClientError::TimedOut { waited_for: "metadata of the topic".to_owned() };
     (0..5).for_each(|_| world.core.handle_not_taken(world.now, &error));
@@ -114,7 +114,7 @@ fn records_that_are_never_taken_open_it() {
 }
 
 #[test]
-fn a_broker_without_room_for_connections_opens_it_and_is_named_by_what_fails() {
+fn broker_at_its_connection_limit_opens_the_breaker_and_is_named_in_errors() {
     let (mut world, producer) = world(Some(CircuitBreaker::default()));
     world.broker.has_no_room = true;
     let error = send(&mut world, producer).unwrap_err();

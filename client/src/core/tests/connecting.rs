@@ -51,7 +51,7 @@ fn bytes_of_another_protocol_are_a_failed_connection() {
 }
 
 #[test]
-fn questions_are_answered_and_repeated_only_where_that_is_safe() {
+fn requests_get_responses_and_are_retried_only_when_safe() {
     let mut world = World::with_topic(1, TOPIC, 3);
     world.broker.frozen = true;
     let list = world.core.ask(world.now, Request::ListTopics(ListTopicsRequest { internal: false }), TIMEOUT);
@@ -76,7 +76,7 @@ fn questions_are_answered_and_repeated_only_where_that_is_safe() {
 }
 
 #[test]
-fn a_topic_has_as_many_replicas_as_asked_for_where_the_broker_tells_one_from_its_default() {
+fn topic_gets_the_requested_replicas_if_the_broker_distinguishes_one_from_its_default() {
     for is_first_release in [false, true] {
         let mut world = World::new(1, 1);
         world.broker.is_first_release = is_first_release;
@@ -97,7 +97,7 @@ fn a_topic_has_as_many_replicas_as_asked_for_where_the_broker_tells_one_from_its
 }
 
 #[test]
-fn a_question_without_answer_times_out_and_a_refused_one_says_why() {
+fn request_without_a_response_times_out_and_a_refused_one_gives_the_reason() {
     let mut world = World::with_topic(1, TOPIC, 3);
     world.events.clear();
     let describe = Request::DescribeTopic(DescribeTopicRequest { name: TOPIC.to_owned() });
@@ -119,7 +119,7 @@ fn a_question_without_answer_times_out_and_a_refused_one_says_why() {
 }
 
 #[test]
-fn offsets_are_asked_of_the_owner_and_a_missing_partition_is_named() {
+fn offsets_are_requested_from_the_owner_and_a_missing_partition_is_named() {
     let mut world = World::with_topic(3, TOPIC, 3);
     world.events.clear();
     let ask = |partition| Request::ListOffsets {
@@ -196,7 +196,7 @@ fn lost_connections_are_not_dialled_for_nothing_and_idle_ones_are_closed() {
 }
 
 #[test]
-fn every_time_in_the_configuration_may_be_nothing_or_for_ever() {
+fn every_configured_duration_may_be_zero_or_infinite() {
     for idle_timeout in [Duration::ZERO, Duration::MAX] {
         let config = ClientConfig {
             idle_timeout,
@@ -247,7 +247,7 @@ fn metrics_count_what_was_sent_again() {
 }
 
 #[test]
-fn a_connection_that_is_lost_is_told_once_and_so_is_that_it_is_back() {
+fn connection_loss_and_recovery_are_each_reported_once() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let told = |world: &mut World| core::iter::from_fn(|| world.core.poll_outage()).collect::<Vec<_>>();
     assert_eq!(told(&mut world), []);

@@ -88,7 +88,7 @@ fn a_seek_forgets_what_was_fetched_and_what_is_under_way() {
 }
 
 #[test]
-fn who_gives_back_all_partitions_reads_nothing_more() {
+fn consumer_that_unassigns_all_partitions_reads_nothing_more() {
     let mut world = filled(30, Codec::None);
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     assign(&mut world, consumer, 0);
@@ -100,7 +100,7 @@ fn who_gives_back_all_partitions_reads_nothing_more() {
 }
 
 #[test]
-fn a_paused_partition_keeps_its_place_and_gives_nothing_that_was_fetched_ahead() {
+fn paused_partition_keeps_its_position_and_returns_no_prefetched_records() {
     let mut world = filled(30, Codec::None);
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     assign(&mut world, consumer, 5);
@@ -149,7 +149,7 @@ fn new_records_wake_a_parked_fetch_and_restarts_lose_and_repeat_nothing() {
 }
 
 #[test]
-fn a_broker_that_knows_of_fewer_partitions_is_not_asked_without_a_pause() {
+fn broker_that_knows_fewer_partitions_is_not_polled_in_a_busy_loop() {
     let mut world = World::with_topic(1, TOPIC, 2);
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     let topic = world.core.topic(TOPIC).unwrap().unwrap();
@@ -235,7 +235,7 @@ fn records_taken_one_by_one_move_the_position_and_heed_a_seek_and_a_pause() {
 }
 
 #[test]
-fn a_failure_is_told_behind_the_records_that_were_fetched_and_not_after_a_seek() {
+fn failure_is_reported_after_the_fetched_records_and_not_after_a_seek() {
     for seek in [false, true] {
         let mut world = filled(30, Codec::None);
         let consumer = world.core.open_consumer(ConsumerConfig::default());
@@ -293,7 +293,7 @@ fn a_deleted_topic_ends_its_partitions_and_nothing_that_was_fetched_is_given() {
 }
 
 #[test]
-fn who_comes_late_to_a_topic_that_is_gone_is_told_so() {
+fn late_consumer_of_a_deleted_topic_gets_an_error() {
     let mut world = filled(10, Codec::None);
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     let topic = world.core.topic(TOPIC).unwrap().unwrap();
@@ -342,7 +342,7 @@ fn partitions_added_to_a_topic_that_is_followed_are_read_from_their_first_record
 
 /// Every response is filled by the partition that is requested first.
 #[test]
-fn no_partition_starves_while_the_others_have_more_than_fits_an_answer() {
+fn no_partition_starves_while_the_others_have_more_than_fits_a_response() {
     let mut world = World::with_topic(2, TOPIC, 4);
     let producer = world.core.open_producer(ProducerConfig::default());
     for round in 0..40 {

@@ -51,7 +51,7 @@ fn a_node_that_hangs_is_left_for_the_next_within_a_second_and_nothing_comes_twic
 }
 
 #[test]
-fn a_node_that_answers_late_is_not_left() {
+fn node_that_responds_late_is_not_abandoned() {
     let (mut world, producer) = world(&["one", "two"]);
     // The node's log is stalled: produce requests get no response, but the smallest request does.
     world.broker.holds_produces = true;
@@ -66,7 +66,7 @@ fn a_node_that_answers_late_is_not_left() {
 }
 
 #[test]
-fn a_reader_who_waits_for_records_leaves_nobody() {
+fn consumer_waiting_for_records_abandons_no_node() {
     let (mut world, _) = world(&["one", "two"]);
     let consumer =
         world.core.open_consumer(ConsumerConfig { fetch_wait: MS * 3_000, ..ConsumerConfig::default() });
@@ -108,7 +108,7 @@ fn a_node_that_does_not_join_its_cluster_is_left_after_a_while() {
 }
 
 #[test]
-fn a_node_that_names_no_producers_is_left_after_a_while() {
+fn node_that_assigns_no_producer_ids_is_abandoned_after_a_while() {
     let (mut world, _) = world(&["one", "two"]);
     world.broker.has_not_joined = true;
     let producer = world.core.open_producer(one_by_one());
@@ -156,7 +156,7 @@ fn ask(world: &mut World, member: ConsumerKey, timeout: Duration) {
 }
 
 #[test]
-fn who_joins_a_group_waits_for_others_and_not_for_a_node_that_hangs() {
+fn joining_member_waits_for_other_members_but_not_for_a_hung_node() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
     let has_response = |world: &mut World| world.core.poll_group_response().is_some();
@@ -169,7 +169,7 @@ fn who_joins_a_group_waits_for_others_and_not_for_a_node_that_hangs() {
 }
 
 #[test]
-fn who_waits_less_long_for_an_answer_does_not_leave_before_it_can_be_there() {
+fn shorter_timeout_does_not_abandon_a_node_before_a_response_can_arrive() {
     let (mut world, _) = world(&["one", "two"]);
     let member = world.core.open_consumer(ConsumerConfig::default());
     let has_response = |world: &mut World| world.core.poll_group_response().is_some();

@@ -9,7 +9,7 @@ use super::world::World;
 use crate::core::{Acks, ProducerConfig};
 
 #[test]
-fn a_fresh_identity_begins_only_behind_the_last_batch_of_the_former_one() {
+fn fresh_identity_starts_only_after_the_last_batch_of_the_previous_one() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -45,7 +45,7 @@ fn a_producer_that_the_broker_has_forgotten_goes_on_under_a_fresh_identity() {
 }
 
 #[test]
-fn who_relies_on_one_copy_goes_on_behind_what_was_lost_with_it() {
+fn acks_1_producer_continues_after_records_lost_with_the_leader() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(ProducerConfig { acks: Acks::Leader, ..one_by_one() });
     world.settle();
@@ -68,7 +68,7 @@ fn who_relies_on_one_copy_goes_on_behind_what_was_lost_with_it() {
 }
 
 #[test]
-fn what_a_former_leader_may_have_given_to_others_takes_those_behind_it_along() {
+fn batch_that_a_previous_leader_may_have_replicated_fails_with_its_successors() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();

@@ -73,7 +73,7 @@ fn a_leader_is_written_to_and_read_from_without_a_detour() {
 }
 
 #[test]
-fn a_client_that_is_busy_with_a_single_node_hears_of_those_that_join() {
+fn client_busy_with_a_single_node_learns_of_joining_nodes() {
     let (mut world, producer) = start(World::clustered(&NODES[..1], 1, 1));
     world.broker.nodes = NODES.to_vec();
     world.advance(MS * 5_000);
@@ -86,7 +86,7 @@ fn a_client_that_is_busy_with_a_single_node_hears_of_those_that_join() {
 }
 
 #[test]
-fn records_without_acks_keep_to_one_way_and_so_to_their_order() {
+fn records_without_acks_keep_one_route_and_so_their_order() {
     let (mut world, _) = world();
     let producer = world.core.open_producer(ProducerConfig { acks: Acks::None, ..one_by_one() });
     send(&mut world, producer, 1..9);
@@ -115,7 +115,7 @@ fn a_new_leader_is_found_without_waiting_and_nothing_is_lost_doubled_or_overtake
 }
 
 #[test]
-fn a_leader_that_has_not_heard_of_its_topic_yet_fails_no_record() {
+fn leader_that_does_not_know_its_topic_yet_fails_no_record() {
     let (mut world, producer) = world();
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     let topic = world.core.topic(TOPIC).unwrap().unwrap();
@@ -135,7 +135,7 @@ fn a_leader_that_has_not_heard_of_its_topic_yet_fails_no_record() {
 }
 
 #[test]
-fn a_leader_that_hangs_is_left_within_a_second_and_what_it_owes_goes_through_another_node() {
+fn hung_leader_is_abandoned_within_a_second_and_pending_requests_use_another_node() {
     let (mut world, producer) = world();
     world.hung = Some("two");
     send(&mut world, producer, 1..4);
@@ -145,7 +145,7 @@ fn a_leader_that_hangs_is_left_within_a_second_and_what_it_owes_goes_through_ano
 }
 
 #[test]
-fn who_only_reads_leaves_a_node_that_is_cut_off_from_the_others() {
+fn consumer_only_client_abandons_an_isolated_node() {
     let (mut world, _) = world();
     let consumer = world.core.open_consumer(ConsumerConfig::default());
     let topic = world.core.topic(TOPIC).unwrap().unwrap();
@@ -163,7 +163,7 @@ fn who_only_reads_leaves_a_node_that_is_cut_off_from_the_others() {
 }
 
 #[test]
-fn a_leader_that_cannot_be_reached_is_written_to_through_another_node_and_that_is_told_once() {
+fn unreachable_leader_is_written_to_through_another_node_and_reported_once() {
     let mut world = World::clustered(NODES, 1, 1);
     (world.broker.leader, world.unreachable) = (1, Some("two"));
     let (mut world, producer) = start(world);
@@ -214,7 +214,7 @@ fn a_node_that_comes_back_is_not_kept_waiting_by_those_that_are_out_of_reach() {
 }
 
 #[test]
-fn a_client_that_was_told_one_address_outlives_the_node_there() {
+fn client_with_one_bootstrap_address_outlives_that_node() {
     let (mut world, producer) = world();
     world.lose("one");
     send(&mut world, producer, 1..4);
@@ -234,7 +234,7 @@ fn told(others: [u32; 2]) -> LeadersResponse {
 }
 
 #[test]
-fn leaders_that_are_none_are_avoided_until_there_is_news_of_them() {
+fn stale_leaders_are_avoided_until_new_metadata_arrives() {
     let epochs = |epochs: [i32; 2]| {
         let leader =
             |epoch| PartitionLeader { node: NodeId(2), shard: ShardId(0), epoch: LeaderEpoch(epoch) };
@@ -265,7 +265,7 @@ fn leaders_that_are_none_are_avoided_until_there_is_news_of_them() {
 }
 
 #[test]
-fn an_address_that_answers_keeps_its_turn_whatever_is_learnt_there() {
+fn responsive_address_keeps_its_turn_whatever_metadata_it_returns() {
     let endpoint = |host: &str| Endpoint { host: host.to_owned(), port: 7100 };
     let mut cluster = Cluster::new(vec![endpoint("1")]);
     cluster.handle_metadata(told([2, 3]));
@@ -281,7 +281,7 @@ fn an_address_that_answers_keeps_its_turn_whatever_is_learnt_there() {
 }
 
 #[test]
-fn nodes_that_were_lost_are_tried_behind_the_others_the_first_of_them_first() {
+fn lost_nodes_are_tried_after_the_others_in_order_of_loss() {
     let endpoint = |host: &str| Endpoint { host: host.to_owned(), port: 7100 };
     let mut cluster = Cluster::new(vec![endpoint("given")]);
     let mut advertised_endpoint = |host: &str, node, others| {
@@ -301,7 +301,7 @@ fn nodes_that_were_lost_are_tried_behind_the_others_the_first_of_them_first() {
 }
 
 #[test]
-fn a_node_that_stands_still_is_kept_where_no_other_was_reached() {
+fn hung_node_is_kept_if_no_other_was_reached() {
     let (mut world, producer) = start(World::clustered(NODES, 1, 1));
     world.hung = Some("one");
     send(&mut world, producer, 1..2);
@@ -313,7 +313,7 @@ fn a_node_that_stands_still_is_kept_where_no_other_was_reached() {
 }
 
 #[test]
-fn who_keeps_to_one_node_asks_no_other() {
+fn client_restricted_to_one_node_contacts_no_other() {
     let mut world = World::clustered(NODES, 1, 1);
     world.broker.leader = 1;
     world.core.keep_to_one_node();
@@ -325,7 +325,7 @@ fn who_keeps_to_one_node_asks_no_other() {
 }
 
 #[test]
-fn an_answer_that_was_on_its_way_names_no_other_node_to_who_keeps_to_one() {
+fn response_in_flight_adds_no_other_node_to_a_restricted_client() {
     let mut cluster = Cluster::new(vec![Endpoint { host: "1".to_owned(), port: 7100 }]);
     cluster.keep_to_one_node();
     cluster.handle_metadata(told([2, 3]));
@@ -333,7 +333,7 @@ fn an_answer_that_was_on_its_way_names_no_other_node_to_who_keeps_to_one() {
 }
 
 #[test]
-fn a_broker_of_the_first_release_is_asked_as_before() {
+fn broker_of_the_first_release_gets_the_old_requests() {
     let mut world = World::new(2, 1);
     world.broker.is_first_release = true;
     let (mut world, producer) = start(world);

@@ -112,7 +112,7 @@ fn no_more_than_five_batches_are_in_flight() {
 }
 
 #[test]
-fn an_answer_that_was_lost_becomes_a_duplicate_at_its_offset() {
+fn lost_response_becomes_a_duplicate_at_its_offset() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -138,7 +138,7 @@ fn an_answer_that_was_lost_becomes_a_duplicate_at_its_offset() {
 }
 
 #[test]
-fn a_duplicate_too_old_to_be_placed_counts_as_stored() {
+fn duplicate_too_old_to_have_an_offset_counts_as_stored() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.broker.produce_errors.push_back(Some(ErrorCode::DuplicateSequence));
@@ -149,7 +149,7 @@ fn a_duplicate_too_old_to_be_placed_counts_as_stored() {
 }
 
 #[test]
-fn a_refusal_that_passes_holds_up_those_behind_it_and_keeps_the_order() {
+fn transient_refusal_holds_up_later_batches_and_keeps_the_order() {
     for code in [ErrorCode::OverBudget, ErrorCode::DiskFull, ErrorCode::StorageFailed, ErrorCode::NotLeader] {
         let mut world = World::with_topic(1, TOPIC, 1);
         let producer = world.core.open_producer(one_by_one());
@@ -169,7 +169,7 @@ fn a_refusal_that_passes_holds_up_those_behind_it_and_keeps_the_order() {
 }
 
 #[test]
-fn nothing_is_sent_again_before_those_behind_the_refused_batch_have_come_back() {
+fn nothing_is_resent_before_the_batches_after_the_refused_one_have_returned() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -219,7 +219,7 @@ fn a_partition_that_moves_does_not_let_later_batches_overtake() {
 }
 
 #[test]
-fn a_batch_refused_for_good_fails_alone_and_the_rest_goes_on_under_a_fresh_identity() {
+fn permanently_refused_batch_fails_alone_and_the_rest_continue_under_a_fresh_identity() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -246,7 +246,7 @@ fn a_batch_refused_for_good_fails_alone_and_the_rest_goes_on_under_a_fresh_ident
 }
 
 #[test]
-fn what_may_have_been_stored_before_its_refusal_takes_those_behind_it_along() {
+fn batch_that_may_have_been_stored_before_its_refusal_fails_with_its_successors() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -269,7 +269,7 @@ fn what_may_have_been_stored_before_its_refusal_takes_those_behind_it_along() {
 }
 
 #[test]
-fn a_broker_that_lost_records_is_told_by_a_failure_not_by_silence() {
+fn records_lost_by_a_broker_cause_a_failure_not_silence() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -387,7 +387,7 @@ fn a_record_waits_no_longer_than_the_delivery_timeout() {
 }
 
 #[test]
-fn a_silent_broker_is_given_up_and_dialled_again() {
+fn silent_broker_is_disconnected_and_redialled() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.settle();
@@ -462,7 +462,7 @@ fn oversize_is_refused_by_the_record_or_by_the_batch() {
 }
 
 #[test]
-fn a_batch_that_the_broker_would_not_take_makes_way_at_once() {
+fn batch_too_large_for_the_broker_fails_immediately() {
     for idempotent in [true, false] {
         let mut world = World::new(1, 1);
         world.broker.create_topic(TOPIC, 1);
@@ -537,7 +537,7 @@ fn a_topic_that_is_gone_fails_its_records_and_is_named() {
 }
 
 #[test]
-fn a_topic_that_this_client_creates_anew_takes_its_next_record() {
+fn topic_recreated_by_this_client_accepts_its_next_record() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(one_by_one());
     world.append(producer, TOPIC, Some(0), None, "to the former one", 0).unwrap();

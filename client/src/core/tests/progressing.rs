@@ -39,7 +39,7 @@ fn go_down(world: &mut World) {
 }
 
 #[test]
-fn a_record_without_an_answer_is_told_from_one_that_never_left() {
+fn record_without_a_response_is_distinguished_from_one_never_sent() {
     let (mut world, producer) = connected();
     world.broker.holds_produces = true;
     send(&mut world, producer);
@@ -75,7 +75,7 @@ fn refusals_prove_that_nothing_is_stored_unless_one_leaves_it_open() {
 }
 
 #[test]
-fn questions_say_the_same() {
+fn request_errors_report_progress_like_record_errors() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let create = |world: &mut World| {
         world.events.clear();

@@ -8,7 +8,7 @@ use crate::core::*;
 use crate::error::ClientError;
 
 #[test]
-fn without_acks_a_record_is_over_when_the_socket_has_it() {
+fn without_acks_a_record_completes_when_written_to_the_socket() {
     let mut world = World::with_topic(1, TOPIC, 1);
     let producer = world.core.open_producer(ProducerConfig { acks: Acks::None, ..one_by_one() });
     world.append(producer, TOPIC, Some(0), None, "opens the way", 0).unwrap();

@@ -40,7 +40,7 @@ async fn refused(acceptor: Option<TlsAcceptor>, tls: &Tls) -> TlsProblem {
 }
 
 #[tokio::test]
-async fn records_go_out_and_come_back_over_tls_and_over_cut_connections() {
+async fn records_round_trip_over_tls_despite_broken_connections() {
     let authority = Authority::new();
     for version in BOTH {
         let acceptor = Authority::acceptor(&authority.issue(HOST, NOW), None, &[version]);
@@ -66,7 +66,7 @@ async fn records_go_out_and_come_back_over_tls_and_over_cut_connections() {
 }
 
 #[tokio::test]
-async fn a_broker_that_cannot_be_trusted_is_refused_for_what_is_wrong() {
+async fn untrusted_broker_is_refused_with_the_reason() {
     let authority = Authority::new();
     let tls = trusting(&authority);
     let showing = |shown: &Issued| Some(Authority::acceptor(shown, None, &BOTH));
@@ -86,7 +86,7 @@ async fn a_broker_that_cannot_be_trusted_is_refused_for_what_is_wrong() {
 }
 
 #[tokio::test]
-async fn a_client_without_the_certificate_that_is_demanded_is_told_so() {
+async fn client_without_a_required_certificate_gets_that_error() {
     let (authority, clients) = (Authority::new(), Authority::new());
     let shown = authority.issue(HOST, NOW);
     let of_client = |issuer: &Authority| {
@@ -104,7 +104,7 @@ async fn a_client_without_the_certificate_that_is_demanded_is_told_so() {
 }
 
 #[tokio::test]
-async fn plain_and_encrypted_ports_are_told_apart() {
+async fn plain_and_encrypted_ports_are_distinguished() {
     let authority = Authority::new();
     let tls = trusting(&authority);
     // A Ringmain broker without TLS closes the connection, as does one that is shutting down.

@@ -98,7 +98,7 @@ async fn a_partition_that_is_found_late_is_read_when_the_member_knows_of_it_and_
 }
 
 #[tokio::test]
-async fn a_partition_that_nobody_leads_keeps_no_member_from_the_others_for_ever() {
+async fn leaderless_partition_does_not_block_the_others_forever() {
     let served = Served::start(1).await;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let member = member(&client).await;
@@ -119,7 +119,7 @@ async fn a_partition_that_nobody_leads_keeps_no_member_from_the_others_for_ever(
 }
 
 #[tokio::test]
-async fn who_has_no_patience_is_told_at_once_that_a_group_has_no_coordinator() {
+async fn caller_that_does_not_wait_learns_immediately_that_a_group_has_no_coordinator() {
     let served = Served::start(1).await;
     served.broker.lock().unwrap().has_no_coordinators = true;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();

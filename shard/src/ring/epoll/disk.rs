@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_of_the_write_itself_says_nothing_about_flags() {
+    fn write_error_is_not_taken_for_unsupported_flags() {
         let disk = Disk::new();
         let reading = File::open("/dev/null").expect("exists");
         assert_eq!(disk.carry_out(&mut write(&reading, b"first")), Err(libc::EBADF));

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_that_comes_back_is_watched_for_its_new_owner_alone() {
+    fn reused_descriptor_is_watched_only_for_its_new_owner() {
         let mut watched = Watched::create().expect("descriptors are left");
         let (socket, mut peer) = UnixStream::pair().expect("descriptors are left");
         let number = socket.as_raw_fd();
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_that_was_told_with_the_last_bytes_is_not_waited_for() {
+    fn end_of_stream_reported_with_the_last_bytes_is_not_awaited_again() {
         let mut watched = Watched::create().expect("descriptors are left");
         let (socket, mut peer) = UnixStream::pair().expect("descriptors are left");
         let number = socket.as_raw_fd();

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_settle_job_left_is_not_gathered_again() {
+    fn index_left_by_a_flush_job_is_not_rebuilt() {
         let mut learned = IndexBuilder::new();
         (0..100).for_each(|entry_index| learned.append(&header(entry_index), position(entry_index)));
         let entries = learned.index().entries().len();
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_used_longest_ago_goes_first() {
+    fn least_recently_used_index_is_evicted_first() {
         let mut indexes = Indexes::new(100);
         for base in 0..20 {
             let mut known = indexes.take(segment(base));

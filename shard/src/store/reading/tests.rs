@@ -164,7 +164,7 @@ proptest! {
     }
 
     #[test]
-    fn what_stands_before_damage_is_served_and_nothing_else(
+    fn only_data_before_the_damage_is_served(
         config in config(),
         shapes in shapes(1..25),
         place in any::<Index>(),
@@ -196,7 +196,7 @@ proptest! {
 }
 
 #[test]
-fn a_length_beyond_all_batches_is_damage_and_asks_for_no_memory() {
+fn excessive_length_is_damage_and_allocates_no_memory() {
     let sample = Sample::uniform(40, 4_000);
     let mut file = sample.file();
     let position = sample.position(3);
@@ -213,7 +213,7 @@ fn a_length_beyond_all_batches_is_damage_and_asks_for_no_memory() {
 }
 
 #[test]
-fn a_batch_larger_than_a_piece_is_served_whole() {
+fn batch_larger_than_a_chunk_is_served_whole() {
     let sample = Sample::new(0, 100, &[(1, 3_000, 1), (2, 30_000, 2), (1, 10, 3), (1, 90_000, 4)]);
     for read_bytes in [4096, 8192, 1 << 20] {
         let config = ReadingConfig { read_bytes, ..ReadingConfig::default() };

@@ -157,7 +157,7 @@ mod tests {
     use crate::partition::tail::TailBatch;
 
     #[test]
-    fn marks_know_what_lies_behind_them() {
+    fn marks_track_the_bytes_that_follow_them() {
         let at = |sequence| LogPlace { sequence: Sequence(sequence), ..LogPlace::default() };
         let config = SegmentFlushConfig::within(EVICTION_STEPS_PER_CYCLE * 4 * 100, u64::MAX);
         let mut marks = Marks::default();
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_grows_at_a_rate_and_does_so_again_when_it_was_given_back() {
+    fn memory_grows_at_a_limited_rate_also_after_it_was_released() {
         const MIB: usize = 1 << 20;
         let mut growth = Growth::new(&SegmentFlushConfig::within(4096 * MIB, 1 << 30));
         let mut allowed = |second: u64, bytes: usize| {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deleted_partition_had_goes_over_several_turns() {
+    fn memory_of_a_deleted_partition_is_freed_over_several_iterations() {
         let mut tail = Tail::default();
         for offset in 0..5 {
             tail.push(TailBatch {

@@ -119,7 +119,7 @@ fn check_runs_in_pieces(piece_bytes: usize) {
 }
 
 #[test]
-fn what_ends_with_a_block_is_gone_on_with_behind_it() {
+fn run_that_ends_on_a_block_boundary_is_continued_after_it() {
     let mut first = batch(0, 4_096);
     let excess = first.bytes.len() as i64 - 4_096;
     first = batch(0, (4_096 - excess) as usize);
@@ -143,7 +143,7 @@ fn what_ends_with_a_block_is_gone_on_with_behind_it() {
 }
 
 #[test]
-fn what_is_done_is_synced_with_every_name_that_leads_to_it() {
+fn finished_segment_is_synced_with_all_its_directory_entries() {
     let run_batches = batches(&[300], 0);
     let mut file = Vec::new();
     let mut job = SegmentFlushJob::new(FileId(1), PARTITION, None, false, &run_batches, NOW);
@@ -216,7 +216,7 @@ fn clear(errors: &[i32]) -> (Vec<String>, Option<String>, bool) {
 }
 
 #[test]
-fn what_is_in_the_way_of_a_segment_is_put_aside_and_nothing_else() {
+fn only_a_file_in_the_way_of_a_segment_is_moved_aside() {
     const ENOENT: i32 = 2;
     const ENOTDIR: i32 = 20;
     const EISDIR: i32 = 21;

@@ -45,7 +45,7 @@ fn few_records_are_compacted_once_they_are_old_enough() {
 }
 
 #[test]
-fn starts_make_no_files_of_young_records_and_forget_no_age() {
+fn restarts_create_no_files_for_young_records_and_keep_their_age() {
     let mut node = Node::new(flush_config(), 52);
     // This partition's records are stamped with their arrival time.
     let id = partition_id(KEYED as u8 - 1, 0);

@@ -513,7 +513,7 @@ fn run(seed: u64, steps: usize) -> (usize, usize, bool) {
 }
 
 #[test]
-fn what_a_majority_has_outlives_crashes_and_cut_off_leaders() {
+fn records_on_a_majority_survive_crashes_and_isolated_leaders() {
     let (mut acknowledged, mut elected, mut deleted) = (0, 0, 0);
     for seed in 0..60 {
         let (records, leaders, has_deleted) = run(seed, 3_000);
@@ -526,7 +526,7 @@ fn what_a_majority_has_outlives_crashes_and_cut_off_leaders() {
 }
 
 #[test]
-fn copies_learn_before_they_vote_and_an_empty_disk_is_another_copy() {
+fn replicas_learn_before_they_vote_and_an_empty_disk_is_a_new_replica() {
     let mut cluster = Cluster::new(2, 1);
     cluster.heal();
     for replaced in [1, 2] {

@@ -64,7 +64,7 @@ fn a_partition_is_compacted_down_to_its_keys_and_opens_so_again() {
 }
 
 #[test]
-fn whenever_power_is_lost_the_old_segments_are_there_or_the_new_one() {
+fn power_loss_leaves_either_the_old_segments_or_the_new_one() {
     let mut node = Node::new(flush_config(), 42);
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
@@ -80,7 +80,7 @@ fn whenever_power_is_lost_the_old_segments_are_there_or_the_new_one() {
 }
 
 #[test]
-fn what_a_compaction_reads_is_removed_once_it_has_ended() {
+fn compaction_inputs_are_removed_only_after_it_ends() {
     for removes_partition in [false, true] {
         let mut node = Node::new(flush_config(), 43);
         node.holds_compactions = true;
@@ -133,7 +133,7 @@ fn a_full_disk_leaves_what_was_there_and_is_tried_again() {
 }
 
 #[test]
-fn a_topic_that_keeps_all_records_from_now_on_loses_none_to_the_compaction_under_way() {
+fn topic_that_disables_compaction_loses_no_records_to_the_running_one() {
     let mut node = Node::new(flush_config(), 47);
     node.holds_compactions = true;
     fill_partition(&mut node, id(), 120);
@@ -149,7 +149,7 @@ fn a_topic_that_keeps_all_records_from_now_on_loses_none_to_the_compaction_under
 }
 
 #[test]
-fn a_damaged_copy_says_so_and_is_compacted_again_once_it_has_begun_anew() {
+fn damaged_replica_reports_it_and_is_compacted_again_after_a_reset() {
     let mut node = Node::new(flush_config(), 48);
     node.refuses_inspections = true;
     node.holds_compactions = true;
@@ -177,7 +177,7 @@ fn has_deletion(node: &mut Node) -> bool {
 }
 
 #[test]
-fn a_deletion_stays_when_a_copy_begins_anew_while_it_is_being_forgotten() {
+fn tombstone_stays_if_a_replica_is_reset_during_its_removal() {
     for begins_anew in [false, true] {
         let mut node = Node::new(flush_config(), 45);
         let compaction =

@@ -36,7 +36,7 @@ fn marks(node: &Node, id: PartitionId) -> (Offset, Offset) {
 }
 
 #[test]
-fn they_are_shown_when_written_and_synced_in_time() {
+fn relaxed_records_are_visible_when_written_and_synced_in_time() {
     let mut node = ready();
     node.produce(relaxed(), 2, 10).unwrap();
     assert_eq!(marks(&node, relaxed()), (Offset(0), Offset(2)), "not before");
@@ -52,7 +52,7 @@ fn they_are_shown_when_written_and_synced_in_time() {
 }
 
 #[test]
-fn whoever_waits_for_stable_storage_behind_them_waits_for_their_sync() {
+fn durable_write_after_relaxed_records_waits_for_their_sync() {
     let mut node = ready();
     node.produce(relaxed(), 2, 10).unwrap();
     node.produce(partition_id(0, 0), 1, 10).unwrap();
@@ -66,7 +66,7 @@ fn whoever_waits_for_stable_storage_behind_them_waits_for_their_sync() {
 }
 
 #[test]
-fn a_setting_that_comes_later_shows_nothing_before_what_stands_in_front() {
+fn later_flush_setting_exposes_nothing_ahead_of_earlier_records() {
     let mut node = ready();
     let id = partition_id(0, 0);
     let limits = |flush| PartitionLimits { flush, ..PartitionLimits::default() };
@@ -97,7 +97,7 @@ fn a_sync_of_the_log_that_fails_stops_the_store() {
 }
 
 #[test]
-fn nothing_waits_for_a_sync_where_copies_forget_deletions_that_all_have() {
+fn no_sync_is_deferred_where_replicas_remove_tombstones() {
     let mut node = ready();
     let id = partition_id(2, 1);
     let mut builder = BatchBuilder::new(Codec::None);

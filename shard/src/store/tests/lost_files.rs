@@ -33,7 +33,7 @@ fn check_others(node: &mut Node, kept: PartitionId) {
 }
 
 #[test]
-fn a_partition_whose_directory_vanishes_takes_no_more_and_all_others_go_on() {
+fn partition_whose_directory_vanishes_becomes_read_only_and_others_continue() {
     for is_restarted in [false, true] {
         let mut node = Node::new(flush_config(), 41);
         let (lost, kept) = (partition_id(0, 0), partition_id(2, 0));
@@ -56,7 +56,7 @@ fn a_partition_whose_directory_vanishes_takes_no_more_and_all_others_go_on() {
 }
 
 #[test]
-fn a_partition_whose_directory_is_closed_to_the_broker_stops_nothing() {
+fn inaccessible_partition_directory_stops_nothing() {
     let mut node = Node::new(flush_config(), 42);
     let (closed, kept) = (partition_id(0, 0), partition_id(2, 0));
     fill_partition(&mut node, kept, 10);
@@ -86,7 +86,7 @@ fn a_partition_whose_directory_is_closed_to_the_broker_stops_nothing() {
 }
 
 #[test]
-fn what_cannot_be_removed_of_a_partition_is_told_and_left() {
+fn unremovable_partition_files_are_reported_and_left() {
     let is_file = |operation: &FileOperation| matches!(operation, FileOperation::Remove { .. });
     let is_directory = |operation: &FileOperation| matches!(operation, FileOperation::RemoveDirectory { .. });
     check_left(43, EACCES, is_file);
@@ -119,7 +119,7 @@ fn check_left(seed: u64, error: FileError, fails: impl Fn(&FileOperation) -> boo
 }
 
 #[test]
-fn a_segment_that_readers_miss_is_counted_until_it_is_not_wanted_any_more() {
+fn missing_segment_is_counted_until_it_is_no_longer_needed() {
     let mut node = Node::new(flush_config(), 44);
     let id = partition_id(0, 0);
     fill_partition(&mut node, id, 200);

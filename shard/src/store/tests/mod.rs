@@ -101,7 +101,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_was_acknowledged_is_read_and_found_again_whenever_power_is_lost(
+    fn acknowledged_records_are_readable_and_survive_any_power_loss(
         operations in prop::collection::vec(operation(), 1..160),
         seed in any::<u64>(),
     ) {
@@ -184,7 +184,7 @@ fn fill_partition(node: &mut Node, id: PartitionId, batches: usize) {
 }
 
 #[test]
-fn windows_give_back_log_files_and_the_newest_records_stay_in_memory() {
+fn flush_cycles_release_log_files_and_the_newest_records_stay_in_memory() {
     let mut node = Node::new(flush_config(), 1);
     fill(&mut node, 400);
     node.rest(1);
@@ -205,7 +205,7 @@ fn windows_give_back_log_files_and_the_newest_records_stay_in_memory() {
 }
 
 #[test]
-fn former_logs_go_when_a_header_says_that_what_took_their_place_is_durable() {
+fn previous_logs_are_removed_when_a_header_shows_their_replacement_is_durable() {
     let mut node = Node::new(flush_config(), 11);
     fill(&mut node, 3);
     node.rest(1);
@@ -268,7 +268,7 @@ fn a_log_of_three_files_goes_on_for_ever() {
 }
 
 #[test]
-fn a_full_disk_holds_settling_up_and_loses_nothing() {
+fn full_disk_delays_flushing_and_loses_nothing() {
     let mut node = Node::new(flush_config(), 2);
     fill(&mut node, 10);
     node.rest(1);
@@ -300,7 +300,7 @@ fn fill_disk(node: &mut Node, id: PartitionId) {
 }
 
 #[test]
-fn a_full_disk_takes_changes_of_metadata_and_what_is_deleted_makes_room_again() {
+fn full_disk_accepts_metadata_changes_and_deletions_free_space() {
     let mut node = Node::new(flush_config(), 3);
     let ids = [partition_id(0, 0), partition_id(1, 0)];
     fill_partition(&mut node, ids[1], 1);
@@ -319,7 +319,7 @@ fn a_full_disk_takes_changes_of_metadata_and_what_is_deleted_makes_room_again() 
 }
 
 #[test]
-fn changes_of_metadata_leave_room_in_the_log_of_a_full_disk() {
+fn metadata_changes_leave_free_space_in_the_log_of_a_full_disk() {
     let mut node = Node::new(flush_config(), 4);
     fill(&mut node, 1);
     node.rest(1);
@@ -359,7 +359,7 @@ fn exhaust(node: &mut Node, is_wanted: &IsWanted) -> u64 {
 }
 
 #[test]
-fn want_of_descriptors_is_waited_for_and_loses_nothing() {
+fn descriptor_exhaustion_is_waited_out_and_loses_nothing() {
     fn is_opened(operation: &FileOperation) -> bool {
         matches!(operation, FileOperation::Open { .. })
     }
@@ -391,7 +391,7 @@ fn want_of_descriptors_is_waited_for_and_loses_nothing() {
 }
 
 #[test]
-fn a_read_that_finds_no_descriptor_may_be_asked_again() {
+fn read_that_finds_no_descriptor_can_be_retried() {
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 23);
     fill(&mut node, 400);
@@ -410,7 +410,7 @@ fn a_read_that_finds_no_descriptor_may_be_asked_again() {
 }
 
 #[test]
-fn a_log_start_among_carried_batches_is_settled_by_the_next_start() {
+fn log_start_among_relogged_batches_is_flushed_by_the_next_run() {
     let mut node = Node::new(flush_config(), 10);
     let id = partition_id(1, 0);
     let starts_with = |node: &Node| node.store.partition(id).unwrap().tail().start();
@@ -460,7 +460,7 @@ fn fail_first(is_wanted: impl Fn(&FileOperation) -> bool) -> String {
 }
 
 #[test]
-fn a_failing_disk_stops_the_store_while_it_settles_and_removes_and_the_file_is_named() {
+fn disk_failure_during_flush_or_removal_stops_the_store_and_names_the_file() {
     let settling = fail_first(
         |operation| matches!(operation, FileOperation::Open { path, .. } if path.starts_with("partitions/")),
     );
@@ -470,7 +470,7 @@ fn a_failing_disk_stops_the_store_while_it_settles_and_removes_and_the_file_is_n
 }
 
 #[test]
-fn what_a_person_put_into_a_directory_is_left_there_and_told_and_all_else_goes_on() {
+fn foreign_files_in_a_directory_are_left_and_reported_and_the_store_continues() {
     let mut node = Node::new(flush_config(), 8);
     let (deleted, kept) = (partition_id(0, 0), partition_id(2, 0));
     for id in [deleted, kept] {
@@ -498,7 +498,7 @@ fn what_a_person_put_into_a_directory_is_left_there_and_told_and_all_else_goes_o
 }
 
 #[test]
-fn a_partition_goes_with_the_strays_that_were_put_aside() {
+fn partition_is_removed_with_the_stray_files_that_were_moved_aside() {
     let id = partition_id(0, 0);
     let mut partition = Partition::new(id, LeaderEpoch(0));
     partition.note_strays(vec![Offset(7).into()]);
@@ -521,7 +521,7 @@ fn a_partition_goes_with_the_strays_that_were_put_aside() {
 }
 
 #[test]
-fn a_batch_that_names_another_leader_than_led_is_never_served() {
+fn batch_with_the_wrong_leader_epoch_is_never_served() {
     const LEADER_EPOCH: usize = 12;
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 4);
@@ -544,7 +544,7 @@ fn a_batch_that_names_another_leader_than_led_is_never_served() {
 }
 
 #[test]
-fn a_read_whose_partition_is_cut_or_goes_meanwhile_is_told_that_it_has_moved() {
+fn read_of_a_partition_truncated_or_removed_meanwhile_reports_that_it_moved() {
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 21);
     fill(&mut node, 60);

@@ -70,7 +70,7 @@ fn writes_beside_batches(pause_ms: u64) -> [(usize, usize); 2] {
 }
 
 #[test]
-fn zeroes_and_settled_batches_are_written_between_rare_batches_and_in_small_pieces() {
+fn zeroes_and_flushed_batches_are_written_between_rare_batches_in_small_chunks() {
     assert_eq!(writes_beside_batches(100), [(0, PIECE_BYTES); 2]);
     for (begun, largest) in writes_beside_batches(0) {
         assert!(begun > 0 && largest > PIECE_BYTES, "without pauses: {begun}, {largest}");
@@ -78,7 +78,7 @@ fn zeroes_and_settled_batches_are_written_between_rare_batches_and_in_small_piec
 }
 
 #[test]
-fn memory_for_the_next_batch_is_found_in_turns_of_its_own_while_batches_are_rare_and_the_log_is_idle() {
+fn memory_for_the_next_batch_is_prepared_in_idle_iterations_while_batches_are_rare() {
     let turns = [false, true].map(|are_rare| {
         let mut node = node();
         if are_rare {

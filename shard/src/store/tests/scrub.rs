@@ -17,7 +17,7 @@ fn damaged_now(node: &Node) -> (usize, usize) {
 }
 
 #[test]
-fn a_bit_that_rots_in_a_cold_segment_is_told_by_the_next_pass() {
+fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 9);
     fill(&mut node, 400);
@@ -61,7 +61,7 @@ fn a_bit_that_rots_in_a_cold_segment_is_told_by_the_next_pass() {
 }
 
 #[test]
-fn other_copies_are_told_of_a_segment_that_the_scrub_misses() {
+fn other_replicas_are_notified_of_a_segment_that_the_scrub_finds_missing() {
     let id = partition_id(0, 0);
     let mut node = Node::new(flush_config(), 9);
     fill(&mut node, 400);
@@ -79,7 +79,7 @@ fn other_copies_are_told_of_a_segment_that_the_scrub_misses() {
 }
 
 #[test]
-fn damage_is_over_when_the_partition_is_deleted_or_begins_anew() {
+fn damage_is_cleared_when_the_partition_is_deleted_or_reset() {
     let id = partition_id(0, 0);
     for is_deleted in [true, false] {
         let mut node = Node::new(flush_config(), 9);

@@ -64,7 +64,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_was_acknowledged_is_read_and_found_again_where_log_files_stay(
+    fn acknowledged_records_are_readable_and_recovered_with_linked_segments(
         operations in prop::collection::vec(operation(), 1..160),
         percent_min in 5..40_u64,
         seed in any::<u64>(),
@@ -137,7 +137,7 @@ fn a_file_that_another_partition_still_needs_is_not_used_again_and_is_copied_whe
 }
 
 #[test]
-fn a_file_that_partitions_of_other_shards_need_is_not_copied() {
+fn file_needed_by_partitions_of_other_shards_is_not_copied() {
     let mut node = node();
     let [small, large] = two();
     load(&mut node, &[large, large, large, small], 40);
@@ -152,7 +152,7 @@ fn a_file_that_partitions_of_other_shards_need_is_not_copied() {
 }
 
 #[test]
-fn a_file_of_which_most_is_needed_stays() {
+fn mostly_needed_file_is_kept() {
     let mut node = node();
     let [small, large] = two();
     load(&mut node, &[large, large, large, small], 40);
@@ -163,7 +163,7 @@ fn a_file_of_which_most_is_needed_stays() {
 }
 
 #[test]
-fn two_topics_share_no_file_and_none_keeps_what_another_wants_gone_earlier() {
+fn two_topics_share_no_file_so_neither_delays_the_others_retention() {
     let mut node = node_with(50);
     load(&mut node, &[partition_id(0, 0), partition_id(0, 1)], 60);
     assert_eq!(node.store.counters().shared_bytes, 0);
@@ -181,7 +181,7 @@ fn two_topics_share_no_file_and_none_keeps_what_another_wants_gone_earlier() {
 }
 
 #[test]
-fn where_names_are_not_counted_batches_are_copied_and_that_is_told_once() {
+fn without_link_counts_batches_are_copied_and_that_is_reported_once() {
     let mut node = node();
     node.disk.counts_names = false;
     load(&mut node, &two(), 60);
@@ -242,7 +242,7 @@ fn a_busy_log_gets_files_without_zeroes_and_leaves_them_when_batches_are_small()
 }
 
 #[test]
-fn one_damaged_table_costs_nothing_and_two_are_told() {
+fn one_damaged_table_costs_nothing_and_two_are_reported() {
     let mut node = node();
     load(&mut node, &two(), 100);
     let [id, _] = two();

@@ -24,7 +24,7 @@ fn is_removed(operation: &FileOperation) -> bool {
 }
 
 #[test]
-fn room_to_remove_a_half_made_log_file_is_waited_for() {
+fn space_to_remove_a_half_created_log_file_is_waited_for() {
     let mut node = Node::new(flush_config(), 31);
     let is_prepared = |token| token == StoreToken::Prepare.encode();
     for _ in 0..2 {
@@ -43,7 +43,7 @@ fn room_to_remove_a_half_made_log_file_is_waited_for() {
 }
 
 #[test]
-fn room_to_remove_what_is_void_is_waited_for() {
+fn space_to_remove_obsolete_files_is_waited_for() {
     let mut node = Node::new(flush_config(), 32);
     fill_partition(&mut node, partition_id(1, 0), 20);
     node.rest(1);
@@ -60,7 +60,7 @@ fn room_to_remove_what_is_void_is_waited_for() {
 }
 
 #[test]
-fn what_stands_behind_a_batch_without_room_is_not_refused_for_the_gap() {
+fn batch_after_one_refused_for_space_gets_no_sequence_error() {
     let mut node = Node::new(flush_config(), 41);
     let id = partition_id(1, 0);
     node.store.create(id);
@@ -88,7 +88,7 @@ fn what_stands_behind_a_batch_without_room_is_not_refused_for_the_gap() {
 }
 
 #[test]
-fn a_disk_counts_as_full_no_longer_when_what_it_had_no_room_for_is_deleted() {
+fn disk_is_no_longer_full_once_the_data_that_did_not_fit_is_deleted() {
     let mut node = Node::new(flush_config(), 40);
     refuse_room(&mut node, |token, operation| {
         token == StoreToken::Settle(0).encode() && matches!(operation, FileOperation::Write { .. })
@@ -105,7 +105,7 @@ fn is_group(operation: &FileOperation) -> bool {
 }
 
 #[test]
-fn room_to_write_over_a_log_file_is_waited_for() {
+fn space_to_overwrite_a_log_file_is_waited_for() {
     let mut node = Node::new(flush_config(), 36);
     fill(&mut node, 20);
     for _ in 0..3 {
@@ -123,7 +123,7 @@ fn room_to_write_over_a_log_file_is_waited_for() {
 }
 
 #[test]
-fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
+fn released_reserve_is_left_to_deletions_until_it_is_restored() {
     let mut node = Node::new(flush_config(), 41);
     node.store.set_room_kept();
     fill(&mut node, 20);
@@ -147,7 +147,7 @@ fn room_that_was_given_up_is_left_to_deletions_until_it_is_kept_again() {
 }
 
 #[test]
-fn a_shard_takes_nothing_of_the_room_that_another_has_given_up() {
+fn shard_does_not_use_the_reserve_that_another_released() {
     let mut node = Node::new(flush_config(), 42);
     fill(&mut node, 20);
     node.store.note_reserve_released(node.now.mono);
@@ -162,7 +162,7 @@ fn a_shard_takes_nothing_of_the_room_that_another_has_given_up() {
 }
 
 #[test]
-fn nobody_waits_for_long_for_room_to_write_over_a_log_file() {
+fn no_request_waits_long_for_space_to_overwrite_a_log_file() {
     let mut node = Node::new(flush_config(), 38);
     refuse_room(&mut node, |_, operation| is_group(operation));
     for second in 1..=6 {
@@ -176,7 +176,7 @@ fn nobody_waits_for_long_for_room_to_write_over_a_log_file() {
 }
 
 #[test]
-fn nobody_waits_for_long_who_came_before_a_start_knew_that_the_disk_is_full() {
+fn requests_queued_before_a_restart_detects_the_full_disk_do_not_wait_long() {
     let mut node = Node::new(flush_config(), 39);
     node.disk.bytes_max = 0;
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Ok(()));
@@ -191,7 +191,7 @@ fn nobody_waits_for_long_who_came_before_a_start_knew_that_the_disk_is_full() {
 }
 
 #[test]
-fn a_store_that_closes_without_room_for_a_group_leaves_it_to_the_next_start() {
+fn store_that_closes_without_space_for_a_group_leaves_it_to_the_next_run() {
     let mut node = Node::new(flush_config(), 37);
     fill(&mut node, 20);
     refuse_room(&mut node, |_, operation| is_group(operation));
@@ -237,7 +237,7 @@ fn end(mut node: Node) -> Node {
 }
 
 #[test]
-fn a_store_that_closes_on_a_full_disk_gives_up_what_nobody_waits_for() {
+fn store_that_closes_on_a_full_disk_abandons_entries_without_a_waiter() {
     let mut node = end(wedged());
     node.disk.bytes_max = usize::MAX;
     node.crash(true);
@@ -246,7 +246,7 @@ fn a_store_that_closes_on_a_full_disk_gives_up_what_nobody_waits_for() {
 }
 
 #[test]
-fn what_counts_once_written_is_synced_even_if_what_waits_is_given_up() {
+fn relaxed_records_are_synced_even_if_pending_entries_are_abandoned() {
     let mut node = Node::new(flush_config(), 34);
     fill(&mut node, 1);
     node.rest(1);
@@ -275,7 +275,7 @@ fn what_counts_once_written_is_synced_even_if_what_waits_is_given_up() {
 }
 
 #[test]
-fn states_of_many_producers_never_take_the_room_that_lets_the_log_go() {
+fn producer_states_never_use_the_space_needed_to_truncate_the_log() {
     let mut node = Node::new(flush_config(), 35);
     let mut refused = 0;
     for number in 0..6_000_u32 {

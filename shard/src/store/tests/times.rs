@@ -99,7 +99,7 @@ fn log_start_after(node: &mut Node, id: PartitionId, milliseconds: u64) -> Offse
 }
 
 #[test]
-fn a_record_of_next_week_goes_like_those_that_came_with_it() {
+fn record_with_a_future_timestamp_expires_with_those_that_arrived_with_it() {
     let mut node = Node::new(flush_config(), 8);
     let mut builder = BatchBuilder::new(Codec::None);
     builder.append(TimestampMs(node.now().wall.get() + 604_800_000), None, Some(b"ahead"), &[]);
@@ -114,7 +114,7 @@ fn a_record_of_next_week_goes_like_those_that_came_with_it() {
 }
 
 #[test]
-fn what_a_clock_set_ahead_would_take_stays_for_an_hour_and_is_told() {
+fn records_that_a_clock_jump_would_expire_stay_for_an_hour_and_it_is_reported() {
     const MONTH_MS: i64 = 30 * 24 * 3_600_000;
     let mut node = Node::new(flush_config(), 9);
     node.produce(appended(), 2, 10).unwrap();
@@ -165,7 +165,7 @@ fn forget_times_of_records(node: &mut Node, id: PartitionId) {
 }
 
 #[test]
-fn records_whose_headers_leave_their_time_open_are_found_and_stay_while_they_are_young() {
+fn records_without_a_header_timestamp_are_found_and_retained_while_young() {
     let mut node = Node::new(flush_config(), 10);
     node.holds_inspections = true;
     // These records are an hour old, so the segments appear to be as well.

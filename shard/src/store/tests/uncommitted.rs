@@ -60,7 +60,7 @@ fn go_on(node: &mut Node) {
 }
 
 #[test]
-fn what_waits_for_a_majority_takes_a_part_of_the_log_and_others_go_on() {
+fn uncommitted_batches_use_only_part_of_the_log_and_others_continue() {
     let mut node = Node::new(flush_config(), 41);
     lead(&mut node, WAITS);
     let one = fill_uncommitted(&mut node, WAITS);
@@ -81,7 +81,7 @@ fn what_waits_for_a_majority_takes_a_part_of_the_log_and_others_go_on() {
 }
 
 #[test]
-fn a_partition_whose_copies_answer_goes_on_beside_several_whose_copies_do_not() {
+fn partition_with_responsive_replicas_continues_beside_several_stalled_ones() {
     let mut node = Node::new(flush_config(), 44);
     let id = |index| PartitionId::new(WAITS.topic, PartitionIndex(index));
     for index in 0..6 {
@@ -104,7 +104,7 @@ fn a_partition_whose_copies_answer_goes_on_beside_several_whose_copies_do_not() 
 }
 
 #[test]
-fn partitions_whose_copies_answer_go_on_beside_very_many_whose_copies_do_not() {
+fn partitions_with_responsive_replicas_continue_beside_very_many_stalled_ones() {
     let mut node = Node::new(flush_config(), 45);
     let id = |index| PartitionId::new(WAITS.topic, PartitionIndex(index));
     (0..=40).for_each(|index| lead(&mut node, id(index)));
@@ -143,7 +143,7 @@ fn start_with_uncommitted(batches: i64) -> Node {
 }
 
 #[test]
-fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed() {
+fn restart_with_more_than_the_log_limit_exceeds_it_until_that_is_committed() {
     let mut node = start_with_uncommitted(400);
     node.pass(1);
     node.rest(5);
@@ -162,7 +162,7 @@ fn a_start_that_finds_more_than_its_log_holds_exceeds_it_until_that_is_committed
 }
 
 #[test]
-fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_that_copy_is_gone() {
+fn log_full_of_uncommitted_batches_accepts_metadata_and_shrinks_once_the_replica_is_removed() {
     let mut node = start_with_uncommitted(400);
     node.store.create_replica(PartitionId::METADATA);
     node.store.begin_epoch(PartitionId::METADATA, LeaderEpoch(1), Voters::default(), false).unwrap();
@@ -180,7 +180,7 @@ fn a_log_that_is_full_of_what_nobody_commits_takes_metadata_and_shrinks_once_tha
 }
 
 #[test]
-fn other_partitions_go_on_however_many_uncommitted_batches_a_start_finds() {
+fn other_partitions_continue_however_many_uncommitted_batches_a_restart_finds() {
     // From a fraction of one log file to several times the capacity of log and memory.
     for batches in [5, 20, 100, 170, 250, 400, 1_000] {
         let mut node = start_with_uncommitted(batches);
@@ -206,7 +206,7 @@ fn other_partitions_go_on_however_many_uncommitted_batches_a_start_finds() {
 }
 
 #[test]
-fn a_log_that_is_being_closed_says_that_a_start_will_not_know_what_is_committed() {
+fn closing_log_reports_that_a_restart_will_not_know_the_commit_point() {
     let mut node = Node::new(flush_config(), 49);
     node.store.create_replica(WAITS);
     assert!(node.store.log_committed(WAITS));
@@ -215,7 +215,7 @@ fn a_log_that_is_being_closed_says_that_a_start_will_not_know_what_is_committed(
 }
 
 #[test]
-fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_committed() {
+fn restart_with_a_nearly_full_log_continues_once_that_is_committed() {
     let log_bytes_max = start_with_uncommitted(0).store.log_bytes_max();
     let most = i64::try_from(log_bytes_max / 1_000).unwrap();
     for batches in most * 3 / 4..=most {
@@ -232,7 +232,7 @@ fn a_start_that_finds_about_as_much_as_its_log_holds_goes_on_once_that_is_commit
 }
 
 #[test]
-fn a_copy_is_taken_where_producers_are_refused() {
+fn replication_is_accepted_when_producers_are_refused() {
     let mut node = Node::new(flush_config(), 43);
     // Nothing is flushed, so log and memory fill up.
     let is_logs = |(token, _): &(FileToken, FileOperation)| {
@@ -258,7 +258,7 @@ fn a_copy_is_taken_where_producers_are_refused() {
 }
 
 #[test]
-fn a_copy_takes_a_batch_that_only_its_leader_has_the_memory_for() {
+fn follower_accepts_a_batch_that_only_its_leader_has_the_memory_for() {
     let mut node = Node::new(flush_config(), 48);
     node.store.config.gathered_bytes_max = 8 << 10;
     node.store.create_replica(WAITS);
@@ -267,7 +267,7 @@ fn a_copy_takes_a_batch_that_only_its_leader_has_the_memory_for() {
 }
 
 #[test]
-fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
+fn full_replica_regains_capacity_once_its_records_are_committed() {
     let mut node = Node::new(flush_config(), 47);
     let (epoch, (_, batch)) = (LeaderEpoch(1), batch_of(1_000));
     node.store.create_replica(WAITS);
@@ -291,7 +291,7 @@ fn a_copy_without_room_finds_some_once_what_it_has_is_committed() {
 }
 
 #[test]
-fn nobody_waits_for_long_for_a_majority_where_the_disk_has_no_room() {
+fn no_request_waits_long_for_a_majority_when_the_disk_is_full() {
     let mut node = Node::new(flush_config(), 46);
     node.disk.bytes_max = 0;
     lead(&mut node, WAITS);
@@ -311,7 +311,7 @@ fn nobody_waits_for_long_for_a_majority_where_the_disk_has_no_room() {
 }
 
 #[test]
-fn a_batch_that_memory_never_takes_is_too_large() {
+fn batch_that_never_fits_in_memory_is_too_large() {
     let mut node = Node::new(flush_config(), 44);
     let bytes_max = node.store.config.gathered_bytes_max;
     assert_eq!(node.produce(partition_id(0, 0), 1, bytes_max), Err(Reason::MessageTooLarge));

@@ -80,7 +80,7 @@ fn frames(dice: &mut Dice, max: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_client_is_answered_whatever_the_pieces_and_also_after_it_has_said_its_last() {
+fn client_gets_responses_for_any_chunking_and_after_half_close() {
     let certificates = Certificates::make();
     for seed in 0..100 {
         let mut ring = Ring::accept(&certificates, Listener::KafkaTls, seed);
@@ -107,7 +107,7 @@ fn a_client_is_answered_whatever_the_pieces_and_also_after_it_has_said_its_last(
 }
 
 #[test]
-fn the_host_is_told_that_it_is_about_to_serve() {
+fn host_is_notified_before_it_serves() {
     let mut ring = Ring::accept(&Certificates::make(), Listener::KafkaTls, 0);
     ring.host.begin(ring.now);
     assert!(ring.inner().has_begun);
@@ -145,7 +145,7 @@ fn a_plain_client_at_a_port_for_both_is_as_without_the_layer() {
 }
 
 #[test]
-fn an_end_or_nonsense_at_any_moment_ends_one_connection_and_gives_all_memory_back() {
+fn close_or_garbage_at_any_moment_ends_one_connection_and_frees_all_memory() {
     let certificates = Certificates::make();
     for seed in 0..300 {
         let mut ring = Ring::accept(&certificates, Listener::KafkaTls, seed);
@@ -179,7 +179,7 @@ fn an_end_or_nonsense_at_any_moment_ends_one_connection_and_gives_all_memory_bac
 }
 
 #[test]
-fn who_says_nothing_or_half_a_hello_is_closed_after_a_while() {
+fn silent_or_incomplete_hello_is_closed_after_a_while() {
     let certificates = Certificates::make();
     for hello in [&b""[..], b"\x16\x03\x01"] {
         let mut ring = Ring::accept(&certificates, Listener::KafkaTls, 0);
@@ -248,7 +248,7 @@ mod dialling {
     }
 
     #[test]
-    fn a_node_without_tls_is_dialled_again_where_that_may_be() {
+    fn node_without_tls_is_redialled_in_plaintext_if_allowed() {
         for (answer, allows_plaintext) in [("", true), ("RM", true), ("", false)] {
             let mut ring = connected(&Certificates::make(), allows_plaintext);
             ring.to_host.extend(answer.as_bytes());
@@ -274,7 +274,7 @@ mod dialling {
     }
 
     #[test]
-    fn a_node_that_has_spoken_tls_is_never_spoken_to_plainly() {
+    fn node_that_has_used_tls_is_never_dialled_in_plaintext() {
         let certificates = Certificates::make();
         let mut ring = connected(&certificates, true);
         let other = ServerConnection::new(certificates.accepting()).expect("a good configuration");
@@ -291,7 +291,7 @@ mod dialling {
     }
 
     #[test]
-    fn a_node_is_not_spoken_to_plainly_because_this_one_is_busy() {
+    fn local_overload_causes_no_plaintext_fallback() {
         let (mut ring, event) = dialled(host(&Certificates::make(), true), 0);
         let mut effects = Effects::new();
         ring.host.handle(ring.now, event, &mut effects);
@@ -314,7 +314,7 @@ mod dialling {
     }
 
     #[test]
-    fn a_node_that_is_not_trusted_or_silent_is_not_spoken_to_plainly() {
+    fn untrusted_or_silent_node_causes_no_plaintext_fallback() {
         let mut ring = connected(&Certificates::make(), true);
         let stranger = ServerConnection::new(Certificates::make().accepting()).expect("a good configuration");
         let mut stranger = Client::of(stranger.into());

@@ -51,7 +51,7 @@ fn closed(effects: Effects<()>) -> Vec<ConnectionId> {
 }
 
 #[test]
-fn who_has_been_silent_for_longest_makes_room_for_who_comes() {
+fn longest_silent_connection_is_evicted_for_a_new_one() {
     let mut host = TlsHost::new(Frames::default(), Certificates::make().layer());
     assert_eq!(accept(&mut host, COUNT_MAX + 2), [id(0), id(1)]);
     assert_eq!(say(&mut host, COUNT_MAX + 1, b"\0\0\0\0"), []);
@@ -60,7 +60,7 @@ fn who_has_been_silent_for_longest_makes_room_for_who_comes() {
 }
 
 #[test]
-fn handshakes_that_do_not_end_hold_so_much_together_and_no_more() {
+fn unfinished_handshakes_have_a_total_memory_limit() {
     let said = vec![0x16; 100_000];
     let memory = Arc::new(TlsMemory::default());
     let host = TlsHost::new(Frames::default(), Certificates::make().layer());
@@ -79,7 +79,7 @@ fn handshakes_that_do_not_end_hold_so_much_together_and_no_more() {
 }
 
 #[test]
-fn a_message_of_many_records_is_not_gathered_once_the_handshake_is_over() {
+fn multi_record_message_is_not_buffered_after_the_handshake() {
     let certificates = Certificates::make();
     let mut ring = Ring::accept(&certificates, Listener::KafkaTls, 0);
     let mut client = Client::new(&certificates, 0);

@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn a_process_without_log_files_is_told() {
+    fn process_without_log_files_is_reported() {
         let own = rustix::process::getpid();
         assert!(matches!(check_log_descriptors(own), Err(CrashError::NotDirect { .. })));
     }

@@ -9,7 +9,7 @@ use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
 use super::expect::Expectation;
 use super::script::Script;
 use crate::siege::error::SiegeError;
-use crate::siege::run::HANDED_BYTES_MAX;
+use crate::siege::run::SYSCALL_BYTES_MAX;
 
 /// A broker that neither responds nor closes within this time is considered hung.
 const HUNG_AFTER: Duration = Duration::from_secs(30);
@@ -82,7 +82,7 @@ impl Attack {
     /// Runs until the broker ends the connection, either on its own or after the client has sent everything.
     fn converse(&mut self, script: &Script) -> Result<End, SiegeError> {
         let expected = &script.expected;
-        let mut pieces = script.bytes.chunks(HANDED_BYTES_MAX);
+        let mut pieces = script.bytes.chunks(SYSCALL_BYTES_MAX);
         match pieces.try_for_each(|piece| self.socket.write_all(piece)) {
             Ok(()) => {}
             Err(error) if is_reset(&error) => return self.take_answers(expected, usize::MAX, HUNG_AFTER),

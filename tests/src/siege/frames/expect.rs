@@ -11,7 +11,7 @@ const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
 /// Maximum frame size before the hello.
 const GREETING_BYTES_MAX: u32 = 16 * 1024;
 /// Number of bytes that the broker needs to distinguish native clients from others.
-const TOLD_APART_BYTES: usize = 8;
+const PROTOCOL_DETECTION_BYTES: usize = 8;
 /// Maximum number of batches in a produce request.
 const BATCHES_MAX: usize = 256;
 
@@ -52,7 +52,7 @@ impl Expectation {
 pub(super) fn expect(bytes: &[u8]) -> Expectation {
     let mut expected = Expectation::default();
     // Clients of other protocols get no native response.
-    if bytes.len() >= TOLD_APART_BYTES && !bytes.starts_with(b"RM") {
+    if bytes.len() >= PROTOCOL_DETECTION_BYTES && !bytes.starts_with(b"RM") {
         expected.closes = true;
         return expected;
     }

@@ -21,7 +21,7 @@ use super::latencies::ratio;
 use super::memory::{MemorySeen, MemoryWatch};
 use super::owners::Owners;
 use super::process::{CoreTimes, Process};
-use super::run::{Place, pause, ports, stand_elsewhere};
+use super::run::{Place, pause, ports, run_at_idle_priority};
 use crate::crash::clock::Stopwatch;
 use crate::crash::session::Session;
 use attack::Counts;
@@ -105,7 +105,7 @@ fn attack_all(
     let started = Stopwatch::start();
     thread::scope(|scope| {
         let attack = || -> Result<(), SiegeError> {
-            stand_elsewhere()?;
+            run_at_idle_priority()?;
             loop {
                 let so_far = sent.load(Ordering::Relaxed);
                 if so_far >= options.frames {

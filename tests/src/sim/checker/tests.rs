@@ -25,7 +25,7 @@ fn acknowledge(checker: &mut Checker, offset: i64, tag: u64) -> Checked {
 }
 
 #[test]
-fn what_a_cut_took_may_be_heard_of_late_and_binds_nobody() {
+fn truncated_records_may_be_observed_late_without_pinning_their_offsets() {
     let mut checker = checker(3);
     let readable = vec![(Offset(0), RecordTag(0)), (Offset(1), RecordTag(1))];
     checker.handle_truncation(PARTITION, Offset(1), readable);
@@ -35,7 +35,7 @@ fn what_a_cut_took_may_be_heard_of_late_and_binds_nobody() {
 }
 
 #[test]
-fn what_could_not_be_read_before_a_cut_is_bound_to_its_offset() {
+fn records_unreadable_before_a_truncation_are_pinned_to_their_offsets() {
     let mut checker = checker(3);
     let readable = vec![(Offset(0), RecordTag(0)), (Offset(1), RecordTag(1))];
     checker.handle_truncation(PARTITION, Offset(1), readable);

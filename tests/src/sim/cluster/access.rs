@@ -161,7 +161,7 @@ impl World {
 
     pub(super) fn before_access_probe(&mut self, stage: Stage) {
         if let Stage::DeleteUser { victim, time, .. } = stage
-            && self.may_strike_now()
+            && self.may_inject_fault_now()
         {
             if self.random.chance(500) {
                 self.strike(Fault::Kill, victim, victim, time / 4);

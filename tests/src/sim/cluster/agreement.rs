@@ -62,7 +62,7 @@ pub(super) enum Met {
     /// A replica truncated its log to match another one's.
     Cut,
     /// A replica truncated many records at once.
-    CutOfMany,
+    LargeTruncation,
     /// A replica was reset to another replica's log start.
     Anew,
     /// A leader was elected while another replica was being filled.
@@ -79,7 +79,7 @@ impl Met {
         match self {
             Self::Leader(_) => "leader elected",
             Self::Cut => "log cut",
-            Self::CutOfMany => "ten records cut at once",
+            Self::LargeTruncation => "ten records cut at once",
             Self::Anew => "copy begun anew",
             Self::LeaderWhileFilling => "leader elected while a copy is filled",
             Self::StepDownWithWaiting => "leader steps down while producers wait",
@@ -97,7 +97,7 @@ impl Agreement {
     }
 
     /// Forgets and returns the replicas that were removed from a node. A later replica there starts empty.
-    pub(super) fn forget_copies(
+    pub(super) fn forget_removed_replicas(
         &mut self,
         node: usize,
         is_gone: impl Fn(PartitionId) -> bool,
@@ -149,38 +149,38 @@ impl Agreement {
             let log = self.logs.entry(only.id()).or_default();
             log.start = log.start.max(only.log_start());
         }
-        for copy in store.partitions().filter(|partition| partition.is_replicated()) {
-            self.voters.watch(node, copy, met)?;
+        for replica in store.partitions().filter(|partition| partition.is_replicated()) {
+            self.voters.watch(node, replica, met)?;
         }
         let is_watched = |partition: &&Partition| partition.is_replicated() && !partition.is_damaged();
         let mut copies = store.partitions().filter(is_watched);
-        copies.try_for_each(|copy| self.watch_copy(node, copy, met))
+        copies.try_for_each(|replica| self.watch_replica(node, replica, met))
     }
 
-    fn watch_copy(&mut self, node: usize, copy: &Partition, met: &mut Vec<Met>) -> Step {
-        if self.leaving.contains(&copy.id().topic) {
+    fn watch_replica(&mut self, node: usize, replica: &Partition, met: &mut Vec<Met>) -> Step {
+        if self.leaving.contains(&replica.id().topic) {
             return Ok(());
         }
         let broken = |invariant, what: String| {
-            Err(Violation { invariant, what: format!("node {}, {}: {what}", node + 1, copy.id()) })
+            Err(Violation { invariant, what: format!("node {}, {}: {what}", node + 1, replica.id()) })
         };
         let marks = Marks {
-            high_watermark: copy.high_watermark(),
-            end: copy.end(),
-            epoch: copy.epochs().last(),
-            is_led: copy.is_led_here(),
+            high_watermark: replica.high_watermark(),
+            end: replica.end(),
+            epoch: replica.epochs().last(),
+            is_led: replica.is_led_here(),
         };
-        let before = self.copies.insert((node, copy.id()), marks);
-        self.note_changes((node, copy), before, marks, met);
-        let log = self.logs.entry(copy.id()).or_default();
-        log.start = log.start.max(copy.log_start());
-        let shown = before.map_or(copy.log_start(), |before| before.high_watermark);
-        let from = if is_refilled(copy) { shown.min(marks.high_watermark) } else { shown };
+        let before = self.copies.insert((node, replica.id()), marks);
+        self.note_changes((node, replica), before, marks, met);
+        let log = self.logs.entry(replica.id()).or_default();
+        log.start = log.start.max(replica.log_start());
+        let shown = before.map_or(replica.log_start(), |before| before.high_watermark);
+        let from = if is_refilled(replica) { shown.min(marks.high_watermark) } else { shown };
         if marks.high_watermark < from {
             return broken("I6", format!("what is committed fell from {from} to {}", marks.high_watermark));
         }
         if marks.high_watermark > from {
-            let batches = copy.tail().from(from);
+            let batches = replica.tail().from(from);
             for batch in batches.take_while(|batch| batch.next_offset <= marks.high_watermark) {
                 let seen = (batch.next_offset, crc32c::crc32c(&batch.bytes));
                 let there = *log.batches.entry(batch.base_offset).or_insert(seen);
@@ -190,8 +190,8 @@ impl Agreement {
             }
             log.end = log.end.max(marks.high_watermark);
         }
-        if copy.is_leading() {
-            let epoch = copy.leader_epoch();
+        if replica.is_leading() {
+            let epoch = replica.leader_epoch();
             let newest = log.leaders.last_key_value().map(|(&newest, _)| newest);
             match log.leaders.insert(epoch, Reign { node, is_over: false }) {
                 Some(Reign { node: other, .. }) if other != node => {
@@ -203,7 +203,7 @@ impl Agreement {
                 Some(_) => {}
                 None => {
                     met.push(Met::Leader(epoch));
-                    if self.filling.iter().any(|&(other, id)| other != node && id == copy.id()) {
+                    if self.filling.iter().any(|&(other, id)| other != node && id == replica.id()) {
                         met.push(Met::LeaderWhileFilling);
                     }
                     if newest.is_none_or(|newest| newest < epoch) && marks.end < log.end {
@@ -218,22 +218,22 @@ impl Agreement {
     /// Reports how a replica has changed since `before`.
     fn note_changes(
         &mut self,
-        (node, copy): (usize, &Partition),
+        (node, replica): (usize, &Partition),
         before: Option<Marks>,
         marks: Marks,
         met: &mut Vec<Met>,
     ) {
-        let committed = self.logs.get(&copy.id()).map_or(Offset::ZERO, |log| log.end);
+        let committed = self.logs.get(&replica.id()).map_or(Offset::ZERO, |log| log.end);
         let lacks_many = committed.get() - marks.end.get() >= MANY;
         let mut begins = marks.end == Offset::ZERO && lacks_many;
         if let Some(before) = before {
             if marks.end < before.end {
                 met.push(Met::Cut);
             }
-            if cut_off(copy, before) >= MANY {
-                met.push(Met::CutOfMany);
+            if cut_off(replica, before) >= MANY {
+                met.push(Met::LargeTruncation);
             }
-            if copy.log_start() > before.end {
+            if replica.log_start() > before.end {
                 met.push(Met::Anew);
                 begins = true;
             }
@@ -242,21 +242,21 @@ impl Agreement {
             }
         }
         if marks.end >= committed {
-            self.filling.remove(&(node, copy.id()));
-        } else if begins && copy.id() != PartitionId::METADATA {
-            self.filling.insert((node, copy.id()));
+            self.filling.remove(&(node, replica.id()));
+        } else if begins && replica.id() != PartitionId::METADATA {
+            self.filling.insert((node, replica.id()));
         }
     }
 }
 
 /// Returns whether a replica is being refilled because part of it was unreadable. Such a replica votes in an epoch that is never reached.
-fn is_refilled(copy: &Partition) -> bool {
-    copy.vote().epoch > LeaderEpoch(i32::MAX / 2)
+fn is_refilled(replica: &Partition) -> bool {
+    replica.vote().epoch > LeaderEpoch(i32::MAX / 2)
 }
 
 /// Returns how many records a replica has lost since `before` because a later epoch replaced them.
-fn cut_off(copy: &Partition, before: Marks) -> i64 {
-    let mut epochs = copy.epochs().rows().iter();
+fn cut_off(replica: &Partition, before: Marks) -> i64 {
+    let mut epochs = replica.epochs().rows().iter();
     let later = epochs.find(|(epoch, _)| Some(*epoch) > before.epoch);
     later.map_or(0, |(_, start)| before.end.get() - start.get())
 }
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_to_stay_of_a_topic_that_is_to_be_deleted() {
+    fn data_of_a_topic_being_deleted_need_not_persist() {
         for is_leaving in [false, true] {
             let (mut store, mut agreement) = (store(), Agreement::default());
             begin_anew(&mut store, 100, LeaderEpoch(1));
@@ -314,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_shows_less_only_while_it_is_filled_anew() {
+    fn a_replica_exposes_fewer_records_only_while_it_is_refilled() {
         for (epoch, is_allowed) in [(LeaderEpoch(i32::MAX - 1), true), (LeaderEpoch(1), false)] {
             let (mut store, mut agreement) = (store(), Agreement::default());
             begin_anew(&mut store, 100, LeaderEpoch(1));

@@ -148,7 +148,7 @@ impl World {
             }
         }
         self.wake_client(index, MICROSECOND);
-        let gap = self.random.between(MILLISECOND, self.plan.wish_gap_max);
+        let gap = self.random.between(MILLISECOND, self.plan.action_gap_max);
         self.after(if self.is_active() { gap } else { 200 * MILLISECOND }, SimEvent::Wish { client: index });
         Ok(())
     }
@@ -196,7 +196,7 @@ impl World {
                 self.read_from(partition, next.max(self.start_of(partition)))?;
             }
         }
-        if self.now >= self.asks_from && self.random.chance(500) {
+        if self.now >= self.queries_ends_from && self.random.chance(500) {
             let partition = self.random.below(u64::from(self.plan.partitions)) as u32;
             let least = self.history.acknowledged_end(partition);
             let request = Request::ListOffsets {
@@ -213,7 +213,7 @@ impl World {
 
     /// Returns the partitions of the main topic, and in the final read also those of the other remaining topics.
     fn partitions_read(&self) -> Vec<Partition> {
-        let others = self.partitions_there().filter(|_| !self.is_following());
+        let others = self.live_topic_partitions().filter(|_| !self.is_following());
         (0..self.plan.partitions).chain(others.map(|(partition, _)| partition)).collect()
     }
 
@@ -253,10 +253,10 @@ impl World {
     }
 
     /// Describes what the reader has yet to read of the records that every replica has.
-    pub(super) fn what_is_unread(&self) -> Option<String> {
+    pub(super) fn describe_unread_records(&self) -> Option<String> {
         let reader = self.clients[READER].reader;
         let ids = judge::partitions(&self.nodes)?;
-        let others = self.partitions_there().filter(|_| !self.is_following());
+        let others = self.live_topic_partitions().filter(|_| !self.is_following());
         for (partition, id) in (0..).zip(ids).chain(others) {
             let ends = judge::copies_of(&self.nodes, id).map(|(_, copy)| copy.high_watermark().get());
             let end = ends.max().unwrap_or_default();
@@ -373,7 +373,7 @@ impl World {
                 return self.tell("delivery given up", [index as u64, delivery.records.len() as u64, 0]);
             }
         };
-        if !self.is_to_stay(partition_of(&delivery.topic, delivery.partition)) {
+        if !self.must_persist(partition_of(&delivery.topic, delivery.partition)) {
             return;
         }
         for (place, record) in delivery.records.iter().enumerate() {
@@ -503,7 +503,7 @@ mod tests {
     #[test]
     fn a_reader_that_is_given_nothing_more_is_noticed_before_another_one_reads() {
         let mut world = World::new(0, None);
-        world.plan.faults = vec![Fault::JumpOfClock];
+        world.plan.faults = vec![Fault::WallClockJump];
         world.begin();
         while world.is_active() {
             assert_eq!(world.go_on(), Ok(()));

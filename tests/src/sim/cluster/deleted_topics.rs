@@ -52,7 +52,7 @@ impl World {
     pub(super) fn before_topic_probe(&mut self, stage: Stage) {
         let Stage::Delete { id, victim, time, .. } = stage else { return };
         self.agreement.let_go(id);
-        if !self.may_strike_now() {
+        if !self.may_inject_fault_now() {
             return;
         }
         // A node that can receive but not send does not notice that it has lost its controller.

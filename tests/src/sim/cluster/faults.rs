@@ -27,7 +27,7 @@ impl World {
         let node = self.random.below(nodes as u64) as usize;
         let other = (node + 1 + self.random.below(nodes as u64 - 1) as usize) % nodes;
         let time = self.random.between(20, 3_000) * MILLISECOND;
-        if self.may_strike_now() {
+        if self.may_inject_fault_now() {
             self.strike(fault, node, other, time);
         }
         let gap = self.random.between(50 * MILLISECOND, self.plan.fault_gap_max);
@@ -35,8 +35,8 @@ impl World {
     }
 
     /// Returns whether faults are active and no earlier fault needs a quiet period to be checked.
-    pub(super) fn may_strike_now(&self) -> bool {
-        self.is_active() && !self.is_in_outage() && !self.is_deceived() && !self.awaits_refusal()
+    pub(super) fn may_inject_fault_now(&self) -> bool {
+        self.is_active() && !self.is_in_outage() && !self.has_undetected_rollback() && !self.awaits_refusal()
     }
 
     /// Injects a fault into `node`, or between `node` and `other`, for `time`.
@@ -56,7 +56,7 @@ impl World {
             Fault::NewAddresses => self.change_addresses(0..nodes, time),
             Fault::SecondInstance => self.start_copies(node),
             Fault::FounderLosesDisk => self.lose_founders_disk(time),
-            Fault::RotInLog => self.rot_in_log(node, time),
+            Fault::LogCorruption => self.corrupt_log_of_node(node, time),
             Fault::OlderDisk => self.copy_disk(node, time),
             Fault::Freeze => self.nodes[node].paused_until = until,
             Fault::FreezeShard => {
@@ -93,7 +93,7 @@ impl World {
             Fault::DeleteUserWhileAway => self.delete_user_while_away(node, other, time),
             Fault::StartEmptyAndCutOff => self.start_empty_and_cut_off(node),
             Fault::StartWithoutAuth => self.start_without_auth(node, time),
-            Fault::JumpOfClock => {
+            Fault::WallClockJump => {
                 self.nodes[node].wall_offset = self.random.below(7_200_000) as i64 - 3_600_000;
             }
         }
@@ -116,13 +116,13 @@ impl World {
 
     /// Flips a bit in a commit group that a later group shows to be durable; damage to the last groups would look like a torn write. The
     /// next start detects it.
-    fn rot_in_log(&mut self, node: usize, time: u64) {
+    fn corrupt_log_of_node(&mut self, node: usize, time: u64) {
         if self.nodes[node].is_down() || !self.may_lose(node) {
             return;
         }
         let found = &mut self.nodes[node];
         let image = LogImage::of(&found.disk, found.salt);
-        let groups = image.told_durable(oldest_needed_generation(&found.disk));
+        let groups = image.proven_durable_ranges(oldest_needed_generation(&found.disk));
         if groups.is_empty() {
             return;
         }
@@ -153,7 +153,7 @@ impl World {
         self.end_identity_faults();
         self.phase = Phase::Healing { until: self.now + HEALED_WITHIN };
         let was_cut = self.severed.values().any(|&until| until + OUTDATED_FOR > self.now);
-        self.asks_from = self.now + if was_cut { OUTDATED_FOR } else { 0 };
+        self.queries_ends_from = self.now + if was_cut { OUTDATED_FOR } else { 0 };
         self.severed.clear();
         self.healed_from = Value(self.history.sent());
         for node in 0..self.nodes.len() {
@@ -181,7 +181,7 @@ mod tests {
             world.now = 10 * SECOND;
             world.severed.insert((0, 1), until);
             world.heal();
-            assert_eq!(world.asks_from, world.now + waits, "cut until {until}");
+            assert_eq!(world.queries_ends_from, world.now + waits, "cut until {until}");
         }
     }
 }

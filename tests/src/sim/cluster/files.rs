@@ -148,7 +148,7 @@ impl World {
             Kind::Other(FileOperation::Remove { path }) => disk.remove(&path).map(done),
             Kind::Other(FileOperation::Rename { from, to }) => disk.rename(&from, &to).map(done),
             Kind::Allocate(inode, bytes) => disk.allocate(inode, bytes).map(done),
-            Kind::Other(FileOperation::Link { from, to }) => disk.link_anew(&from, &to).map(done),
+            Kind::Other(FileOperation::Link { from, to }) => disk.link_exclusive(&from, &to).map(done),
             Kind::Other(FileOperation::Status { path }) => disk.status(&path),
             Kind::Other(FileOperation::CreateDirectory { path }) => disk.create_directory(&path).map(done),
             Kind::Other(FileOperation::RemoveDirectory { path }) => disk.remove_directory(&path).map(done),

@@ -42,12 +42,12 @@ impl World {
     /// Restarts all nodes with one shard and a large log, and adds a client for the loads.
     pub(super) fn enlarge_logs(&mut self) {
         let plan = &mut self.plan;
-        (plan.shards, plan.shards_vary, plan.topics_pass) = ([1; NODES], false, false);
+        (plan.shards, plan.shards_vary, plan.has_transient_topics) = ([1; NODES], false, false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 300 * MICROSECOND);
         (plan.log_bytes_max, plan.settle) =
             (LARGE_LOG_BYTES, SegmentFlushConfig::within(MEMORY_BYTES, LARGE_LOG_BYTES));
         // The other clients write too little to start a flush.
-        plan.wish_gap_max = 200 * MILLISECOND;
+        plan.action_gap_max = 200 * MILLISECOND;
         if self.clients.len() == OPERATOR {
             self.clients.push(Client::new(OPERATOR, self.random.number()));
         }
@@ -103,7 +103,7 @@ impl World {
 
     /// Returns the partition of the topic with two replicas, with its number in the history.
     fn pair(&self) -> (Partition, PartitionId) {
-        self.partitions_there().last().expect("the topic with two replicas is created")
+        self.live_topic_partitions().last().expect("the topic with two replicas is created")
     }
 
     fn load(&mut self, partition: Partition) {

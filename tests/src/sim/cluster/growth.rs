@@ -42,7 +42,7 @@ pub(super) struct Growth {
     /// Whether every partition always has at least three replicas, so that a disk may be lost.
     pub(super) keeps_three: bool,
     /// Maximum time between two operator actions.
-    pub(super) wish_gap_max: u64,
+    pub(super) action_gap_max: u64,
     /// Whether faults are also injected right after the voters change or a replica is removed from a node.
     pub(super) aims: bool,
 }
@@ -64,7 +64,7 @@ impl Changes {
     }
 
     /// Checks that a starting node knows why it removed a replica. Otherwise it would mistake an empty replica for the one that has voted.
-    pub(super) fn judge_start(&self, node: usize, catalog: &Catalog) -> Step {
+    pub(super) fn check_start_after_removal(&self, node: usize, catalog: &Catalog) -> Step {
         let known = catalog.layout().edition();
         for (&(of, id), &edition) in &self.removed {
             if of == node && known <= edition && catalog.copies(id).contains(&id_of(node)) {
@@ -85,17 +85,17 @@ impl Plan {
         let founders = *random.pick(&[1, NODES, NODES]);
         let keeps_three = founders == NODES && random.chance(600);
         let nodes = *random.pick(&[NODES, NODES + 1, NODES + 1, NODES_MAX, NODES_MAX]);
-        let wish_gap_max = *random.pick(&[200 * MILLISECOND, SECOND, 3 * SECOND]);
-        self.growth = Some(Growth { founders, nodes, keeps_three, wish_gap_max, aims });
+        let action_gap_max = *random.pick(&[200 * MILLISECOND, SECOND, 3 * SECOND]);
+        self.growth = Some(Growth { founders, nodes, keeps_three, action_gap_max, aims });
         self.encrypts = false;
         self.active += random.between(1, 6) * SECOND;
         // Otherwise the longest runs, with the most replicas, would spend a third of all time copying bytes.
         if self.value_bytes_max > 1_000 {
-            self.wish_gap_max = self.wish_gap_max.max(60 * MILLISECOND);
+            self.action_gap_max = self.action_gap_max.max(60 * MILLISECOND);
         }
         self.in_sync_min = if keeps_three { self.in_sync_min } else { 1 };
         for fault in
-            self.faults.iter_mut().filter(|fault| matches!(fault, Fault::RotInLog | Fault::OlderDisk))
+            self.faults.iter_mut().filter(|fault| matches!(fault, Fault::LogCorruption | Fault::OlderDisk))
         {
             *fault = Fault::ReplaceDisk;
         }
@@ -146,7 +146,7 @@ impl World {
         }
         self.changes.asks_until = self.now + 2 * ASKED_FOR.as_secs() * SECOND;
         self.wake_client(OPERATOR, 0);
-        let gap = self.random.between(20 * MILLISECOND, growth.wish_gap_max);
+        let gap = self.random.between(20 * MILLISECOND, growth.action_gap_max);
         self.after(gap, SimEvent::Change);
     }
 
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Handles a replica that a shard removed in its last iteration.
-    pub(super) fn copy_has_left(&mut self, node: usize, shard: usize, id: PartitionId) {
+    pub(super) fn handle_replica_removed(&mut self, node: usize, shard: usize, id: PartitionId) {
         self.tell("copy has left its node", [node as u64 + 1, 0, 0]);
         // Its records no longer count, and must not mask the progress of other replicas.
         self.copied.most = 0;
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// Describes what differs from the metadata or is still in progress.
-    pub(super) fn what_is_under_way(&self) -> Option<String> {
+    pub(super) fn describe_pending_changes(&self) -> Option<String> {
         self.plan.growth?;
         let Some(catalog) = newest(&self.nodes) else { return Some("no node runs".to_owned()) };
         let layout = catalog.layout();
@@ -258,7 +258,7 @@ impl World {
             let (places, leaving) = (places.collect::<Vec<_>>(), layout.leaving());
             return Some(format!(
                 "{leaving:?} are leaving, and these move: {places:?}; {}",
-                self.copies_told()
+                self.describe_node_replicas()
             ));
         }
         for id in catalog.partitions().chain([PartitionId::METADATA]) {
@@ -276,7 +276,7 @@ impl World {
             if found != wanted || is_wrong {
                 return Some(format!(
                     "{id} is to be on {wanted:?}, and is on {found:?}; {}",
-                    self.copies_told()
+                    self.describe_node_replicas()
                 ));
             }
         }
@@ -284,7 +284,7 @@ impl World {
     }
 
     /// Describes each node's replicas, for debugging a failed run.
-    fn copies_told(&self) -> String {
+    fn describe_node_replicas(&self) -> String {
         let shards = self
             .nodes
             .iter()

@@ -69,7 +69,7 @@ impl World {
     }
 
     /// Returns whether the node went down before it learned the other nodes' addresses.
-    pub(super) fn has_to_ask_again(&mut self, node: usize, booted: &Booted) -> bool {
+    pub(super) fn must_request_join_again(&mut self, node: usize, booted: &Booted) -> bool {
         let disk = ReplicaId { node: booted.superblock.node_id, copy: copy_of(booted.superblock.disk_id) };
         let asks =
             !booted.catalog.shows_the_way(disk) && matches!(self.nodes[node].standing, Standing::Joiner);

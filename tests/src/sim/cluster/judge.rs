@@ -104,7 +104,7 @@ pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item =
 }
 
 /// Returns the committed records plus the flushed records, summed over all replicas of the main topic.
-pub(super) fn records_copied(nodes: &[Node]) -> u64 {
+pub(super) fn records_on_replicas(nodes: &[Node]) -> u64 {
     let ids = partitions(nodes).unwrap_or_default();
     let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
     copies.map(|(_, copy)| (copy.high_watermark().get() + copy.flushed_end().get()).cast_unsigned()).sum()

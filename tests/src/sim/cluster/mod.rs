@@ -79,7 +79,7 @@ const HEALED_WITHIN: u64 = 60 * SECOND;
 const ACKNOWLEDGED_WITHIN: u64 = 5 * SECOND;
 /// The healing limit is also extended while replicas receive or flush records at most this far apart. A replica that has filled its node's
 /// log receives none until all of that is flushed.
-const COPIED_WITHIN: u64 = 20 * SECOND;
+const REPLICA_PROGRESS_WITHIN: u64 = 20 * SECOND;
 /// Maximum number of events before a run counts as stuck.
 const EVENTS_MAX: u64 = 20_000_000;
 
@@ -205,7 +205,7 @@ struct World {
     history: History,
     agreement: Agreement,
     /// The time from which end offsets are queried.
-    asks_from: u64,
+    queries_ends_from: u64,
     /// The first record sent after the last fault, and the partitions that have accepted a record since.
     healed_from: Value,
     takes: BTreeSet<Partition>,
@@ -264,7 +264,7 @@ pub fn run_careless_transactions(seed: u64) -> ClusterOutcome {
 
 fn run_transactions_of(seed: u64, is_careless: bool) -> ClusterOutcome {
     let mut world = World::new(seed, None);
-    world.plan.let_transact(&mut Random::new(seed, 0x7a5_0008), is_careless);
+    world.plan.enable_transactional_workload(&mut Random::new(seed, 0x7a5_0008), is_careless);
     finish(world)
 }
 
@@ -302,7 +302,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     let often = often.chain(["leader elected", Met::StepDownWithWaiting.name()]);
     let often = often.chain(["topic created", "topic deleted", outage::CHECKED]);
     let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
-    let consequences = [Met::Cut, Met::CutOfMany, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
+    let consequences = [Met::Cut, Met::LargeTruncation, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
     let seldom = consequences.into_iter().chain([
         "node has stopped",
         "comes back empty",
@@ -334,7 +334,7 @@ impl World {
             .collect();
         let mut clients: Vec<Client> =
             (0..CLIENTS).map(|index| Client::new(index, random.number())).collect();
-        if plan.topics_pass || grows {
+        if plan.has_transient_topics || grows {
             clients.push(Client::new(OPERATOR, topics.number()));
         }
         Self {
@@ -356,7 +356,7 @@ impl World {
             probes: probes::Probes::default(),
             history: History::default(),
             agreement: Agreement::default(),
-            asks_from: u64::MAX,
+            queries_ends_from: u64::MAX,
             healed_from: Value(0),
             takes: BTreeSet::new(),
             effects: Effects::new(),
@@ -477,13 +477,13 @@ impl World {
     fn look(&mut self) -> Step {
         self.clear_away();
         let (until, left) = match self.phase {
-            Phase::Healing { until } => (until, self.what_is_left()),
-            Phase::Reading { until } => (until, self.what_is_unread()),
+            Phase::Healing { until } => (until, self.describe_remaining_work()),
+            Phase::Reading { until } => (until, self.describe_unread_records()),
             Phase::Active | Phase::Done => return Ok(()),
         };
-        let left = left.or_else(|| self.what_transactions_lack());
+        let left = left.or_else(|| self.describe_pending_transactions());
         self.acknowledged.note(self.now, self.history.acknowledged());
-        self.copied.note(self.now, judge::records_copied(&self.nodes));
+        self.copied.note(self.now, judge::records_on_replicas(&self.nodes));
         match left {
             Some(left) if self.is_stuck(until) => {
                 return Err(stuck(format!("60 s after the last fault, and nothing gets on: {left}")));
@@ -503,7 +503,7 @@ impl World {
             }
             None => {
                 self.judge_history();
-                self.judge_transactions()?;
+                self.check_transaction_outcomes()?;
                 self.phase = Phase::Done;
             }
         }
@@ -513,22 +513,27 @@ impl World {
     /// Returns whether the cluster should have converged by now and is making no progress.
     fn is_stuck(&self, until: u64) -> bool {
         let acknowledging_until = self.acknowledged.since + ACKNOWLEDGED_WITHIN;
-        let copying_until = self.copied.since + COPIED_WITHIN;
+        let copying_until = self.copied.since + REPLICA_PROGRESS_WITHIN;
         self.now > until.max(acknowledging_until).max(copying_until)
     }
 
-    fn what_is_left(&self) -> Option<String> {
+    fn describe_remaining_work(&self) -> Option<String> {
         if let Some(node) = self.nodes.iter().position(|node| node.is_down() && !node.is_given_up) {
             return Some(format!("node {} is down", node + 1));
         }
         if let Some(client) = self.clients.iter().position(|client| !client.is_drained()) {
-            let differs = self.what_is_under_way().or_else(|| self.difference()).unwrap_or_default();
+            let differs = self.describe_pending_changes().or_else(|| self.difference()).unwrap_or_default();
             return Some(format!("client {client} has records without an outcome; {differs}"));
         }
         if let Some(partition) = (0..self.plan.partitions).find(|partition| !self.takes.contains(partition)) {
-            return Some(format!("partition {partition} takes no records; {:?}", self.what_is_under_way()));
+            return Some(format!(
+                "partition {partition} takes no records; {:?}",
+                self.describe_pending_changes()
+            ));
         }
-        self.what_topics_lack().or_else(|| self.what_is_under_way()).or_else(|| self.difference())
+        self.describe_topic_mismatch()
+            .or_else(|| self.describe_pending_changes())
+            .or_else(|| self.difference())
     }
 
     fn difference(&self) -> Option<String> {

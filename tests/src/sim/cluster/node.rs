@@ -258,8 +258,8 @@ impl World {
             }
             Err(error) => return Err(stuck(format!("node {id} does not start: {error}"))),
         };
-        self.changes.judge_start(node, &booted.catalog)?;
-        if admission.is_none() && self.has_to_ask_again(node, &booted) {
+        self.changes.check_start_after_removal(node, &booted.catalog)?;
+        if admission.is_none() && self.must_request_join_again(node, &booted) {
             return Ok(());
         }
         let Some(stops_if_claimed) = self.check_claim(node, &booted)? else { return Ok(()) };
@@ -325,7 +325,7 @@ impl World {
     }
 
     /// Handles a shard's exit from its loop. The process exits with the last shard, or immediately if storage failed.
-    fn shard_stops(&mut self, node: usize, place: usize, reason: StopReason) -> Step {
+    fn shard_stops(&mut self, node: usize, shard_index: usize, reason: StopReason) -> Step {
         if let StopReason::StorageFailed { message } = &reason
             && let Some(address) = Claim::claimant(message)
         {
@@ -342,7 +342,7 @@ impl World {
                 self.end(node, Ending::Process, 100 * MILLISECOND);
             }
             StopReason::Shutdown => {
-                found.shards[place].has_stopped = true;
+                found.shards[shard_index].has_stopped = true;
                 let time = found.stopping.ok_or_else(|| stuck(format!("node {} stops unasked", node + 1)))?;
                 if found.shards.iter().all(|shard| shard.has_stopped) {
                     self.tell("node has stopped", [node as u64 + 1, 0, 0]);
@@ -381,25 +381,25 @@ impl World {
     }
 
     pub(super) fn turn(&mut self, node: usize, start: u64, shard: u16, ticket: u64) -> Step {
-        let place = usize::from(shard);
+        let shard_index = usize::from(shard);
         if !self.nodes[node].is_up(start)
-            || self.nodes[node].shards[place].turn.is_none_or(|(_, set)| set != ticket)
+            || self.nodes[node].shards[shard_index].turn.is_none_or(|(_, set)| set != ticket)
         {
             return Ok(());
         }
-        self.nodes[node].shards[place].turn = None;
-        if self.nodes[node].paused_until.max(self.nodes[node].shards[place].paused_until) > self.now {
+        self.nodes[node].shards[shard_index].turn = None;
+        if self.nodes[node].paused_until.max(self.nodes[node].shards[shard_index].paused_until) > self.now {
             self.set_turn(node, shard, self.now);
             return Ok(());
         }
         let now = self.nodes[node].clocks(self.now);
         let mut effects = core::mem::take(&mut self.effects);
-        for _ in 0..self.nodes[node].shards[place].order_arrivals() {
-            let arrival = self.nodes[node].shards[place].arrivals.pop_front();
+        for _ in 0..self.nodes[node].shards[shard_index].order_arrivals() {
+            let arrival = self.nodes[node].shards[shard_index].arrivals.pop_front();
             let Some(arrival) = arrival else { break };
-            self.tell_shard(node, place, now, arrival, &mut effects);
+            self.tell_shard(node, shard_index, now, arrival, &mut effects);
         }
-        let turning = &mut self.nodes[node].shards[place];
+        let turning = &mut self.nodes[node].shards[shard_index];
         for from in 0..turning.mail.len() {
             while let Some(mail) = turning.mail[from].pop_front() {
                 turning.host.handle(now, Event::Mail { from: ShardId(from as u16), mail }, &mut effects);
@@ -408,10 +408,10 @@ impl World {
         turning.host.poll_awaited(now, &mut effects);
         turning.host.finish_turn(now, &mut effects);
         self.note("turn", [node as u64 + 1, u64::from(shard), effects.len() as u64]);
-        self.watch(node, place)?;
-        self.watch_transactions(node, place)?;
+        self.watch(node, shard_index)?;
+        self.watch_transactions(node, shard_index)?;
         for effect in effects.drain(..) {
-            if !self.nodes[node].is_up(start) || self.nodes[node].shards[place].has_stopped {
+            if !self.nodes[node].is_up(start) || self.nodes[node].shards[shard_index].has_stopped {
                 return Ok(());
             }
             self.carry_out(node, shard, now, effect)?;
@@ -419,10 +419,10 @@ impl World {
         // Reuse the allocation in the next iteration.
         self.effects = effects;
         self.replace_refused(node)?;
-        if !self.nodes[node].is_up(start) || self.nodes[node].shards[place].has_stopped {
+        if !self.nodes[node].is_up(start) || self.nodes[node].shards[shard_index].has_stopped {
             return Ok(());
         }
-        let turning = &self.nodes[node].shards[place];
+        let turning = &self.nodes[node].shards[shard_index];
         if !turning.arrivals.is_empty() || turning.mail.iter().any(|mail| !mail.is_empty()) {
             self.wake_shard(node, shard);
         } else if let Some(deadline) = turning.host.deadline() {
@@ -434,20 +434,21 @@ impl World {
         Ok(())
     }
 
-    fn watch(&mut self, node: usize, place: usize) -> Step {
-        self.watch_copies(node, place)?;
+    fn watch(&mut self, node: usize, shard_index: usize) -> Step {
+        self.watch_copies(node, shard_index)?;
         if self.recovery.is_given_up(node) || node >= self.cluster_size() {
             return Ok(());
         }
         let mut met = Vec::new();
         if self.plan.growth.is_some() {
             let stores = || self.nodes[node].shards.iter().map(|shard| shard.host.inner().store());
-            let gone =
-                self.agreement.forget_copies(node, |id| stores().all(|store| store.partition(id).is_none()));
-            gone.into_iter().for_each(|id| self.copy_has_left(node, place, id));
+            let gone = self
+                .agreement
+                .forget_removed_replicas(node, |id| stores().all(|store| store.partition(id).is_none()));
+            gone.into_iter().for_each(|id| self.handle_replica_removed(node, shard_index, id));
         }
         let watched =
-            self.agreement.watch(node, self.nodes[node].shards[place].host.inner().store(), &mut met);
+            self.agreement.watch(node, self.nodes[node].shards[shard_index].host.inner().store(), &mut met);
         for met in met {
             let epoch = if let Met::Leader(epoch) = met { epoch.get() as u64 } else { 0 };
             self.tell(met.name(), [node as u64 + 1, epoch, 0]);
@@ -461,13 +462,14 @@ impl World {
     fn tell_shard(
         &mut self,
         node: usize,
-        place: usize,
+        shard_index: usize,
         now: Now,
         arrival: Arrival,
         effects: &mut Effects<Mail>,
     ) {
-        let wire_of =
-            |world: &Self, connection| world.nodes[node].shards[place].connections.get(&connection).copied();
+        let wire_of = |world: &Self, connection| {
+            world.nodes[node].shards[shard_index].connections.get(&connection).copied()
+        };
         let event = match arrival {
             Arrival::Accepted { connection, listener, ends } => {
                 Event::Accepted { connection, listener, ends, encryption: None }
@@ -480,7 +482,7 @@ impl World {
                 if wire_of(self, connection).is_none_or(|end| !self.is_open(end)) {
                     return;
                 }
-                let host = &mut self.nodes[node].shards[place].host;
+                let host = &mut self.nodes[node].shards[shard_index].host;
                 let data = match into {
                     None => Received::Lent(&bytes),
                     Some(mut buffer) => {
@@ -492,7 +494,7 @@ impl World {
             }
             Arrival::Sent { connection, segments } => Event::Sent { connection, segments },
             Arrival::Closed { connection } => {
-                let end = self.nodes[node].shards[place].connections.remove(&connection);
+                let end = self.nodes[node].shards[shard_index].connections.remove(&connection);
                 let mut unsent = end.map(|end| self.forget(end)).unwrap_or_default();
                 // As in the event loop, drop operations requested on this connection while another connection's close was being handled.
                 effects.retain_mut(|effect| match effect {
@@ -511,22 +513,22 @@ impl World {
             Arrival::Computed { token, result } => Event::Computed { token, result },
             Arrival::Shutdown => Event::Shutdown,
         };
-        self.nodes[node].shards[place].host.handle(now, event, effects);
+        self.nodes[node].shards[shard_index].host.handle(now, event, effects);
     }
 
     fn carry_out(&mut self, node: usize, shard: u16, now: Now, effect: Effect<Mail>) -> Step {
-        let place = usize::from(shard);
+        let shard_index = usize::from(shard);
         match effect {
             Effect::Receive { connection, into } => {
-                let end = self.end_of(node, place, connection)?;
+                let end = self.end_of(node, shard_index, connection)?;
                 self.receive(end, into);
             }
             Effect::Send { connection, segments } => {
-                let end = self.end_of(node, place, connection)?;
+                let end = self.end_of(node, shard_index, connection)?;
                 self.send(end, segments);
             }
             Effect::Close { connection } => {
-                let end = self.end_of(node, place, connection)?;
+                let end = self.end_of(node, shard_index, connection)?;
                 self.close(end);
             }
             Effect::Connect { dial: token, address, within } => {
@@ -540,7 +542,7 @@ impl World {
             Effect::Inspect { request } => {
                 let inspected = Inspected { request, result: Err(Unsound::Unavailable) };
                 let mut effects = Effects::new();
-                let host = &mut self.nodes[node].shards[place].host;
+                let host = &mut self.nodes[node].shards[shard_index].host;
                 host.handle(now, Event::Inspected { inspected }, &mut effects);
                 effects.into_iter().try_for_each(|effect| self.carry_out(node, shard, now, effect))?;
             }
@@ -550,18 +552,18 @@ impl World {
                 if receiver.has_stopped {
                     return Ok(());
                 }
-                if receiver.mail[place].len() == QUEUE_ROOM {
+                if receiver.mail[shard_index].len() == QUEUE_ROOM {
                     let what = format!("shard {shard} sends more mail to shard {to} than there is room for");
                     return Err(Violation { invariant: "bounds", what });
                 }
-                receiver.mail[place].push_back(mail);
+                receiver.mail[shard_index].push_back(mail);
                 self.wake_shard(node, to.get());
             }
             Effect::Compact { request } => {
                 let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
                 let compacted = Compacted { partition: request.partition, news };
                 let mut effects = Effects::new();
-                let host = &mut self.nodes[node].shards[place].host;
+                let host = &mut self.nodes[node].shards[shard_index].host;
                 host.handle(now, Event::Compacted { compacted }, &mut effects);
                 effects.into_iter().try_for_each(|effect| self.carry_out(node, shard, now, effect))?;
             }
@@ -569,15 +571,20 @@ impl World {
                 let computed = Arrival::Computed { token, result: computation.carry_out() };
                 self.arrived(node, shard, computed);
             }
-            Effect::Stop { reason } => self.shard_stops(node, place, reason)?,
-            Effect::StopAccepting => self.nodes[node].shards[place].accepts = false,
+            Effect::Stop { reason } => self.shard_stops(node, shard_index, reason)?,
+            Effect::StopAccepting => self.nodes[node].shards[shard_index].accepts = false,
             Effect::CancelInspection { .. } | Effect::CancelCompaction => {}
         }
         Ok(())
     }
 
-    fn end_of(&self, node: usize, place: usize, connection: ConnectionId) -> Result<(u64, usize), Violation> {
-        let found = self.nodes[node].shards[place].connections.get(&connection).copied();
+    fn end_of(
+        &self,
+        node: usize,
+        shard_index: usize,
+        connection: ConnectionId,
+    ) -> Result<(u64, usize), Violation> {
+        let found = self.nodes[node].shards[shard_index].connections.get(&connection).copied();
         found.ok_or_else(|| Violation {
             invariant: "ring",
             what: format!("node {} asks for something on {connection:?} after its end", node + 1),

@@ -80,7 +80,7 @@ impl World {
     }
 
     /// Returns whether a node runs on an older copy without having detected it. No other fault is injected meanwhile.
-    pub(super) fn is_deceived(&self) -> bool {
+    pub(super) fn has_undetected_rollback(&self) -> bool {
         self.nodes.iter().any(|node| node.is_on_older_copy)
     }
 

@@ -175,7 +175,7 @@ mod tests {
             let mut world = World::new(seed, None);
             (world.plan.faults, world.plan.active) = (vec![Fault::CreateWhileDown], DOWN_FOR);
             (world.plan.loss, world.plan.cuts) = (0, 0);
-            (world.plan.wish_gap_max, world.plan.value_bytes_max) = (200 * MILLISECOND, 8);
+            (world.plan.action_gap_max, world.plan.value_bytes_max) = (200 * MILLISECOND, 8);
             if seed % 2 == 1 {
                 world.after(QUIET + 100 * MILLISECOND, SimEvent::Aimed { fault: Fault::KillAll, node: 0 });
             }

@@ -32,7 +32,7 @@ pub(super) enum Fault {
     /// The node restarts with an empty disk.
     ReplaceDisk,
     /// A bit flips in the node's log, and the node restarts.
-    RotInLog,
+    LogCorruption,
     /// The node restarts with an earlier state of its disk.
     OlderDisk,
     /// The node's process pauses.
@@ -68,7 +68,7 @@ pub(super) enum Fault {
     /// The node is started without `--auth` in a cluster with authentication.
     StartWithoutAuth,
     /// The node's wall clock jumps.
-    JumpOfClock,
+    WallClockJump,
     /// The node restarts at another IP address. This fault and the next three belong to `identity`.
     NewAddress,
     /// All nodes restart at other IP addresses.
@@ -91,7 +91,7 @@ impl Fault {
         Self::PowerLossEverywhere,
         Self::Stop,
         Self::ReplaceDisk,
-        Self::RotInLog,
+        Self::LogCorruption,
         Self::OlderDisk,
         Self::Freeze,
         Self::FreezeShard,
@@ -104,7 +104,7 @@ impl Fault {
         Self::HangingDisk,
         Self::FullDisk,
         Self::FailingDisk,
-        Self::JumpOfClock,
+        Self::WallClockJump,
     ];
 
     /// Returns the name used in traces and counters.
@@ -116,7 +116,7 @@ impl Fault {
             Self::PowerLossEverywhere => "all nodes without power",
             Self::Stop => "node stopped in order",
             Self::ReplaceDisk => "disk replaced",
-            Self::RotInLog => "log rots",
+            Self::LogCorruption => "log rots",
             Self::OlderDisk => "disk copied",
             Self::Freeze => "node stands still",
             Self::FreezeShard => "shard stands still",
@@ -134,7 +134,7 @@ impl Fault {
             Self::DeleteUserWhileAway => "user deleted behind a node's back",
             Self::StartEmptyAndCutOff => "empty node cut off",
             Self::StartWithoutAuth => "node without --auth",
-            Self::JumpOfClock => "clock jumps",
+            Self::WallClockJump => "clock jumps",
             Self::NewAddress => "address changes",
             Self::NewAddresses => "all addresses change",
             Self::SecondInstance => "second instance",
@@ -157,7 +157,7 @@ pub(super) struct Plan {
     /// Maximum time between two faults.
     pub(super) fault_gap_max: u64,
     /// Maximum time between two actions of a client.
-    pub(super) wish_gap_max: u64,
+    pub(super) action_gap_max: u64,
     /// Number of partitions of the main topic.
     pub(super) partitions: u32,
     /// Maximum size of a record value.
@@ -181,7 +181,7 @@ pub(super) struct Plan {
     /// The initial `min.insync.replicas` of the main topic.
     pub(super) in_sync_min: u64,
     /// Whether other topics are created and deleted.
-    pub(super) topics_pass: bool,
+    pub(super) has_transient_topics: bool,
     /// How nodes and replicas are added and removed, if they are.
     pub(super) growth: Option<Growth>,
     /// The only node that throttles hot partitions; the others just report them. Without one, all have the default settings.
@@ -208,7 +208,7 @@ impl Plan {
             faults,
             active: random.between(1_000, 6_000) * MILLISECOND,
             fault_gap_max: *random.pick(&[300 * MILLISECOND, SECOND, 2 * SECOND]),
-            wish_gap_max: *random.pick(&[10 * MILLISECOND, 60 * MILLISECOND, 200 * MILLISECOND]),
+            action_gap_max: *random.pick(&[10 * MILLISECOND, 60 * MILLISECOND, 200 * MILLISECOND]),
             partitions: random.between(1, 3) as u32,
             value_bytes_max: *random.pick(&[8, 8, 300, 8_000]),
             delay_max: *random.pick(&[
@@ -228,7 +228,7 @@ impl Plan {
             settle: draw_settling(random, MEMORY_BYTES),
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
-            topics_pass: topics.chance(300),
+            has_transient_topics: topics.chance(300),
             growth: None,
             throttling: None,
             without_auth: None,

@@ -212,7 +212,7 @@ pub(super) fn assert_survives(fault: Fault, checked: &str) {
         let mut world = World::new(seed, None);
         world.plan.faults = vec![fault];
         (world.plan.active, world.plan.fault_gap_max) = (4 * SECOND, 2 * SECOND);
-        world.plan.wish_gap_max = SECOND / 5;
+        world.plan.action_gap_max = SECOND / 5;
         let outcome = super::finish(world);
         assert!(
             outcome.failure.is_none(),

@@ -24,7 +24,7 @@ pub(super) struct Recovery {
     /// The disks that are not in use, with their nodes.
     shelf: Vec<(usize, Disk)>,
     /// Whether the other nodes are running on the abandoned disks.
-    are_lost_ones_back: bool,
+    are_lost_disks_in_use: bool,
     /// Whether the survivor's next start has `--accept-loss`.
     has_flag: bool,
     /// The client that runs `cluster recover`, or `None` if the operator uses the flag.
@@ -35,7 +35,7 @@ pub(super) struct Recovery {
 impl Recovery {
     /// Returns whether a node runs on an abandoned disk. Whatever it does there is ignored.
     pub(super) const fn is_given_up(&self, node: usize) -> bool {
-        self.are_lost_ones_back && node != self.survivor
+        self.are_lost_disks_in_use && node != self.survivor
     }
 
     /// Returns whether a node that starts now gets the flag to accept the loss, and clears the flag.
@@ -126,14 +126,14 @@ impl World {
     pub(super) fn bring_back_lost_disks(&mut self) {
         self.tell("lost disks are back", [0; 3]);
         self.swap_disks();
-        self.recovery.are_lost_ones_back = true;
+        self.recovery.are_lost_disks_in_use = true;
         for node in self.recovery.others() {
             self.strike(Fault::CutFromClients, node, node, 3_600 * SECOND);
         }
     }
 
     /// Makes the survivor briefly unreachable, while the other nodes may know its epoch but not have its log.
-    pub(super) fn trouble_survivor(&mut self) {
+    pub(super) fn disrupt_survivor(&mut self) {
         let fault = *self.random.pick(&[Fault::Isolate, Fault::Kill, Fault::PowerLoss, Fault::Freeze]);
         let (survivor, time) = (self.recovery.survivor, self.random.between(20, 2_000) * MILLISECOND);
         self.strike(fault, survivor, survivor, time);
@@ -142,7 +142,7 @@ impl World {
     /// Corrects the mistake by restarting the nodes on the disks that the cluster continued with.
     pub(super) fn put_away_lost_disks(&mut self) {
         self.swap_disks();
-        self.recovery.are_lost_ones_back = false;
+        self.recovery.are_lost_disks_in_use = false;
     }
 
     fn swap_disks(&mut self) {

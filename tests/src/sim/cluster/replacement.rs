@@ -149,9 +149,9 @@ mod tests {
         for (seed, mut world) in suitable.take(4) {
             (world.plan.faults, world.plan.fault_gap_max) =
                 (vec![Fault::ReplaceWhileMoving], 300 * MILLISECOND);
-            (world.plan.wish_gap_max, world.plan.value_bytes_max) = (60 * MILLISECOND, 8);
+            (world.plan.action_gap_max, world.plan.value_bytes_max) = (60 * MILLISECOND, 8);
             // Keep the operator from interfering with the move.
-            world.plan.growth.iter_mut().for_each(|growth| growth.wish_gap_max = 3_600 * SECOND);
+            world.plan.growth.iter_mut().for_each(|growth| growth.action_gap_max = 3_600 * SECOND);
             let outcome = finish(world);
             assert_eq!(outcome.failure, None, "seed {seed}");
             repaired += usize::from(outcome.met.contains_key(REPAIRED));

@@ -40,13 +40,13 @@ impl Rush {
         let mut world = World::new(seed, None);
         let plan = &mut world.plan;
         plan.calm(&SCENARIOS[0]);
-        (plan.faults, plan.active) = (vec![Fault::JumpOfClock], ACTIVE);
+        (plan.faults, plan.active) = (vec![Fault::WallClockJump], ACTIVE);
         // Each shard leads some partitions, and producers connect to shards that do not own theirs.
         (plan.partitions, plan.shards, plan.shards_vary) = (12, [2, 3, 1], false);
         (plan.delay_max, plan.disk_latency_max) = (500 * MICROSECOND, 12 * MILLISECOND);
         (plan.log_bytes_max, plan.settle) = (256 << 20, SegmentFlushConfig::within(MEMORY_BYTES, 256 << 20));
-        (plan.value_bytes_max, plan.wish_gap_max) = (8, 10 * MILLISECOND);
-        (plan.topics_pass, plan.encrypts, plan.throttling) =
+        (plan.value_bytes_max, plan.action_gap_max) = (8, 10 * MILLISECOND);
+        (plan.has_transient_topics, plan.encrypts, plan.throttling) =
             (false, false, strict.map(|node| ringmain_wire::ids::NodeId(node as u32 + 1)));
         plan.file_bytes = 32 << 20;
         world.clients.truncate(CLIENTS);
@@ -135,7 +135,7 @@ fn a_leader_slows_down_the_producers_of_another_node_until_it_is_killed_and_noth
 }
 
 #[test]
-fn a_node_that_sends_a_rush_on_slows_it_down_and_nothing_is_lost_when_it_is_killed_meanwhile() {
+fn a_forwarding_node_throttles_a_spike_and_nothing_is_lost_when_it_is_killed() {
     let mut rush = Rush::begin(1, Some(FORWARDER));
     rush.push_back();
     rush.world.strike(Fault::Kill, FORWARDER, FORWARDER, SECOND / 2);

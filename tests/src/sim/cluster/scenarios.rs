@@ -149,7 +149,7 @@ pub const SCENARIOS: &[Scenario] = &[
             // Wait until no node accepts a further loss.
             Scene { lasts: 6_000, play: |_, _| {} },
             Scene { lasts: 1_000, play: |world, _| world.bring_back_lost_disks() },
-            Scene { lasts: 2_500, play: |world, _| world.trouble_survivor() },
+            Scene { lasts: 2_500, play: |world, _| world.disrupt_survivor() },
             Scene { lasts: 500, play: |world, _| world.put_away_lost_disks() },
         ],
     },
@@ -159,10 +159,10 @@ impl Plan {
     /// Disables random faults.
     pub(super) fn calm(&mut self, scenario: &Scenario) {
         // Topics may be lost with the metadata.
-        self.topics_pass &= scenario.scenes.iter().all(|scene| scene.lasts != UNTIL_RECOVERED);
+        self.has_transient_topics &= scenario.scenes.iter().all(|scene| scene.lasts != UNTIL_RECOVERED);
         self.faults.clear();
         (self.loss, self.cuts, self.retention_bytes) = (0, 0, None);
-        self.wish_gap_max = self.wish_gap_max.min(60 * MILLISECOND);
+        self.action_gap_max = self.action_gap_max.min(60 * MILLISECOND);
     }
 }
 
@@ -209,6 +209,6 @@ impl World {
 
     /// Flips a bit in a node's log and restarts the node.
     fn rot(&mut self, node: usize) {
-        self.strike(Fault::RotInLog, node, node, 100 * MILLISECOND);
+        self.strike(Fault::LogCorruption, node, node, 100 * MILLISECOND);
     }
 }

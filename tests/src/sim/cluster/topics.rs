@@ -60,10 +60,10 @@ pub(super) fn partition_of(topic: &str, index: PartitionIndex) -> Partition {
 impl World {
     /// Performs an operator action.
     pub(super) fn administer(&mut self) {
-        if !self.is_active() || !self.plan.topics_pass {
+        if !self.is_active() || !self.plan.has_transient_topics {
             return;
         }
-        let there: Vec<(usize, TopicId)> = self.topics_there().collect();
+        let there: Vec<(usize, TopicId)> = self.live_transient_topics().collect();
         let is_waiting = self.topics.iter().any(|fate| matches!(fate, Fate::Asked(_)));
         if !is_waiting && self.random.chance(CHANGES) {
             self.change_topics(&there);
@@ -106,7 +106,7 @@ impl World {
         self.tell(what, [number as u64, 0, 0]);
     }
 
-    fn topics_there(&self) -> impl Iterator<Item = (usize, TopicId)> {
+    fn live_transient_topics(&self) -> impl Iterator<Item = (usize, TopicId)> {
         self.topics.iter().enumerate().filter_map(|(number, fate)| match fate {
             Fate::There(id) => Some((number, *id)),
             _ => None,
@@ -114,20 +114,20 @@ impl World {
     }
 
     /// Returns the partitions of topics that were created and not deleted, with their numbers in the history.
-    pub(super) fn partitions_there(&self) -> impl Iterator<Item = (Partition, PartitionId)> {
+    pub(super) fn live_topic_partitions(&self) -> impl Iterator<Item = (Partition, PartitionId)> {
         let partition = |(number, id): (usize, TopicId)| {
             (FIRST + number as Partition, PartitionId::new(id, PartitionIndex(0)))
         };
-        self.topics_there().map(partition)
+        self.live_transient_topics().map(partition)
     }
 
     /// Returns whether a partition's acknowledged records must persist.
-    pub(super) fn is_to_stay(&self, partition: Partition) -> bool {
-        partition < FIRST || self.partitions_there().any(|(there, _)| there == partition)
+    pub(super) fn must_persist(&self, partition: Partition) -> bool {
+        partition < FIRST || self.live_topic_partitions().any(|(there, _)| there == partition)
     }
 
     /// Describes any node whose topics lag behind what was acknowledged to the operator.
-    pub(super) fn what_topics_lack(&self) -> Option<String> {
+    pub(super) fn describe_topic_mismatch(&self) -> Option<String> {
         if let Some(number) = self.topics.iter().position(|fate| matches!(fate, Fate::Asked(_))) {
             return Some(format!("the operator has no answer about topic {number}"));
         }
@@ -165,9 +165,9 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_was_created_and_is_not_there_is_missed() {
+    fn a_created_topic_that_is_missing_is_detected() {
         let mut world = World::new(0, None);
-        world.plan.faults = vec![Fault::JumpOfClock];
+        world.plan.faults = vec![Fault::WallClockJump];
         // Remove the operator, so that no client touches the topic.
         world.clients.truncate(CLIENTS);
         world.topics.push(Fate::There(TopicId([7; 16])));

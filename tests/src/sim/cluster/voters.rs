@@ -31,11 +31,11 @@ struct Standing {
 
 impl VoterChanges {
     /// Checks a replica after its shard's iteration.
-    pub(super) fn watch(&mut self, node: usize, copy: &Partition, met: &mut Vec<Met>) -> Step {
-        let (id, led, voted) = (copy.id(), copy.leader_epoch(), copy.vote().epoch);
+    pub(super) fn watch(&mut self, node: usize, replica: &Partition, met: &mut Vec<Met>) -> Step {
+        let (id, led, voted) = (replica.id(), replica.leader_epoch(), replica.vote().epoch);
         let durable = self.durable.entry((node, id)).or_default();
-        *durable = copy.durable().epoch.max(*durable);
-        let Some(voters) = copy.voters().filter(|_| copy.is_led_here()) else { return Ok(()) };
+        *durable = replica.durable().epoch.max(*durable);
+        let Some(voters) = replica.voters().filter(|_| replica.is_led_here()) else { return Ok(()) };
         if self.standing.get(&(node, id)).is_some_and(|standing| standing.epoch == led)
             && let Some(before) = self.standing.remove(&(node, id))
             && before.voters != *voters

@@ -191,12 +191,12 @@ impl Contents {
     }
 
     /// Flips bits of a byte, in the cache and on stable storage.
-    pub(super) fn flip(&mut self, place: usize, bits: u8) {
-        let is_durable = place < self.durable.len();
-        self.rot.flip(place, bits, is_durable);
+    pub(super) fn flip(&mut self, byte_index: usize, bits: u8) {
+        let is_durable = byte_index < self.durable.len();
+        self.rot.flip(byte_index, bits, is_durable);
         for kept in [Some(&mut self.cached), is_durable.then_some(&mut self.durable)].into_iter().flatten() {
-            let flipped: Vec<u8> = kept.get(place, 1).into_iter().map(|byte| byte ^ bits).collect();
-            kept.put(place, &flipped.into());
+            let flipped: Vec<u8> = kept.get(byte_index, 1).into_iter().map(|byte| byte ^ bits).collect();
+            kept.put(byte_index, &flipped.into());
         }
     }
 

@@ -143,7 +143,7 @@ impl Disk {
     }
 
     /// Adds a hard link whose name must not exist yet.
-    pub(super) fn link_anew(&mut self, path: &str, second: &str) -> Result<(), FileError> {
+    pub(super) fn link_exclusive(&mut self, path: &str, second: &str) -> Result<(), FileError> {
         let inode = self.find(path).ok_or(FileError::Failed(ENOENT))?;
         if self.full {
             return Err(FileError::Full);

@@ -20,12 +20,12 @@ pub(super) struct Corruption {
 
 impl Corruption {
     /// Flips bits of a byte in the cache, and also on stable storage if the byte is durable.
-    pub(super) fn flip(&mut self, place: usize, bits: u8, is_durable: bool) {
+    pub(super) fn flip(&mut self, byte_index: usize, bits: u8, is_durable: bool) {
         let durable = is_durable.then_some(&mut self.durable);
         for kept in [&mut self.cached].into_iter().chain(durable) {
-            let flipped = kept.remove(&place).unwrap_or_default() ^ bits;
+            let flipped = kept.remove(&byte_index).unwrap_or_default() ^ bits;
             if flipped != 0 {
-                kept.insert(place, flipped);
+                kept.insert(byte_index, flipped);
             }
         }
     }
@@ -33,23 +33,24 @@ impl Corruption {
     /// Handles a cache write that replaces `before`. A corrupt byte stays corrupt only if it is rewritten unchanged together with the bytes
     /// before it, since a single byte may match by chance.
     pub(super) fn handle_put(&mut self, position: usize, before: &[u8], bytes: &[u8]) {
-        let is_same = |place: usize| before[place - position] == bytes[place - position];
+        let is_same = |byte_index: usize| before[byte_index - position] == bytes[byte_index - position];
         let written = position..position + bytes.len();
-        let is_mended = |place: usize| {
-            let mut neighbours = place.saturating_sub(NEIGHBOURS).max(position)..place;
-            !is_same(place) || neighbours.any(|place| !self.cached.contains_key(&place) && !is_same(place))
+        let is_mended = |byte_index: usize| {
+            let mut neighbours = byte_index.saturating_sub(NEIGHBOURS).max(position)..byte_index;
+            !is_same(byte_index)
+                || neighbours.any(|byte_index| !self.cached.contains_key(&byte_index) && !is_same(byte_index))
         };
-        let rotten = self.cached.range(written).map(|(&place, _)| place);
-        for place in rotten.filter(|&place| is_mended(place)).collect::<Vec<usize>>() {
-            self.cached.remove(&place);
+        let rotten = self.cached.range(written).map(|(&byte_index, _)| byte_index);
+        for byte_index in rotten.filter(|&byte_index| is_mended(byte_index)).collect::<Vec<usize>>() {
+            self.cached.remove(&byte_index);
         }
     }
 
     /// Makes the cached state of a byte range durable.
     pub(super) fn harden(&mut self, places: Range<usize>) {
         if !self.cached.is_empty() || !self.durable.is_empty() {
-            self.durable.retain(|place, _| !places.contains(place));
-            self.durable.extend(self.cached.range(places).map(|(&place, &bits)| (place, bits)));
+            self.durable.retain(|byte_index, _| !places.contains(byte_index));
+            self.durable.extend(self.cached.range(places).map(|(&byte_index, &bits)| (byte_index, bits)));
         }
     }
 
@@ -86,8 +87,8 @@ impl Corruption {
 
     /// Reverts the flips in `bytes`, which start at `position`.
     pub(super) fn undo(&self, position: usize, bytes: &mut [u8]) {
-        for (&place, &bits) in self.cached.range(position..position + bytes.len()) {
-            bytes[place - position] ^= bits;
+        for (&byte_index, &bits) in self.cached.range(position..position + bytes.len()) {
+            bytes[byte_index - position] ^= bits;
         }
     }
 }

@@ -202,7 +202,7 @@ fn a_directory_that_vanishes_takes_along_what_is_in_it() {
 }
 
 #[test]
-fn a_directory_made_again_is_another() {
+fn a_recreated_directory_is_a_new_directory() {
     let seen = outcomes(
         |disk| {
             disk.create_directory("a").unwrap();
@@ -356,7 +356,7 @@ fn names_are_made_and_removed_as_on_a_filesystem() {
 }
 
 #[test]
-fn a_full_disk_takes_nothing_more_and_gives_all_back() {
+fn a_full_disk_rejects_new_data_and_serves_existing_data() {
     let mut disk = Disk::default();
     disk.create_directory("a").unwrap();
     let file = durable_file(&mut disk, "a/file");
@@ -394,7 +394,7 @@ fn a_lost_sector_of_a_segment_may_show_what_another_held() {
 }
 
 /// Flips a bit in a file of ones, rewrites the ones, and loses power. Returns whether the file is repaired.
-fn is_mended_by_writing_it_again(seed: u64) -> bool {
+fn is_repaired_by_rewriting(seed: u64) -> bool {
     const BYTES: usize = 2 * BLOCK;
     let mut random = Random::new(seed, 0);
     let mut disk = Disk::default();
@@ -418,7 +418,7 @@ fn is_mended_by_writing_it_again(seed: u64) -> bool {
 }
 
 #[test]
-fn what_was_written_is_known_whatever_rots_and_wherever_it_goes() {
-    let outcomes: BTreeSet<bool> = (0..SEEDS).map(is_mended_by_writing_it_again).collect();
+fn written_data_is_tracked_through_corruption_and_later_operations() {
+    let outcomes: BTreeSet<bool> = (0..SEEDS).map(is_repaired_by_rewriting).collect();
     assert_eq!(outcomes.len(), 2, "what was written over may have reached the disk or not");
 }

@@ -149,7 +149,7 @@ fn a_collector_is_reached_with_tls_and_a_login() {
 }
 
 #[test]
-fn in_a_cluster_the_leader_tells_of_replication_and_others_of_forwarding() {
+fn in_a_cluster_the_leader_traces_replication_and_others_trace_forwarding() {
     let collector = Collector::start(None);
     let cluster = Cluster::start_traced(settings(&collector));
     create(&cluster.client(0), "orders", 1, 3);

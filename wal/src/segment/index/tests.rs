@@ -145,7 +145,7 @@ fn every_damage_is_noticed() {
 }
 
 #[test]
-fn entries_of_batches_that_were_cut_off_are_not_written() {
+fn entries_of_truncated_batches_are_not_written() {
     let (batches, index) = sample();
     for kept in 1..=batches.len() {
         let footer = footer_of(&batches[..kept]);
@@ -179,7 +179,7 @@ fn a_resumed_index_reads_from_the_start_until_it_knows_better() {
 
 #[test]
 #[should_panic(expected = "back to back")]
-fn a_gap_between_batches_is_our_bug() {
+fn gap_between_indexed_batches_is_a_bug() {
     let batches = placed([(100, 0, 0), (100, 0, 0)]);
     IndexBuilder::new().append(&batches[1].header, batches[1].position);
 }

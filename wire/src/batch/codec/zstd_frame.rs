@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_not_believed_before_there_are_bytes() {
+    fn declared_size_is_not_allocated_before_bytes_arrive() {
         // A frame of one segment that claims 256 MiB, and one raw block that holds one byte.
         let mut frame = b"\x28\xb5\x2f\xfd\xe0".to_vec();
         frame.extend_from_slice(&(256_u64 << 20).to_le_bytes());

@@ -27,7 +27,7 @@ fn the_bit_the_time_and_the_checksum_change_and_nothing_else() {
 }
 
 #[test]
-fn a_place_in_the_log_may_be_stamped_before_and_after() {
+fn offset_and_epoch_may_be_stamped_before_or_after_the_append_time() {
     let mut before = small_batch(Codec::None).to_vec();
     let mut after = before.clone();
     stamp(&mut before, Offset(70), LeaderEpoch(3));

@@ -122,7 +122,7 @@ fn the_number_of_records_must_be_right() {
 }
 
 #[test]
-fn sound_records_come_before_the_error_and_nothing_after_it() {
+fn valid_records_come_before_the_error_and_nothing_after_it() {
     let batch = small_batch(Codec::None);
     let mut batch = around(&batch[HEADER_BYTES..], 3, Codec::None);
     // The second record's length field: the first record takes 7 bytes plus its own length field.
@@ -173,7 +173,7 @@ fn a_bomb_in_a_batch_stops_at_the_limit() {
 }
 
 #[test]
-fn every_error_says_its_numbers() {
+fn every_error_message_includes_its_numbers() {
     let error = BatchError::FieldLength { length: -17, remaining_bytes: 4_711 };
     assert_eq!(error.to_string(), "record field of length -17 where 4711 bytes remain");
     let error = BatchError::Decompressed { codec: Codec::Lz4, bytes_max: 99 };
@@ -184,13 +184,13 @@ proptest! {
     #![proptest_config(seeded(2_000))]
 
     #[test]
-    fn random_bytes_are_judged(bytes in vec(any::<u8>(), 0..200)) {
+    fn random_bytes_never_panic_the_batch_parser(bytes in vec(any::<u8>(), 0..200)) {
         look_at(&bytes);
         let _ = BatchHeader::parse(&bytes);
     }
 
     #[test]
-    fn random_records_behind_a_sound_header_are_judged(
+    fn random_records_after_a_valid_header_never_panic(
         body in vec(prop_oneof![0..16_u8, any::<u8>()], 0..80),
         records in 0..6_u32,
         codec in codec(),
@@ -201,7 +201,7 @@ proptest! {
     }
 
     #[test]
-    fn damaged_records_behind_a_sound_header_are_judged(
+    fn damaged_records_after_a_valid_header_never_panic(
         codec in codec(),
         damage in vec((any::<proptest::sample::Index>(), any::<u8>()), 1..4),
     ) {

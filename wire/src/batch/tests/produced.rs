@@ -34,7 +34,7 @@ fn a_good_batch_of_any_codec_is_taken() {
 }
 
 #[test]
-fn the_size_limit_is_exact_and_asked_before_the_checksum() {
+fn size_limit_is_exact_and_checked_before_the_checksum() {
     let mut batch = small_batch(Codec::None).to_vec();
     let batch_bytes = batch.len() as u32;
     let check_with = |batch: &[u8], batch_bytes_max| check_produced(batch, ProduceLimits { batch_bytes_max });

@@ -49,7 +49,7 @@ proptest! {
 }
 
 #[test]
-fn compression_that_saves_nothing_is_left_out_where_that_is_asked_for() {
+fn ineffective_compression_is_skipped_on_request() {
     let finished = |codec, value: &[u8], smallest: bool| {
         let mut builder = BatchBuilder::new(codec);
         builder.append(TimestampMs(1), Some(b"key"), Some(value), &[]);

@@ -6,7 +6,7 @@ use crate::kafka::sync_group::SyncGroupRequest;
 use crate::kafka::*;
 
 #[test]
-fn counts_and_lengths_are_held_against_the_bytes_that_are_left() {
+fn counts_and_lengths_are_checked_against_the_remaining_bytes() {
     let truncated = |needed_bytes, left_bytes| Err(DecodeError::Truncated { needed_bytes, left_bytes });
     let counted = |body: &'static [u8], version| MetadataRequest::decode(body, version).map(drop);
     assert_eq!(counted(b"\x7f\xff\xff\xff", 1), truncated(0x7fff_ffff, 0));
@@ -18,14 +18,14 @@ fn counts_and_lengths_are_held_against_the_bytes_that_are_left() {
 }
 
 #[test]
-fn null_stands_only_where_it_may() {
+fn null_is_accepted_only_where_allowed() {
     assert_eq!(MetadataRequest::decode(b"\xff\xff\xff\xff", 0), Err(DecodeError::Null));
     assert_eq!(MetadataRequest::decode(b"\xff\xff\xff\xff", 1).unwrap().topics, None);
     assert_eq!(MetadataRequest::decode(b"\0\0\0\x01\xff\xff", 1), Err(DecodeError::Null));
 }
 
 #[test]
-fn a_request_has_so_many_elements_in_all_its_arrays() {
+fn total_array_elements_of_a_request_are_limited() {
     // Topics with an empty name take two bytes each.
     let topics = |count: u32| [&count.to_be_bytes()[..], &vec![0; 2 * count as usize]].concat();
     let elements_max = 128 * 1024;
@@ -35,7 +35,7 @@ fn a_request_has_so_many_elements_in_all_its_arrays() {
 }
 
 #[test]
-fn tagged_fields_fill_what_they_announce_and_unknown_ones_are_passed_over() {
+fn tagged_fields_match_their_declared_size_and_unknown_ones_are_skipped() {
     let request = |tagged: &[u8]| {
         fetch::FetchRequest::decode(&[&FETCH[..], tagged].concat(), 15).map(|fetch| fetch.replica_state)
     };
@@ -79,7 +79,7 @@ fn texts_that_are_not_utf_8_are_read_as_by_kafka() {
 }
 
 #[test]
-fn what_cannot_be_answered_is_told_in_words() {
+fn unanswerable_requests_have_a_descriptive_error() {
     let told = |error: DecodeError| error.to_string();
     assert_eq!(
         told(RequestHeader::split(b"\x30\x39\0\0\0\0\0\0\0\0").unwrap_err()),

@@ -144,7 +144,7 @@ macro_rules! judged {
         })+
 
         #[test]
-        fn every_api_is_judged() {
+        fn every_api_is_compared_with_the_reference_crate() {
             let mut judged = vec![$( crate::kafka::$module::$request::API ),+];
             judged.sort_unstable();
             assert_eq!(judged, Api::ALL);

@@ -11,7 +11,7 @@ use crate::kafka::produce::ProduceRequest;
 use crate::kafka::*;
 
 #[test]
-fn record_batches_are_woven_into_the_answer_where_they_lie() {
+fn record_batches_are_spliced_into_the_response_without_copying() {
     let batches: [&[&'static [u8]]; 4] = [&[b"one", b"batch"], &[], &[b"three"], &[b"four"]];
     let answer = |records: &dyn Fn(usize) -> Records<'static>| FetchResponse {
         responses: vec![FetchableTopicResponse {
@@ -51,7 +51,7 @@ fn null_records_are_none_and_never_written() {
 }
 
 #[test]
-fn a_version_of_api_versions_that_nobody_knows_has_a_header_and_an_answer() {
+fn unknown_api_versions_version_has_a_header_and_a_response() {
     let frame = b"\0\x12\0\x63\0\0\0\x05\0\x02me\0whatever";
     let (header, body) = RequestHeader::split(frame).unwrap();
     assert_eq!((header.api, header.version, header.correlation_id), (Api::ApiVersions, 99, 5));
@@ -64,21 +64,21 @@ fn a_version_of_api_versions_that_nobody_knows_has_a_header_and_an_answer() {
 }
 
 #[test]
-fn produce_is_told_to_begin_at_version_0() {
+fn produce_is_advertised_from_version_0() {
     let told = ApiVersion::told(Api::Produce, &(3..=11));
     assert_eq!((told.min_version, told.max_version), (0, 11));
     assert_eq!(ApiVersion::told(Api::Fetch, &(4..=17)).min_version, 4);
 }
 
 #[test]
-fn clients_may_call_themselves_anything_or_nothing() {
+fn client_id_may_be_anything_or_null() {
     let client = |frame: &'static [u8]| RequestHeader::split(frame).unwrap().0.client_id;
     assert_eq!(client(b"\0\x03\0\0\0\0\0\0\xff\xff"), "");
     assert_eq!(client(b"\0\x03\0\0\0\0\0\0\0\x03a\xffb"), "a\u{fffd}b");
 }
 
 #[test]
-fn texts_too_long_for_the_wire_are_cut() {
+fn strings_too_long_for_the_wire_are_truncated() {
     let long = "ä".repeat(20_000);
     for version in [2, 3] {
         let answer = describe_groups_response(&long).encode(0, version).into_bytes();
@@ -93,7 +93,7 @@ fn describe_groups_response(group: &str) -> describe_groups::DescribeGroupsRespo
 }
 
 #[test]
-fn elements_that_were_written_before_make_the_same_answer() {
+fn pre_encoded_elements_give_the_same_response() {
     let topic = |number: i32| MetadataResponseTopic {
         name: Some(format!("topic-{number}").into()),
         partitions: vec![MetadataResponsePartition { replica_nodes: vec![1, number], ..Default::default() }],

@@ -291,7 +291,7 @@ fn every_changed_byte_of_header_and_body_is_noticed() {
 }
 
 #[test]
-fn the_header_stands_as_documented() {
+fn header_layout_is_as_documented() {
     let frame =
         encode(0x0102, true, 0x0304, 0x0506_0708, &ListTopicsRequest { internal: false }, 0x0a0b_0c0d);
     assert_eq!(
@@ -325,7 +325,7 @@ fn oversize_is_refused_before_the_bytes_are_there() {
 }
 
 #[test]
-fn an_error_answer_carries_code_and_message() {
+fn error_response_carries_code_and_message() {
     let bytes = encode_error(999, 5, ErrorCode::UnsupportedVersion, "api 999 is not in this version");
     let (frame, _) = split(&bytes, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
     assert_eq!((frame.header.api, frame.header.answer), (999, true));

@@ -146,7 +146,7 @@ fn a_member_joins_with_the_id_that_it_is_given() {
 }
 
 #[test]
-fn what_was_given_out_is_done_when_more_is_asked_for_and_committed_in_its_turn() {
+fn delivered_records_count_as_done_at_the_next_poll_and_are_committed_periodically() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(1), Offset(15));
@@ -170,7 +170,7 @@ fn what_was_given_out_is_done_when_more_is_asked_for_and_committed_in_its_turn()
 }
 
 #[test]
-fn where_a_group_begins_is_committed_at_once() {
+fn initial_position_is_committed_immediately() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
     desk.member.mark_out_of_range(partition(0));
@@ -181,7 +181,7 @@ fn where_a_group_begins_is_committed_at_once() {
 }
 
 #[test]
-fn a_partition_that_its_node_has_not_heard_of_is_looked_for_again() {
+fn partition_unknown_to_its_node_is_looked_up_again() {
     let mut desk = Desk::new(terms());
     desk.join();
     assert_eq!(desk.member.pending(), [partition(0), partition(1)]);
@@ -198,7 +198,7 @@ fn a_partition_that_its_node_has_not_heard_of_is_looked_for_again() {
 }
 
 #[test]
-fn a_member_waits_for_leaders_for_a_while_and_then_looks_for_them_less_often() {
+fn member_waits_for_leaders_and_then_backs_off_its_lookups() {
     let mut desk = Desk::new(terms());
     desk.join();
     let given = desk.now;
@@ -212,7 +212,7 @@ fn a_member_waits_for_leaders_for_a_while_and_then_looks_for_them_less_often() {
 }
 
 #[test]
-fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next() {
+fn partition_lost_during_another_lookup_is_looked_up_next() {
     let mut desk = Desk::new(terms());
     desk.read();
     let begun =
@@ -227,7 +227,7 @@ fn a_partition_that_goes_astray_while_another_is_looked_for_is_looked_for_next()
 }
 
 #[test]
-fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
+fn failed_lookup_is_not_resolved_by_the_next_assignment() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.mark_out_of_range(partition(0));
@@ -240,7 +240,7 @@ fn a_search_that_has_failed_is_not_settled_by_what_begins_next() {
 }
 
 #[test]
-fn a_commit_that_is_refused_for_a_partition_is_still_to_be_made() {
+fn commit_refused_for_a_partition_stays_pending() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
@@ -262,7 +262,7 @@ fn a_loop_that_repeats_a_commit_while_it_is_retriable_ends() {
 }
 
 #[test]
-fn a_record_that_waits_its_turn_does_not_take_too_long() {
+fn queued_record_does_not_count_as_taking_too_long() {
     let mut desk = Desk::new(terms());
     desk.read();
     let (topic, partition) = partition(0);
@@ -304,7 +304,7 @@ fn a_rebalance_waits_for_the_program_and_commits_what_it_did() {
 }
 
 #[test]
-fn who_says_how_far_it_is_need_not_be_done_for_that_to_be_committed() {
+fn explicit_position_is_committed_without_waiting_for_the_batch() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(15));
@@ -321,7 +321,7 @@ fn who_says_how_far_it_is_need_not_be_done_for_that_to_be_committed() {
 }
 
 #[test]
-fn who_gathers_records_before_it_commits_them_does_not_fail_at_a_rebalance() {
+fn application_that_batches_before_committing_survives_a_rebalance() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(15));
@@ -335,7 +335,7 @@ fn who_gathers_records_before_it_commits_them_does_not_fail_at_a_rebalance() {
 }
 
 #[test]
-fn what_is_committed_does_not_go_back_behind_what_others_have_done() {
+fn commit_does_not_rewind_the_progress_of_other_members() {
     let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
     desk.read();
     // A late commit for records from before the partition belonged to other members.
@@ -346,7 +346,7 @@ fn what_is_committed_does_not_go_back_behind_what_others_have_done() {
 }
 
 #[test]
-fn what_is_left_of_a_batch_is_not_given_out_once_its_partition_went_back() {
+fn rest_of_a_batch_is_not_delivered_after_its_partition_was_revoked() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
@@ -364,7 +364,7 @@ fn what_is_left_of_a_batch_is_not_given_out_once_its_partition_went_back() {
 }
 
 #[test]
-fn who_is_thrown_out_commits_nothing_and_joins_as_somebody_new() {
+fn expelled_member_commits_nothing_and_rejoins_with_a_new_id() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
@@ -376,7 +376,7 @@ fn who_is_thrown_out_commits_nothing_and_joins_as_somebody_new() {
 }
 
 #[test]
-fn a_commit_that_comes_too_late_is_told_as_a_lost_partition_and_not_tried_again() {
+fn late_commit_is_reported_as_a_lost_partition_and_not_retried() {
     for code in [GroupErrorCode::StaleGeneration, GroupErrorCode::UnknownMember] {
         let mut desk = Desk::new(terms());
         desk.read();
@@ -413,7 +413,7 @@ fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_bac
 }
 
 #[test]
-fn a_leader_shares_out_anew_when_a_topic_has_grown() {
+fn leader_reassigns_when_a_topic_has_grown() {
     let mut desk = Desk::new(terms());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
@@ -424,7 +424,7 @@ fn a_leader_shares_out_anew_when_a_topic_has_grown() {
 }
 
 #[test]
-fn a_leader_shares_out_anew_when_another_topic_has_the_name() {
+fn leader_reassigns_when_a_topic_was_recreated() {
     let mut desk = Desk::new(terms());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
@@ -484,7 +484,7 @@ fn nothing_is_committed_of_a_topic_that_is_gone() {
 }
 
 #[test]
-fn without_a_word_from_the_coordinator_for_a_session_others_may_read_already() {
+fn after_a_session_without_coordinator_contact_others_may_own_the_partitions() {
     let mut desk = Desk::new(terms());
     desk.read();
     let began = desk.now;
@@ -502,7 +502,7 @@ fn without_a_word_from_the_coordinator_for_a_session_others_may_read_already() {
 }
 
 #[test]
-fn who_leaves_commits_first_and_who_keeps_its_id_only_ends() {
+fn leaving_member_commits_first_and_a_static_member_only_stops() {
     for (instance, leaves) in [(None, true), (Some("one".to_owned()), false)] {
         let mut desk = Desk::new(Terms { instance, ..terms() });
         desk.read();
@@ -524,7 +524,7 @@ fn who_leaves_commits_first_and_who_keeps_its_id_only_ends() {
 }
 
 #[test]
-fn who_leaves_while_its_coordinator_is_away_tries_to_commit_as_often_as_others() {
+fn leaving_member_retries_its_commit_as_usual_while_the_coordinator_is_away() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
@@ -541,7 +541,7 @@ fn who_leaves_while_its_coordinator_is_away_tries_to_commit_as_often_as_others()
 }
 
 #[test]
-fn who_leaves_does_not_try_to_commit_for_longer_than_its_session_lasts() {
+fn leaving_member_stops_retrying_its_commit_when_its_session_ends() {
     let mut desk = Desk::new(terms());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
@@ -560,7 +560,7 @@ fn who_leaves_does_not_try_to_commit_for_longer_than_its_session_lasts() {
 }
 
 #[test]
-fn what_cannot_be_helped_ends_it_with_the_reason() {
+fn fatal_error_ends_the_member_with_the_reason() {
     let mut desk = Desk::new(terms());
     let Task::Join(_) = desk.poll() else { panic!("it does not join") };
     let error = GroupErrorCode::InconsistentProtocol.number();

@@ -104,7 +104,7 @@ fn members_work_commit_and_leave_while_the_group_waits_for_one_that_died() {
 }
 
 #[test]
-fn who_is_cut_off_while_it_joins_stops_before_others_take_over() {
+fn member_isolated_while_joining_stops_before_others_take_over() {
     let mut world = group_of(2);
     (world.workers[0].is_cut_off, world.workers[0].takes) = (true, false);
     world.start(false);
@@ -142,7 +142,7 @@ fn a_member_with_transactions_stays_in_its_generation_while_it_works() {
 }
 
 #[test]
-fn a_record_that_comes_back_is_given_out_again_and_no_commit_passes_it() {
+fn returned_record_is_redelivered_and_no_commit_passes_it() {
     let mut world = idle_worker();
     for takes in [1, 900, 1] {
         world.workers[0].take(world.now, 0, takes * SECOND);
@@ -183,7 +183,7 @@ fn a_record_that_takes_too_long_goes_to_others_and_its_member_stays_out_until_it
 }
 
 #[test]
-fn who_leaves_commits_what_is_done_in_time_and_names_the_rest() {
+fn leaving_member_commits_what_finishes_in_time_and_reports_the_rest() {
     let mut world = idle_worker();
     for (index, takes) in [(0, 2), (0, 60), (0, 1), (1, 2)] {
         world.workers[0].take(world.now, index, takes * SECOND);
@@ -195,7 +195,7 @@ fn who_leaves_commits_what_is_done_in_time_and_names_the_rest() {
 }
 
 #[test]
-fn who_leaves_without_a_broker_says_so() {
+fn leaving_without_a_broker_is_reported() {
     let mut world = idle_worker();
     world.workers[0].take(world.now, 4, SECOND);
     world.workers[0].is_cut_off = true;

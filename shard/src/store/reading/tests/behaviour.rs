@@ -41,7 +41,7 @@ fn read_twice(disk: &mut Disk, sample: &Sample, bytes_max: usize) -> i64 {
 }
 
 #[test]
-fn a_reader_that_goes_on_is_served_from_memory_and_reads_the_file_once() {
+fn sequential_reader_is_served_from_memory_and_reads_the_file_once() {
     let sample = Sample::uniform(2_000, 1_000);
     let mut disk = disk(&[&sample], |_| {});
     let mut offset = read_twice(&mut disk, &sample, 10_000);
@@ -56,7 +56,7 @@ fn a_reader_that_goes_on_is_served_from_memory_and_reads_the_file_once() {
 }
 
 #[test]
-fn who_is_in_no_hurry_asks_the_disk_for_little_at_a_time() {
+fn unhurried_reader_issues_small_disk_reads() {
     let sample = Sample::uniform(500, 1_000);
     for read_chunk_bytes_max in [8 << 10, usize::MAX] {
         let mut disk = disk(&[&sample], |_| {});
@@ -82,7 +82,7 @@ fn who_is_in_no_hurry_asks_the_disk_for_little_at_a_time() {
 }
 
 #[test]
-fn a_fetch_joins_the_read_ahead_that_is_under_way_and_all_who_do_are_served() {
+fn fetches_join_a_read_ahead_in_flight_and_all_are_served() {
     let sample = Sample::uniform(500, 1_000);
     let mut disk = disk(&[&sample], |_| {});
     let offset = read_twice(&mut disk, &sample, READ_BYTES - 5_000);
@@ -123,7 +123,7 @@ fn what_was_read_ahead_of_a_truncation_or_of_another_end_is_not_served() {
 }
 
 #[test]
-fn what_lies_behind_the_end_of_a_cut_segment_is_void_even_if_it_is_no_batch() {
+fn bytes_after_the_end_of_a_truncated_segment_are_ignored_even_if_invalid() {
     let sample = Sample::uniform(100, 1_000);
     let cut = sample.cut_before(60);
     let mut file = sample.file();
@@ -149,7 +149,7 @@ fn what_lies_behind_the_end_of_a_cut_segment_is_void_even_if_it_is_no_batch() {
 }
 
 #[test]
-fn a_batch_that_goes_on_behind_the_bytes_that_count_is_damage() {
+fn batch_that_extends_beyond_the_valid_bytes_is_damage() {
     let mut sample = Sample::uniform(10, 1_000);
     let mut disk = disk(&[&sample], |_| {});
     sample.extent.bytes -= 1;
@@ -161,7 +161,7 @@ fn a_batch_that_goes_on_behind_the_bytes_that_count_is_damage() {
 }
 
 #[test]
-fn an_index_file_spares_the_scan_and_one_that_cannot_be_relied_on_is_told() {
+fn index_file_avoids_the_scan_and_an_unreliable_one_is_reported() {
     let sample = Sample::uniform(3_000, 1_000);
     let mut index = IndexBuilder::new();
     (0..3_000).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
@@ -272,7 +272,7 @@ fn damage_hides_no_more_than_its_own_batches() {
 }
 
 #[test]
-fn a_read_that_waits_for_an_index_is_told_when_its_segment_goes() {
+fn read_waiting_for_an_index_is_notified_when_its_segment_is_removed() {
     let sample = Sample::uniform(3_000, 1_000);
     let mut disk = disk(&[&sample], |_| {});
     disk.start(sample.fetch(2_900, 1_000));
@@ -285,7 +285,7 @@ fn a_read_that_waits_for_an_index_is_told_when_its_segment_goes() {
 }
 
 #[test]
-fn a_scan_is_made_once_and_not_at_all_where_a_settle_job_left_its_index() {
+fn scan_runs_once_and_not_at_all_if_a_flush_job_left_its_index() {
     let sample = Sample::uniform(3_000, 1_000);
     let mut index = IndexBuilder::new();
     (0..3_000).for_each(|place| index.append(&sample.header(place), sample.position(place) as u64));
@@ -361,7 +361,7 @@ fn a_segment_forgotten_while_it_is_opened_or_read_ahead_leaves_nothing_behind() 
 }
 
 #[test]
-fn a_scan_of_a_long_segment_gives_way_to_those_who_need_little() {
+fn scan_of_a_long_segment_yields_to_small_reads() {
     let (long, other) = (Sample::uniform(3_000, 1_000), Sample::new(0, 5_000, &[(1, 10, 0)]));
     let mut disk = disk(&[&long, &other], |config| config.reads_in_flight_max = 1);
     disk.start(long.request(Purpose::FindBatch { offset: Offset(2_999) }));
@@ -382,7 +382,7 @@ fn a_scan_of_a_long_segment_gives_way_to_those_who_need_little() {
 }
 
 #[test]
-fn an_open_that_fails_is_told_to_all_who_waited_and_tried_again_by_the_next() {
+fn failed_open_is_reported_to_all_waiters_and_retried_by_the_next_read() {
     let sample = Sample::uniform(10, 1_000);
     let mut disk = disk(&[], |config| config.reads_in_flight_max = 3);
     for offset in 0..3 {
@@ -400,7 +400,7 @@ fn an_open_that_fails_is_told_to_all_who_waited_and_tried_again_by_the_next() {
 }
 
 #[test]
-fn a_read_that_fails_is_told_to_who_waits_for_it_only() {
+fn failed_read_is_reported_only_to_its_waiter() {
     let sample = Sample::uniform(500, 1_000);
     let error = FileError::Failed(5);
     let mut disk = disk(&[&sample], |_| {});
@@ -423,7 +423,7 @@ fn a_read_that_fails_is_told_to_who_waits_for_it_only() {
 }
 
 #[test]
-fn files_used_longest_ago_are_closed_when_others_are_wanted() {
+fn least_recently_used_files_are_closed_when_others_are_needed() {
     let samples: Vec<_> = (0..6).map(|index| Sample::new(index, 0, &[(1, 10, 0)])).collect();
     let mut disk = disk(&samples.iter().collect::<Vec<_>>(), |config| {
         config.open_files_max = 3;
@@ -440,7 +440,7 @@ fn files_used_longest_ago_are_closed_when_others_are_wanted() {
 }
 
 #[test]
-fn a_small_answer_does_not_keep_the_piece_alive_that_it_was_read_with() {
+fn small_response_does_not_pin_the_chunk_it_was_read_from() {
     let sample = Sample::uniform(500, 1_000);
     let mut disk = disk(&[&sample], |_| {});
     disk.start(sample.fetch(0, 5_000));
@@ -490,7 +490,7 @@ fn without_a_descriptor_idle_files_are_closed_until_one_is_free() {
 }
 
 #[test]
-fn files_that_are_read_are_waited_for_and_where_none_is_open_that_is_told() {
+fn busy_files_are_waited_for_and_an_error_is_reported_if_none_is_open() {
     let samples = [0, 1_000].map(|base| Sample::new(0, base, &[(1, 100, 1); 10]));
     let mut disk = disk(&samples.each_ref(), |_| {});
     disk.start(samples[0].fetch(0, 50));

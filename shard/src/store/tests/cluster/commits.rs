@@ -55,7 +55,7 @@ fn records_of_an_earlier_epoch_are_committed_together_with_the_start_of_the_next
 }
 
 #[test]
-fn nothing_is_let_go_that_no_majority_has() {
+fn uncommitted_records_are_never_deleted() {
     let mut cluster = Cluster::new(57, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -100,7 +100,7 @@ fn log_start(cluster: &Cluster, node: usize) -> Offset {
 }
 
 #[test]
-fn who_deletes_records_is_told_so_when_no_later_leader_can_bring_them_back() {
+fn deletion_is_acknowledged_only_when_no_later_leader_can_undo_it() {
     let mut cluster = delete_on_leader(58);
     assert_eq!(cluster.deleted_upto, Offset(0), "the others have the record");
     // One follower does not receive the deletion.
@@ -116,7 +116,7 @@ fn who_deletes_records_is_told_so_when_no_later_leader_can_bring_them_back() {
 }
 
 #[test]
-fn who_repeats_a_deletion_at_the_next_leader_does_not_make_it_stand_again() {
+fn repeating_a_deletion_at_the_next_leader_triggers_no_new_election() {
     let mut cluster = delete_on_leader(61);
     pass(&mut cluster, 40);
     cluster.members[0].is_cut_off = true;
@@ -127,7 +127,7 @@ fn who_repeats_a_deletion_at_the_next_leader_does_not_make_it_stand_again() {
 }
 
 #[test]
-fn a_copy_deletes_records_before_it_takes_what_its_leader_appended_behind_that() {
+fn replica_applies_a_deletion_before_the_appends_that_follow_it() {
     let mut cluster = delete_on_leader(59);
     // The followers learn of the deletion only with the next record.
     flush(&mut cluster, 1);
@@ -150,7 +150,7 @@ fn a_copy_deletes_records_before_it_takes_what_its_leader_appended_behind_that()
 }
 
 #[test]
-fn who_deletes_records_does_not_wait_for_ever_for_a_majority() {
+fn deletion_does_not_wait_forever_for_a_majority() {
     let mut cluster = delete_on_leader(60);
     cluster.produce(0);
     for _ in 0..110 {

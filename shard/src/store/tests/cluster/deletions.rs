@@ -8,7 +8,7 @@ fn forgotten_upto(cluster: &Cluster, node: usize) -> Offset {
 }
 
 #[test]
-fn a_copy_that_may_never_hear_of_a_deletion_begins_anew() {
+fn replica_that_may_have_missed_a_tombstone_is_reset() {
     let mut cluster = Cluster::new(17, NODES);
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));
@@ -43,7 +43,7 @@ fn a_copy_that_may_never_hear_of_a_deletion_begins_anew() {
 }
 
 #[test]
-fn an_empty_copy_takes_what_there_is_and_knows_what_that_lacks() {
+fn empty_replica_takes_the_existing_records_and_knows_what_they_lack() {
     let mut cluster = Cluster::new(18, NODES);
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));
@@ -59,7 +59,7 @@ fn an_empty_copy_takes_what_there_is_and_knows_what_that_lacks() {
 }
 
 #[test]
-fn nothing_more_is_forgotten_from_when_a_copy_begins_anew() {
+fn no_more_tombstones_are_removed_once_a_replica_is_reset() {
     let mut cluster = Cluster::new(19, NODES);
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));

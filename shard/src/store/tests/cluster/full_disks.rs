@@ -24,7 +24,7 @@ fn pass_seconds(cluster: &mut Cluster, seconds: usize) {
 }
 
 #[test]
-fn copies_with_room_lead_until_the_disk_of_the_first_has_had_room_for_a_while() {
+fn replicas_with_free_space_lead_until_the_first_has_had_space_for_a_while() {
     let mut cluster = Cluster::new(50, NODES);
     cluster.heal();
     fill_disk(&mut cluster, 0);
@@ -55,7 +55,7 @@ fn copies_with_room_lead_until_the_disk_of_the_first_has_had_room_for_a_while() 
 }
 
 #[test]
-fn a_copy_leads_whose_disk_was_full_a_while_ago() {
+fn replica_whose_disk_was_full_a_while_ago_can_lead() {
     let mut cluster = Cluster::new(54, NODES);
     cluster.heal();
     fill_disk(&mut cluster, 1);
@@ -71,7 +71,7 @@ fn a_copy_leads_whose_disk_was_full_a_while_ago() {
 }
 
 #[test]
-fn nobody_else_leads_where_copies_with_room_are_no_majority() {
+fn leadership_stays_if_replicas_with_free_space_are_no_majority() {
     // Fill the leader's disk last, because afterwards it accepts no records to fill the others with.
     for full in [&[1, 0][..], &[1, 2, 0]] {
         let mut cluster = Cluster::new(51, NODES);
@@ -85,7 +85,7 @@ fn nobody_else_leads_where_copies_with_room_are_no_majority() {
 }
 
 #[test]
-fn nobody_waits_for_long_where_the_disks_of_the_followers_leave_no_majority() {
+fn no_request_waits_long_when_full_follower_disks_leave_no_majority() {
     let mut cluster = Cluster::new(52, NODES);
     cluster.heal();
     fill_disk(&mut cluster, 1);
@@ -113,7 +113,7 @@ fn nobody_waits_for_long_where_the_disks_of_the_followers_leave_no_majority() {
 }
 
 #[test]
-fn nobody_waits_for_long_where_one_follower_is_gone_and_the_disk_of_the_other_is_full() {
+fn no_request_waits_long_when_one_follower_is_gone_and_the_other_is_full() {
     let mut cluster = Cluster::new(53, NODES);
     cluster.heal();
     fill_disk(&mut cluster, 1);

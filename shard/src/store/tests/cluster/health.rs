@@ -32,7 +32,7 @@ fn quiet(seed: u64) -> Cluster {
 }
 
 #[test]
-fn what_a_process_said_counts_for_nothing_when_the_next_one_is_there() {
+fn reports_of_a_previous_process_are_discarded_after_a_restart() {
     let mut cluster = quiet(61);
     cluster.crash(2, false);
     assert_eq!(reported(&cluster), [1, 1], "it may have lost everything");
@@ -41,7 +41,7 @@ fn what_a_process_said_counts_for_nothing_when_the_next_one_is_there() {
 }
 
 #[test]
-fn a_lost_answer_is_asked_for_again() {
+fn lost_response_is_requested_again() {
     let mut cluster = quiet(62);
     cluster.crash(2, false);
     // The follower receives from its leader before it has its own connection to the leader.
@@ -56,7 +56,7 @@ fn a_lost_answer_is_asked_for_again() {
 }
 
 #[test]
-fn a_replaced_disk_is_reported_until_its_copy_votes_and_has_everything() {
+fn replaced_disk_is_reported_until_its_replica_votes_and_has_caught_up() {
     let mut cluster = quiet(63);
     cluster.empty_disk(2);
     for _ in 0..30 {
@@ -92,7 +92,7 @@ fn nodes_under_steady_load_are_healthy() {
 }
 
 #[test]
-fn the_node_whose_copy_is_lacking_is_named_with_what_it_has_said() {
+fn node_with_a_lagging_replica_is_named_with_its_last_report() {
     let mut cluster = quiet(65);
     cluster.members[2].is_cut_off = true;
     pass(&mut cluster, 10);
@@ -112,7 +112,7 @@ fn the_node_whose_copy_is_lacking_is_named_with_what_it_has_said() {
 }
 
 #[test]
-fn a_copy_is_counted_once_each_time_that_it_leaves_the_in_sync_set() {
+fn replica_is_counted_once_each_time_it_leaves_the_isr() {
     let mut cluster = quiet(66);
     let left = |cluster: &Cluster| cluster.members[0].replicas.isr_shrinks();
     assert_eq!(left(&cluster), 0);

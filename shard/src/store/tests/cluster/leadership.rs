@@ -83,7 +83,7 @@ fn stand_still(cluster: &mut Cluster, milliseconds: u64) {
 }
 
 #[test]
-fn who_stood_still_takes_nobody_for_lost_and_leads_on_when_the_others_have_agreed() {
+fn paused_leader_suspects_no_peer_and_resumes_once_the_others_agree() {
     let mut cluster = Cluster::new(19, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -97,7 +97,7 @@ fn who_stood_still_takes_nobody_for_lost_and_leads_on_when_the_others_have_agree
 }
 
 #[test]
-fn who_stood_still_acts_as_no_leader_before_the_others_have_agreed() {
+fn paused_leader_does_not_act_as_leader_until_the_others_agree() {
     let mut cluster = Cluster::new(22, NODES);
     cluster.heal();
     cluster.pass(100);
@@ -114,7 +114,7 @@ fn who_stood_still_acts_as_no_leader_before_the_others_have_agreed() {
 }
 
 #[test]
-fn who_stood_still_while_its_voters_change_takes_no_records_either() {
+fn leader_paused_during_a_voter_change_accepts_no_records_either() {
     let mut cluster = Cluster::new(27, NODES);
     cluster.heal();
     stand_for_other_voters(&mut cluster);
@@ -127,7 +127,7 @@ fn who_stood_still_while_its_voters_change_takes_no_records_either() {
 }
 
 #[test]
-fn a_leader_that_stood_still_and_cannot_write_since_lets_others_lead() {
+fn paused_leader_that_can_no_longer_write_lets_others_lead() {
     let mut cluster = Cluster::new(28, NODES);
     cluster.heal();
     stand_still(&mut cluster, 600);
@@ -147,7 +147,7 @@ fn a_leader_that_stood_still_and_cannot_write_since_lets_others_lead() {
 }
 
 #[test]
-fn those_who_hear_that_their_leader_cannot_lead_do_not_stand_at_the_same_moment() {
+fn followers_of_a_resigning_leader_do_not_start_elections_at_the_same_moment() {
     let mut cluster = Cluster::new(29, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -167,7 +167,7 @@ fn those_who_hear_that_their_leader_cannot_lead_do_not_stand_at_the_same_moment(
 }
 
 #[test]
-fn who_stood_still_while_it_leaves_lets_others_lead_before_it_goes() {
+fn leader_paused_during_shutdown_hands_over_before_it_stops() {
     let mut cluster = Cluster::new(23, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -183,7 +183,7 @@ fn who_stood_still_while_it_leaves_lets_others_lead_before_it_goes() {
 }
 
 #[test]
-fn a_leader_that_stops_is_followed_within_a_second_also_by_those_who_stood_still() {
+fn stopped_leader_is_replaced_within_a_second_even_by_paused_followers() {
     for milliseconds in [0, 3_000] {
         let mut cluster = Cluster::new(20, NODES);
         cluster.heal();
@@ -200,7 +200,7 @@ fn a_leader_that_stops_is_followed_within_a_second_also_by_those_who_stood_still
 }
 
 #[test]
-fn the_first_copy_leads_again_when_it_has_caught_up_and_stays() {
+fn preferred_replica_leads_again_once_caught_up_and_stays_leader() {
     let mut cluster = Cluster::new(9, NODES);
     cluster.heal();
     cluster.members[0].is_cut_off = true;
@@ -221,7 +221,7 @@ fn the_first_copy_leads_again_when_it_has_caught_up_and_stays() {
 }
 
 #[test]
-fn who_waits_for_the_leader_alone_waits_for_its_disk_and_nobody_else() {
+fn acks_1_waits_only_for_the_leaders_disk() {
     let mut cluster = Cluster::new(6, NODES);
     cluster.heal();
     cluster.members[1].is_cut_off = true;
@@ -245,7 +245,7 @@ fn who_waits_for_the_leader_alone_waits_for_its_disk_and_nobody_else() {
 }
 
 #[test]
-fn a_leader_that_is_cut_off_while_its_voters_change_is_told_of_no_more() {
+fn leader_isolated_during_a_voter_change_is_no_longer_reported_as_leader() {
     let mut cluster = Cluster::new(21, NODES);
     cluster.heal();
     assert_eq!(cluster.members[0].told, Some(NodeId(0)));
@@ -264,7 +264,7 @@ fn a_leader_that_is_cut_off_while_its_voters_change_is_told_of_no_more() {
 }
 
 #[test]
-fn a_copy_that_was_silent_or_had_no_room_on_its_connection_gets_what_came_meanwhile() {
+fn silent_or_congested_replica_gets_the_records_it_missed() {
     for is_silent in [true, false] {
         let mut cluster = Cluster::new(14, NODES);
         cluster.heal();
@@ -289,7 +289,7 @@ fn a_copy_that_was_silent_or_had_no_room_on_its_connection_gets_what_came_meanwh
 }
 
 #[test]
-fn copies_stay_in_sync_while_the_voters_change() {
+fn replicas_stay_in_sync_while_the_voters_change() {
     let mut cluster = Cluster::new(22, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -309,7 +309,7 @@ fn copies_stay_in_sync_while_the_voters_change() {
 }
 
 #[test]
-fn copies_stay_in_sync_while_their_leader_is_elected_again_after_a_pause() {
+fn replicas_stay_in_sync_while_their_leader_is_reelected_after_a_pause() {
     for changes_voters in [false, true] {
         let mut cluster = Cluster::new(43, NODES);
         cluster.heal();
@@ -339,7 +339,7 @@ fn want_in_sync(cluster: &mut Cluster, node: usize, copies: u32) {
 }
 
 #[test]
-fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants() {
+fn resent_batch_is_acknowledged_once_enough_replicas_have_it() {
     let mut cluster = Cluster::new(15, NODES);
     cluster.heal();
     let mut builder = BatchBuilder::new(Codec::None);
@@ -379,7 +379,7 @@ fn who_sends_a_batch_again_is_answered_when_it_is_on_as_many_copies_as_it_wants(
 }
 
 #[test]
-fn who_wants_more_copies_than_a_majority_waits_for_them_while_there_are_any() {
+fn producer_requiring_more_than_a_majority_waits_while_such_replicas_exist() {
     let mut cluster = Cluster::new(7, NODES);
     cluster.heal();
     let in_sync = |cluster: &Cluster| {
@@ -404,7 +404,7 @@ fn who_wants_more_copies_than_a_majority_waits_for_them_while_there_are_any() {
 }
 
 #[test]
-fn who_waits_for_further_copies_waits_on_while_their_leader_is_elected_again() {
+fn producer_keeps_waiting_for_more_replicas_during_a_reelection() {
     let mut cluster = Cluster::new(25, NODES);
     cluster.heal();
     want_in_sync(&mut cluster, 0, 3);
@@ -422,7 +422,7 @@ fn who_waits_for_further_copies_waits_on_while_their_leader_is_elected_again() {
 }
 
 #[test]
-fn copies_that_had_everything_for_long_are_in_sync_when_the_next_records_come() {
+fn replicas_that_were_long_caught_up_are_in_sync_when_new_records_arrive() {
     let mut cluster = Cluster::new(21, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -441,7 +441,7 @@ fn copies_that_had_everything_for_long_are_in_sync_when_the_next_records_come() 
 }
 
 #[test]
-fn a_copy_that_is_back_is_not_in_sync_before_it_has_what_came_meanwhile() {
+fn returned_replica_is_not_in_sync_until_it_has_the_missed_records() {
     let mut cluster = Cluster::new(45, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -509,7 +509,7 @@ fn votes_from_before_a_pause_elect_nobody_after_it() {
 }
 
 #[test]
-fn an_election_goes_on_although_somebody_who_has_less_asks_again() {
+fn election_continues_although_a_lagging_replica_requests_votes_again() {
     let mut cluster = Cluster::new(37, NODES);
     cluster.heal();
     stand_for_other_voters(&mut cluster);
@@ -543,7 +543,7 @@ fn a_candidate_asks_for_votes_when_its_own_is_durable() {
 }
 
 #[test]
-fn who_is_told_to_stand_second_does_not_disturb_the_first() {
+fn second_designated_candidate_does_not_disturb_the_first() {
     let mut cluster = Cluster::new(38, NODES);
     cluster.heal();
     cluster.settle();

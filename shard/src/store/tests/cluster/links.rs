@@ -24,17 +24,17 @@ fn is_followed_in_time(ways: [(usize, usize); 2]) {
 }
 
 #[test]
-fn a_leader_that_hears_the_others_and_reaches_nobody_is_followed_within_two_seconds() {
+fn leader_that_can_receive_but_not_send_is_replaced_within_two_seconds() {
     is_followed_in_time([(0, 1), (0, 2)]);
 }
 
 #[test]
-fn a_leader_that_reaches_the_others_and_hears_nobody_is_followed_within_two_seconds() {
+fn leader_that_can_send_but_not_receive_is_replaced_within_two_seconds() {
     is_followed_in_time([(1, 0), (2, 0)]);
 }
 
 #[test]
-fn a_copy_that_starts_within_a_batch_gets_what_follows_although_its_answers_were_lost() {
+fn replica_starting_inside_a_batch_gets_the_rest_although_its_responses_were_lost() {
     let mut cluster = Cluster::new(64, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -62,7 +62,7 @@ fn a_copy_that_starts_within_a_batch_gets_what_follows_although_its_answers_were
 }
 
 #[test]
-fn a_copy_that_passed_over_what_its_leader_said_gets_it_as_soon_as_it_asks() {
+fn replica_that_skipped_its_leaders_messages_gets_them_on_request() {
     let mut cluster = Cluster::new(42, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -92,7 +92,7 @@ fn batches_under_way(cluster: &Cluster, node: usize) -> usize {
 }
 
 #[test]
-fn what_is_long_on_its_way_is_sent_again_only_to_who_lacks_it() {
+fn long_delayed_batches_are_resent_only_to_replicas_that_lack_them() {
     let mut cluster = Cluster::new(39, NODES);
     cluster.heal();
     cluster.settle();

@@ -32,7 +32,7 @@ fn inherit(cluster: &mut Cluster, node: usize) -> bool {
 }
 
 #[test]
-fn a_copy_whose_majority_is_lost_goes_on_once_all_that_are_left_vote_for_it() {
+fn replica_that_lost_its_majority_continues_once_all_survivors_vote_for_it() {
     let mut cluster = Cluster::new(61, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -68,7 +68,7 @@ fn a_copy_whose_majority_is_lost_goes_on_once_all_that_are_left_vote_for_it() {
 }
 
 #[test]
-fn copies_that_all_go_on_at_once_have_one_leader() {
+fn replicas_that_all_recover_at_once_elect_one_leader() {
     for seed in 0..20 {
         let mut cluster = Cluster::new(seed, 1);
         // The only voter is lost and none of the others has any data, so each may lead.
@@ -80,7 +80,7 @@ fn copies_that_all_go_on_at_once_have_one_leader() {
 }
 
 #[test]
-fn a_copy_that_has_a_majority_waits_for_it_whatever_people_accept() {
+fn replica_with_a_majority_waits_for_it_even_if_loss_is_accepted() {
     let mut cluster = Cluster::new(62, NODES);
     cluster.heal();
     cluster.replace_disk(1);
@@ -89,7 +89,7 @@ fn a_copy_that_has_a_majority_waits_for_it_whatever_people_accept() {
 }
 
 #[test]
-fn the_last_copy_leads_only_once_the_others_are_given_up() {
+fn last_replica_leads_only_once_the_others_are_declared_lost() {
     let mut cluster = Cluster::new(46, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -108,7 +108,7 @@ fn the_last_copy_leads_only_once_the_others_are_given_up() {
 }
 
 #[test]
-fn what_a_damaged_copy_still_has_goes_on_once_the_others_are_given_up() {
+fn damaged_replica_continues_with_what_it_has_once_the_others_are_declared_lost() {
     let mut cluster = Cluster::new(56, NODES);
     cluster.heal();
     (0..2).for_each(|_| cluster.produce(0));
@@ -134,7 +134,7 @@ fn what_a_damaged_copy_still_has_goes_on_once_the_others_are_given_up() {
 }
 
 #[test]
-fn a_last_copy_of_which_nothing_is_left_goes_on_empty() {
+fn last_replica_without_any_data_continues_empty() {
     let mut cluster = Cluster::new(57, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -148,7 +148,7 @@ fn a_last_copy_of_which_nothing_is_left_goes_on_empty() {
 }
 
 #[test]
-fn a_last_copy_that_others_were_filling_goes_on_with_what_it_has() {
+fn last_replica_that_was_being_refilled_continues_with_what_it_has() {
     let mut cluster = Cluster::new(58, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -164,7 +164,7 @@ fn a_last_copy_that_others_were_filling_goes_on_with_what_it_has() {
 }
 
 #[test]
-fn a_last_copy_that_did_not_vote_yet_leads() {
+fn last_replica_that_was_still_a_learner_leads() {
     let mut cluster = Cluster::new(59, 1);
     (0..2).for_each(|node| cluster.replace_disk(node));
     pass_in_vain(&mut cluster);
@@ -173,7 +173,7 @@ fn a_last_copy_that_did_not_vote_yet_leads() {
 }
 
 #[test]
-fn a_last_copy_that_lacks_files_can_be_read_and_takes_no_records() {
+fn last_replica_with_missing_files_is_read_only() {
     let mut cluster = Cluster::new(60, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -196,7 +196,7 @@ fn a_last_copy_that_lacks_files_can_be_read_and_takes_no_records() {
 }
 
 #[test]
-fn disks_that_are_found_again_after_they_were_given_up_count_as_ever() {
+fn disks_found_again_after_being_declared_lost_count_as_before() {
     let mut cluster = Cluster::new(55, NODES);
     cluster.heal();
     (1..NODES).for_each(|node| cluster.replace_disk(node));
@@ -213,7 +213,7 @@ fn disks_that_are_found_again_after_they_were_given_up_count_as_ever() {
 }
 
 #[test]
-fn copies_that_were_given_up_do_not_stand_in_an_era_that_they_have_only_heard_of() {
+fn replicas_declared_lost_start_no_election_in_a_recovery_generation_they_only_heard_of() {
     let leaders_after_a_while = |cluster: &mut Cluster| {
         for _ in 0..30 {
             cluster.settle();

@@ -23,7 +23,7 @@ fn pass_between(cluster: &mut Cluster, pair: [usize; 2], milliseconds: u64) {
 }
 
 #[test]
-fn a_copy_that_has_forgotten_its_vote_does_not_help_the_leader_of_before() {
+fn replica_that_forgot_its_vote_does_not_support_the_previous_leader() {
     let mut cluster = Cluster::new(52, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -50,7 +50,7 @@ fn a_copy_that_has_forgotten_its_vote_does_not_help_the_leader_of_before() {
 }
 
 #[test]
-fn copies_whose_logs_are_lost_do_not_wait_for_each_other() {
+fn replicas_with_lost_logs_do_not_wait_for_each_other() {
     let mut cluster = Cluster::new(53, NODES);
     cluster.heal();
     cluster.produce(0);

@@ -44,7 +44,7 @@ fn tell_in(cluster: &mut Cluster, epoch: LeaderEpoch, leader: usize, follower: u
 }
 
 #[test]
-fn a_damaged_copy_is_filled_from_the_others_while_they_are_enough() {
+fn damaged_replica_is_refilled_while_the_others_are_enough() {
     let mut cluster = Cluster::new(11, NODES);
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));
@@ -62,7 +62,7 @@ fn a_damaged_copy_is_filled_from_the_others_while_they_are_enough() {
 }
 
 #[test]
-fn a_copy_that_is_to_begin_anew_goes_on_if_the_others_are_no_longer_enough() {
+fn replica_due_for_a_reset_continues_if_the_others_are_no_longer_enough() {
     let mut cluster = Cluster::new(31, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -91,7 +91,7 @@ fn a_copy_that_is_to_begin_anew_goes_on_if_the_others_are_no_longer_enough() {
 }
 
 #[test]
-fn a_copy_that_producers_wait_for_is_filled_as_fast_as_it_can_be() {
+fn replica_that_producers_wait_for_is_refilled_at_full_speed() {
     let mut cluster = Cluster::new(34, NODES);
     cluster.heal();
     let pass = |cluster: &mut Cluster, times: usize| {
@@ -138,7 +138,7 @@ fn a_leader_that_is_damaged_lets_another_one_lead_first() {
 }
 
 #[test]
-fn a_copy_that_is_being_filled_gives_no_vote_also_after_a_crash() {
+fn replica_being_refilled_does_not_vote_even_after_a_crash() {
     let mut cluster = Cluster::new(13, NODES);
     cluster.heal();
     (0..3).for_each(|_| cluster.produce(0));
@@ -181,7 +181,7 @@ fn a_copy_that_is_being_filled_gives_no_vote_also_after_a_crash() {
 }
 
 #[test]
-fn copies_that_cannot_lead_do_not_ask_each_other_without_end() {
+fn replicas_that_cannot_lead_do_not_query_each_other_endlessly() {
     let mut cluster = Cluster::new(18, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -198,7 +198,7 @@ fn copies_that_cannot_lead_do_not_ask_each_other_without_end() {
 }
 
 #[test]
-fn a_copy_that_has_a_part_of_what_compaction_emptied_gets_the_rest_and_cuts_nothing() {
+fn replica_with_part_of_a_compacted_range_gets_the_rest_and_truncates_nothing() {
     let mut cluster = Cluster::new(16, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -247,7 +247,7 @@ fn goes_on(
 }
 
 #[test]
-fn a_copy_that_is_being_filled_goes_on_when_its_leader_is_elected_again() {
+fn refill_continues_when_the_leader_is_reelected() {
     let mut cluster = Cluster::new(24, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -266,7 +266,7 @@ fn a_copy_that_is_being_filled_goes_on_when_its_leader_is_elected_again() {
 }
 
 #[test]
-fn a_copy_that_is_being_filled_goes_on_when_its_leader_needed_several_tries() {
+fn refill_continues_when_the_leader_needed_several_elections() {
     let mut cluster = Cluster::new(25, NODES);
     cluster.heal();
     assert!(cluster.members[0].replicas.leads(ID));
@@ -287,7 +287,7 @@ fn a_copy_that_is_being_filled_goes_on_when_its_leader_needed_several_tries() {
 }
 
 #[test]
-fn a_copy_that_is_being_filled_goes_on_after_a_restart() {
+fn refill_continues_after_a_restart() {
     let mut cluster = Cluster::new(26, NODES);
     cluster.heal();
     cluster.produce(0);
@@ -307,7 +307,7 @@ fn a_copy_that_is_being_filled_goes_on_after_a_restart() {
 }
 
 #[test]
-fn a_beginning_that_comes_late_takes_nothing_from_a_copy_that_has_more() {
+fn late_reset_message_takes_nothing_from_a_replica_that_has_more() {
     let mut cluster = Cluster::new(20, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -334,7 +334,7 @@ fn a_beginning_that_comes_late_takes_nothing_from_a_copy_that_has_more() {
 }
 
 #[test]
-fn a_copy_that_begins_anew_votes_no_second_time_in_an_epoch() {
+fn reset_replica_does_not_vote_twice_in_an_epoch() {
     let mut cluster = Cluster::new(21, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -357,7 +357,7 @@ fn a_copy_that_begins_anew_votes_no_second_time_in_an_epoch() {
 }
 
 #[test]
-fn a_copy_whose_log_may_have_lost_a_vote_gives_no_other_because_it_lacks_the_beginning() {
+fn replica_that_may_have_lost_a_vote_casts_no_other_after_a_reset_for_a_missing_log_start() {
     let mut cluster = Cluster::new(44, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -385,7 +385,7 @@ fn a_copy_whose_log_may_have_lost_a_vote_gives_no_other_because_it_lacks_the_beg
 }
 
 #[test]
-fn a_copy_begins_anew_for_no_leader_of_before_and_follows_none_after_a_crash() {
+fn replica_neither_resets_for_a_previous_leader_nor_follows_one_after_a_crash() {
     let mut cluster = Cluster::new(42, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -414,7 +414,7 @@ fn a_copy_begins_anew_for_no_leader_of_before_and_follows_none_after_a_crash() {
 }
 
 #[test]
-fn a_copy_on_a_slow_disk_begins_anew_once_however_often_it_is_told() {
+fn replica_on_a_slow_disk_resets_once_however_often_it_is_requested() {
     let mut cluster = Cluster::new(32, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -443,7 +443,7 @@ fn a_copy_on_a_slow_disk_begins_anew_once_however_often_it_is_told() {
 }
 
 #[test]
-fn what_was_said_before_a_copy_began_anew_takes_nothing_from_it_and_gives_it_no_vote() {
+fn messages_from_before_a_reset_neither_truncate_the_replica_nor_let_it_vote() {
     let mut cluster = Cluster::new(46, NODES);
     cluster.heal();
     let (leader, follower) = leader_and_follower(&cluster);
@@ -474,7 +474,7 @@ fn what_was_said_before_a_copy_began_anew_takes_nothing_from_it_and_gives_it_no_
 }
 
 #[test]
-fn a_copy_that_starts_where_its_leader_never_was_is_filled_anew() {
+fn replica_that_starts_beyond_its_leaders_log_is_refilled() {
     let mut cluster = Cluster::new(40, NODES);
     cluster.heal();
     (0..2).for_each(|_| cluster.produce(0));
@@ -507,7 +507,7 @@ fn a_copy_that_starts_where_its_leader_never_was_is_filled_anew() {
 }
 
 #[test]
-fn a_damaged_copy_does_not_lead_while_another_one_can() {
+fn damaged_replica_does_not_lead_while_another_one_can() {
     let mut cluster = Cluster::new(33, NODES);
     cluster.heal();
     cluster.produce(0);

@@ -23,7 +23,7 @@ fn ahead(epoch: LeaderEpoch) -> Position {
 }
 
 #[test]
-fn who_follows_a_leader_votes_for_nobody_else_in_its_epoch() {
+fn follower_votes_for_no_other_replica_in_its_leaders_epoch() {
     for has_leader in [false, true] {
         let mut cluster = Cluster::new(47, NODES);
         cluster.heal();
@@ -48,7 +48,7 @@ fn who_follows_a_leader_votes_for_nobody_else_in_its_epoch() {
 }
 
 #[test]
-fn who_votes_for_another_copy_no_longer_asks_for_votes() {
+fn replica_that_votes_for_another_stops_requesting_votes() {
     let mut cluster = Cluster::new(48, NODES);
     cluster.heal();
     let [epoch, next] = [1, 2].map(|epochs| later(&cluster, epochs));

@@ -58,7 +58,7 @@ pub fn run(seed: u64) -> ClusterOutcome {
     if let Some(growth) = &mut plan.growth {
         (growth.founders, growth.nodes, growth.keeps_three, growth.aims) = (founders, NODES, false, false);
     }
-    (plan.topics_pass, plan.in_sync_min) = (false, 1);
+    (plan.has_transient_topics, plan.in_sync_min) = (false, 1);
     let faults = [Fault::NewAddress, Fault::NewAddresses, Fault::SecondInstance, Fault::FounderLosesDisk];
     // Half of all faults are of one or two of these kinds.
     let kinds = [*random.pick(&faults), *random.pick(&faults)];

@@ -192,14 +192,14 @@ impl World {
     pub(super) fn let_leave(&mut self, number: u64) {
         let Some((mut call, reply)) = self.transactions.calls.open.remove(&number) else { return };
         if let Caller::Producer { index, round } = call.caller
-            && !self.producer_asks(index, round, &mut call)
+            && !self.prepare_producer_call(index, round, &mut call)
         {
             return;
         }
         if let Ask::Committed { id } = call.ask {
             call.floor = self.transactions.ledger.last_acknowledged_with_offsets(id);
         }
-        let to = call.at.unwrap_or_else(|| self.whom_to_ask(&call));
+        let to = call.at.unwrap_or_else(|| self.choose_call_target(&call));
         let request = match call.dialect {
             Dialect::Native => native::request(&call.ask, &self.transactions, self.plan.retention_bytes),
             dialect => vec![kafka::request(&call.ask, dialect)],
@@ -214,7 +214,7 @@ impl World {
 
     /// Chooses the node and port for a call. Native clients use any node. Kafka clients mostly use one that considers itself the leader, as
     /// metadata would direct them.
-    fn whom_to_ask(&mut self, call: &Call) -> (usize, u16) {
+    fn choose_call_target(&mut self, call: &Call) -> (usize, u16) {
         let any = self.random.below(self.nodes.len() as u64) as usize;
         if call.dialect == Dialect::Native {
             return (any, CLIENT_PORT);

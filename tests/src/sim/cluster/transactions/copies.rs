@@ -26,19 +26,20 @@ struct Seen {
 
 impl World {
     /// Checks a shard's replicas after its iteration, before its effects are executed.
-    pub(in super::super) fn watch_transactions(&mut self, node: usize, place: usize) -> Step {
+    pub(in super::super) fn watch_transactions(&mut self, node: usize, shard_index: usize) -> Step {
         let Transactions { topic: Some(topic), ledger, copies: Copies(copies), .. } = &mut self.transactions
         else {
             return Ok(());
         };
         let start = self.nodes[node].start;
-        for copy in self.nodes[node].shards[place].host.inner().store().partitions() {
-            let id = copy.id();
-            if copy.is_damaged() {
+        for replica in self.nodes[node].shards[shard_index].host.inner().store().partitions() {
+            let id = replica.id();
+            if replica.is_damaged() {
                 copies.remove(&(node, id));
                 continue;
             }
-            let seen = Seen { start, high_watermark: copy.high_watermark(), stable_end: copy.stable_end() };
+            let seen =
+                Seen { start, high_watermark: replica.high_watermark(), stable_end: replica.stable_end() };
             let before = copies.insert((node, id), seen);
             if before == Some(seen) {
                 continue;
@@ -51,8 +52,8 @@ impl World {
                 return wrong(format!("follows {before:?}"));
             }
             if id.topic == *topic {
-                note_committed(ledger, copy)?;
-                let from = before.map_or(Offset::ZERO, |before| before.stable_end).max(copy.log_start());
+                note_committed(ledger, replica)?;
+                let from = before.map_or(Offset::ZERO, |before| before.stable_end).max(replica.log_start());
                 let stable = from.min(seen.stable_end)..seen.stable_end;
                 if let Some(open) = ledger.first_undecided(id.index.get(), stable, seen.high_watermark) {
                     return wrong(format!(
@@ -71,16 +72,16 @@ impl World {
     }
 
     /// Describes a replica whose last stable offset holds readers back, if there is one.
-    pub(super) fn what_is_unstable(&self) -> Option<String> {
+    pub(super) fn describe_unstable_replica(&self) -> Option<String> {
         let mut copies = self.partitions_with_transactions().flat_map(|id| judge::copies_of(&self.nodes, id));
-        let (node, copy) = copies.find(|(_, copy)| copy.stable_end() < copy.end())?;
-        let open: Vec<_> = copy.transactions().open().collect();
+        let (node, replica) = copies.find(|(_, replica)| replica.stable_end() < replica.end())?;
+        let open: Vec<_> = replica.transactions().open().collect();
         Some(format!(
             "{} on node {} is stable to {} of {}, with {open:?}",
-            copy.id(),
+            replica.id(),
             node + 1,
-            copy.stable_end(),
-            copy.end()
+            replica.stable_end(),
+            replica.end()
         ))
     }
 
@@ -90,12 +91,12 @@ impl World {
         let Some(topic) = self.transactions.topic else { return Ok(()) };
         for id in self.partitions_with_transactions() {
             let copies = || judge::copies_of(&self.nodes, id);
-            let start = copies().map(|(_, copy)| copy.log_start()).max().unwrap_or_default();
+            let start = copies().map(|(_, replica)| replica.log_start()).max().unwrap_or_default();
             let mut expected =
                 (id.topic == topic).then(|| self.transactions.ledger.aborted_from(id.index.get(), start));
-            for (node, copy) in copies() {
-                let open: Vec<_> = copy.transactions().open().collect();
-                let aborted: Vec<_> = copy.transactions().aborted_within(start..copy.end()).collect();
+            for (node, replica) in copies() {
+                let open: Vec<_> = replica.transactions().open().collect();
+                let aborted: Vec<_> = replica.transactions().aborted_within(start..replica.end()).collect();
                 let expected = expected.get_or_insert_with(|| aborted.clone());
                 if !open.is_empty() || aborted != *expected {
                     let node = node + 1;
@@ -111,10 +112,10 @@ impl World {
 }
 
 /// Reports to the ledger the batches that this replica is the first to commit.
-fn note_committed(ledger: &mut Ledger, copy: &Partition) -> Step {
-    let partition = copy.id().index.get();
-    let batches = copy.tail().from(ledger.end_of(partition));
-    for batch in batches.take_while(|batch| batch.next_offset <= copy.high_watermark()) {
+fn note_committed(ledger: &mut Ledger, replica: &Partition) -> Step {
+    let partition = replica.id().index.get();
+    let batches = replica.tail().from(ledger.end_of(partition));
+    for batch in batches.take_while(|batch| batch.next_offset <= replica.high_watermark()) {
         assert_eq!(batch.base_offset, ledger.end_of(partition), "what is committed first is in memory");
         let header = BatchHeader::parse(&batch.bytes).expect("it was appended");
         if header.is_control() {

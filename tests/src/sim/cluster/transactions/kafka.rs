@@ -150,39 +150,39 @@ pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     Some(received.split_to(length).split_off(frame::SIZE_BYTES))
 }
 
-fn body<'a, T: Response<'a>>(answer: &'a [u8], version: i16) -> T {
-    T::decode(answer, version).expect("nodes say what can be read").1
+fn body<'a, T: Response<'a>>(response: &'a [u8], version: i16) -> T {
+    T::decode(response, version).expect("nodes say what can be read").1
 }
 
-pub(super) fn reply(ask: &Ask, dialect: Dialect, answer: &[u8]) -> Reply {
+pub(super) fn reply(ask: &Ask, dialect: Dialect, response: &[u8]) -> Reply {
     let version = version_of(ask, dialect);
     let holder = |producer, epoch| {
         Reply::Holder(Incarnation { producer: ProducerId(producer), epoch: ProducerEpoch(epoch) })
     };
     match ask {
         Ask::Init { .. } => {
-            let said: InitProducerIdResponse = body(answer, version);
+            let said: InitProducerIdResponse = body(response, version);
             refusal(said.error_code).unwrap_or(holder(said.producer_id, said.producer_epoch))
         }
         Ask::Enrol { .. } => {
-            let said: AddPartitionsToTxnResponse<'_> = body(answer, version);
+            let said: AddPartitionsToTxnResponse<'_> = body(response, version);
             let mut parts = said.results_by_topic_v3_and_below[0].results_by_partition.iter();
             parts.find_map(|part| refusal(part.partition_error_code)).unwrap_or(Reply::Done)
         }
         Ask::EnrolGroup { .. } => {
-            refusal(body::<AddOffsetsToTxnResponse>(answer, version).error_code).unwrap_or(Reply::Done)
+            refusal(body::<AddOffsetsToTxnResponse>(response, version).error_code).unwrap_or(Reply::Done)
         }
         Ask::Produce { .. } => {
-            let said: ProduceResponse<'_> = body(answer, version);
+            let said: ProduceResponse<'_> = body(response, version);
             let part = &said.responses[0].partition_responses[0];
             refusal(part.error_code).unwrap_or(Reply::Stored(Offset(part.base_offset)))
         }
         Ask::Offsets { .. } => {
-            let said: TxnOffsetCommitResponse<'_> = body(answer, version);
+            let said: TxnOffsetCommitResponse<'_> = body(response, version);
             said.topics[0].partitions.iter().find_map(|part| refusal(part.error_code)).unwrap_or(Reply::Done)
         }
         Ask::End { by, .. } => {
-            let said: EndTxnResponse = body(answer, version);
+            let said: EndTxnResponse = body(response, version);
             let is_raised = dialect == Dialect::Kafka;
             let next = if is_raised {
                 holder(said.producer_id, said.producer_epoch)
@@ -192,7 +192,7 @@ pub(super) fn reply(ask: &Ask, dialect: Dialect, answer: &[u8]) -> Reply {
             refusal(said.error_code).unwrap_or(next)
         }
         Ask::Fetch { .. } => {
-            let said: FetchResponse<'_> = body(answer, version);
+            let said: FetchResponse<'_> = body(response, version);
             let part = said.responses.first().and_then(|topic| topic.partitions.first());
             let Some(part) = part.filter(|part| part.error_code == ErrorCode::None) else {
                 return Reply::Again;

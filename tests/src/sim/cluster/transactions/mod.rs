@@ -99,7 +99,7 @@ pub(super) struct Transactions {
 
 impl Plan {
     /// Enables transactions for this run, with little other activity.
-    pub(super) fn let_transact(&mut self, random: &mut Random, is_careless: bool) {
+    pub(super) fn enable_transactional_workload(&mut self, random: &mut Random, is_careless: bool) {
         self.transactions = Some(Habits {
             partitions: random.between(2, 3) as u32,
             internal_partitions: random.between(1, 2) as u32,
@@ -108,7 +108,7 @@ impl Plan {
             echoes: *random.pick(&[0, 50, 300]),
             is_careless,
         });
-        (self.partitions, self.wish_gap_max, self.topics_pass) = (1, 400 * MILLISECOND, false);
+        (self.partitions, self.action_gap_max, self.has_transient_topics) = (1, 400 * MILLISECOND, false);
         self.shards[0] = self.shards[0].max(2);
     }
 }
@@ -188,16 +188,18 @@ impl World {
     }
 
     /// Describes the work that is still outstanding after the faults have ended.
-    pub(super) fn what_transactions_lack(&self) -> Option<String> {
+    pub(super) fn describe_pending_transactions(&self) -> Option<String> {
         self.plan.transactions?;
         if self.transactions.topic.is_none() {
             return Some("there are no topics for transactions".to_owned());
         }
-        self.what_producers_lack().or_else(|| self.what_is_unstable()).or_else(|| self.what_readers_lack())
+        self.describe_unfinished_producer()
+            .or_else(|| self.describe_unstable_replica())
+            .or_else(|| self.what_readers_lack())
     }
 
     /// Runs the final checks, once the cluster is quiescent and everything has been read.
-    pub(super) fn judge_transactions(&mut self) -> Step {
+    pub(super) fn check_transaction_outcomes(&mut self) -> Step {
         if self.plan.transactions.is_none() {
             return Ok(());
         }

@@ -108,9 +108,9 @@ pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     loop {
         let (frame, length) = split(received)?;
         let is_hello = frame.header.api == Api::Hello.number();
-        let answer = received.split_to(length);
+        let response = received.split_to(length);
         if !is_hello {
-            return Some(answer);
+            return Some(response);
         }
     }
 }
@@ -123,8 +123,8 @@ fn body<T: Body>(frame: &Frame<'_>) -> T {
     frame::decode(frame.body).expect("nodes say what can be read")
 }
 
-pub(super) fn reply(ask: &Ask, answer: &[u8]) -> Reply {
-    let (frame, _) = split(answer).expect("it is whole");
+pub(super) fn reply(ask: &Ask, response: &[u8]) -> Reply {
+    let (frame, _) = split(response).expect("it is whole");
     if frame.header.error != 0 {
         let is_passing =
             ErrorCode::from_number(frame.header.error).is_some_and(|code| code.blame() == Blame::Retry);

@@ -96,7 +96,7 @@ impl World {
     }
 
     /// Continues a producer after a round has completed.
-    fn go_on_producing(&mut self, index: usize) {
+    fn continue_producer(&mut self, index: usize) {
         let Producer { holder: Holder { id, .. }, ref rounds, .. } = self.transactions.producers[index];
         let is_open = !rounds.is_empty();
         if self.may_be_replaced(index) {
@@ -185,7 +185,7 @@ impl World {
     }
 
     /// Called before a request is sent. Returns whether its producer still needs it.
-    pub(super) fn producer_asks(&mut self, index: usize, round: u64, call: &mut Call) -> bool {
+    pub(super) fn prepare_producer_call(&mut self, index: usize, round: u64, call: &mut Call) -> bool {
         if self.transactions.producers[index].round != round {
             return false;
         }
@@ -196,7 +196,7 @@ impl World {
         if matches!(call.ask, Ask::End { .. }) && self.may_be_replaced(index) && self.random.chance(30) {
             self.walk_away(index);
         }
-        let may_echo = self.transactions.habits.is_careless || !fits_the_next(call);
+        let may_echo = self.transactions.habits.is_careless || !could_apply_to_next_transaction(call);
         if self.is_active() && may_echo && self.random.chance(self.transactions.habits.echoes) {
             call.is_only = false;
             let delay_max = *self.random.pick(&[2 * MILLISECOND, 50 * MILLISECOND, 1_000 * MILLISECOND]);
@@ -216,7 +216,7 @@ impl World {
         let (id, is_zombie) = (producer.holder.id, producer.is_zombie);
         match (&call.ask, reply) {
             (_, reply @ (Reply::Lost | Reply::Again)) => {
-                producer.has_strays |= matches!(reply, Reply::Lost) && fits_the_next(&call);
+                producer.has_strays |= matches!(reply, Reply::Lost) && could_apply_to_next_transaction(&call);
                 producer.last_heard = format!("{reply:?} to {}", describe(&call));
                 let pause = self.random.between(5, 100) * MILLISECOND;
                 self.call(pause, Call { is_only: false, ..call });
@@ -265,20 +265,20 @@ impl World {
         let producer = &mut self.transactions.producers[index];
         producer.unanswered -= 1;
         if producer.unanswered == 0 {
-            self.go_on_producing(index);
+            self.continue_producer(index);
         }
         Ok(())
     }
 
     /// Describes a producer that has not finished. After the faults end, each must commit once more unless it is a zombie.
-    pub(super) fn what_producers_lack(&self) -> Option<String> {
+    pub(super) fn describe_unfinished_producer(&self) -> Option<String> {
         let producer = self.transactions.producers.iter().find(|producer| !producer.is_done)?;
         Some(format!("{:?} commits nothing; it has heard {}", producer.holder, producer.last_heard))
     }
 }
 
 /// Returns whether a late request would apply to the next transaction.
-fn fits_the_next(call: &Call) -> bool {
+fn could_apply_to_next_transaction(call: &Call) -> bool {
     call.dialect == Dialect::OlderKafka && matches!(call.ask, Ask::End { .. } | Ask::Offsets { .. })
 }
 
