@@ -15,7 +15,7 @@ use crate::security::TlsProblem;
 /// Who has to act on an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The same call may succeed later. The client has already retried for as long as it was allowed to. A group member that has [lost
+    /// The call may succeed if it is repeated later. The client has already retried for as long as it was allowed to. A group member that has [lost
     /// partitions](ClientError::is_partition_lost) only has to keep reading.
     Retriable,
     /// The broker or the network needs an operator's attention.

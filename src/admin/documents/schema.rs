@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     requests! {
-        /// A wish.
+        /// A request.
         struct Wish {
             /// What for.
             what: String,

@@ -85,7 +85,7 @@ pub(super) fn refuse_group(
     (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
 }
 
-/// The same as [`kafka_forward_to_group`](kafka_forward_to_group) where it is known whether the client may ask.
+/// Forwards a request to a group, for a client whose authorization has already been decided.
 pub(super) fn kafka_forward_unless_refused(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
