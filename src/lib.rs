@@ -51,7 +51,7 @@ pub mod metadata {
 
 /// Connections between nodes.
 pub mod peer {
-    pub use ringmain_node::peer::{
+    pub use ringmain_peer::{
         Applicant, Arrived, Introduction, Kind, LinkEvent, Links, Loss, Peer, PeerAddress, PeerFrame,
         PeerStatus, Proof, QUEUE_BYTES_MAX, Sender, Unsent, copy_of, encode, host_of,
     };

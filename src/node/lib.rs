@@ -11,6 +11,4 @@ mod hot;
 pub mod kafka;
 mod metadata;
 mod native;
-pub mod peer;
-pub mod traces;
 pub mod transactions;

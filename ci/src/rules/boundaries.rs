@@ -19,6 +19,9 @@ const LOGIC: &[&str] = &[
     "src/access/",
     "src/metadata/",
     "src/coordinators/",
+    "src/peer/",
+    "src/hot/",
+    "src/traces/",
     "src/node/",
 ];
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use ringmain_commands::number::check_node;
-use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT};
+use ringmain_peer::{PeerAddress, RPC_PORT_DEFAULT};
 use ringmain_wire::ids::NodeId;
 
 /// Parses a list of nodes, each with its host and a port that defaults to 33092.

@@ -6,7 +6,7 @@ use clap::Args;
 use ringmain_access::login::Demand;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::size::parse_byte_rate;
-use ringmain_node::peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
+use ringmain_peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
 use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_wire::ids::NodeId;
 

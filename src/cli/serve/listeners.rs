@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use ringmain_commands::failure::Failure;
-use ringmain_node::peer::RPC_PORT_DEFAULT;
+use ringmain_peer::RPC_PORT_DEFAULT;
 use ringmain_server::serve::{RPC_SHARDS_PORT, overlap};
 use ringmain_wire::ids::NodeId;
 

@@ -208,7 +208,7 @@ impl<'a> FindingDocument<'a> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::peer::RPC_PORT_DEFAULT;
+    use ringmain_peer::RPC_PORT_DEFAULT;
 
     use super::*;
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::level::Level;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
@@ -18,7 +19,6 @@ use crate::host::ShardHost;
 use crate::host::components::{AccessControl, ShardState};
 use crate::host::connection::Phase;
 use crate::host::mail::Mail;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// On shard 0: what each other node has last reported.
 #[derive(Debug, Default)]

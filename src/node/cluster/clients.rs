@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
@@ -15,7 +16,6 @@ use super::Cluster;
 use super::founding::named;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
 /// Maximum number of partitions per frame.
 const LEADS_MAX: usize = 16_384;
@@ -256,10 +256,11 @@ fn is_loopback(host: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, PeerAddress};
+
     use super::*;
     use crate::host::kafka_settings::KafkaSettings;
     use crate::host::testing::{config, connect_with_other};
-    use crate::peer::{Introduction, PeerAddress};
 
     /// Creates node 1, which advertises 127.0.0.1:7311 to Kafka clients, connected to node 2 at `host`.
     fn connected(host: &str) -> ShardHost {

@@ -14,6 +14,7 @@ use core::cmp::Ordering;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
 use ringmain_wal::checkpoint::LogExtent;
 use ringmain_wal::group::Generation;
@@ -25,7 +26,6 @@ use tracing::error;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::metadata::messages::MetadataMessage;
-use crate::peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 
 /// How long a starting node waits for what others remember; a host without power never responds.
 const SAID_WITHIN: Duration = Duration::from_millis(500);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::cluster::{DriversResponse, NodeDriver};
 use ringmain_wire::native::frame;
@@ -9,7 +10,6 @@ use ringmain_wire::peer::{DRIVER_VERSION, RunsOn};
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// This node's driver, and the drivers that other nodes have reported.
 #[derive(Debug, Default)]

@@ -4,6 +4,7 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, TopicId};
@@ -11,7 +12,6 @@ use ringmain_wire::peer::AskReplicas;
 
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
-use crate::peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 
 /// Interval between two checks of the peers that owe a response.
 const POLLED_EVERY: Duration = Duration::from_millis(500);

@@ -18,6 +18,7 @@ use ringmain_metadata::controller::{
 use ringmain_metadata::layout::deciding;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::{quotas, users};
+use ringmain_peer::{Kind, Peer, PeerFrame, Unsent, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
@@ -41,7 +42,6 @@ use crate::host::components::ShardState;
 use crate::host::lifecycle::Life;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{RequestSender, Waiting};
-use crate::peer::{Kind, Peer, PeerFrame, Unsent, encode};
 
 /// How long another node may take to respond: longer than a partition needs to elect a new leader. Requests to a node that receives nothing
 /// are abandoned sooner, see `echoes`.

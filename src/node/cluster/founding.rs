@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_metadata::catalog::Change;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
@@ -16,7 +17,6 @@ use tracing::{info, warn};
 
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// What a node knows about its peers before it is in a cluster with them.
 #[derive(Debug)]
@@ -302,9 +302,10 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, Links, PeerAddress};
+
     use super::*;
     use crate::host::testing;
-    use crate::peer::{Introduction, Links, PeerAddress};
 
     fn founding(node: u32, heard: &[(u32, bool, bool)]) -> Founding {
         let me = ReplicaId { node: NodeId(node), copy: 7 };

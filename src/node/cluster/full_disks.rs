@@ -56,13 +56,13 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, Links, Peer};
     use ringmain_shard::time::Mono;
     use ringmain_wire::ids::ShardId;
 
     use super::*;
     use crate::host::ShardHost;
     use crate::host::testing::config;
-    use crate::peer::{Introduction, Links, Peer};
 
     #[test]
     fn producers_are_told_whose_disks_are_full() {

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use ringmain_metadata::auth::AUTH_SETTINGS;
 use ringmain_metadata::catalog::Change;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
@@ -21,7 +22,6 @@ use super::lease::{LEASE, first_shard};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// After this time every lease has expired, even on a clock that runs 10% slower.
 const EXPIRED_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(300));

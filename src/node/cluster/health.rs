@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
+use ringmain_peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
@@ -19,7 +20,6 @@ use super::founding::named;
 use super::rollout::{self, SyncReports};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 
 /// Interval between two checks.
 const POLLED_EVERY: Duration = Duration::from_secs(1);

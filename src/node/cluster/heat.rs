@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::hot::ShardHeat;
@@ -13,8 +14,7 @@ use super::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
-use crate::hot::host::local_heat;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
+use crate::hot::local_heat;
 
 /// How long to wait for a node. Health checks use this query too, and must respond quickly.
 const ANSWERED_WITHIN: Duration = Duration::from_millis(500);

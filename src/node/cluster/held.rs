@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::config::Cleanup;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::replica::status::ReplicaSyncStatus;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId};
@@ -14,7 +15,6 @@ use ringmain_wire::native::frame;
 use ringmain_wire::peer::Held;
 
 use crate::host::components::ShardState;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// Interval between two checks; tombstones are retained far longer.
 const POLLED_EVERY: Duration = Duration::from_secs(10);

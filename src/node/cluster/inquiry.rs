@@ -4,6 +4,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Topic;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::replica::status::ReplicaSyncStatus;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
@@ -15,7 +16,6 @@ use super::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{RequestNumber, ShardReport};
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long to wait for a node. The partitions of a slower node are reported as unknown.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);

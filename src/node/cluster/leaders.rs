@@ -226,6 +226,7 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::effect::Effect;
     use ringmain_shard::event::Event;
     use ringmain_shard::host::Host;
@@ -238,7 +239,6 @@ mod tests {
     use crate::data::FetchPart;
     use crate::host::mail::{Mail, QUEUE_ROOM};
     use crate::host::testing;
-    use crate::peer::{Introduction, Links, PeerAddress};
 
     /// Runs one iteration of a shard that receives `mail` from the other shard, and returns the messages it sends there.
     fn turn(host: &mut ShardHost, mail: Vec<Mail>) -> Vec<Mail> {

@@ -12,6 +12,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use ringmain_access::login::Demand;
+use ringmain_peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::HEARTBEAT_EVERY;
 use ringmain_shard::time::Mono;
@@ -23,7 +24,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::messages::MetadataMessage;
-use crate::peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
 
 /// How long a lease lasts, from the moment at which it was requested.
 pub(super) const LEASE: Duration = Duration::from_secs(2);

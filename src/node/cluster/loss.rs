@@ -242,6 +242,7 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::{Introduction, Links, Peer, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_shard::replica::message::{Body, Message};
     use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
@@ -251,7 +252,6 @@ mod tests {
     use crate::cluster::Cluster;
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, config};
-    use crate::peer::{Introduction, Links, Peer, PeerAddress};
 
     fn copy(node: u32, copy: u64) -> ReplicaId {
         ReplicaId { node: NodeId(node), copy }

@@ -239,6 +239,7 @@ mod tests {
 
     use ringmain_access::internal_topics::OFFSETS_TOPIC;
     use ringmain_metadata::level::Level;
+    use ringmain_peer::{Introduction, Links};
     use ringmain_shard::reason::Reason;
     use ringmain_shard::replica::message::Entry;
     use ringmain_shard::replica::position::Position;
@@ -249,7 +250,6 @@ mod tests {
     use super::*;
     use crate::cluster::testing::{follower, hear, orders_entry};
     use crate::host::testing::TestNode;
-    use crate::peer::{Introduction, Links};
 
     #[test]
     fn no_shard_reports_a_topic_missing_before_its_node_has_caught_up() {

@@ -1,7 +1,7 @@
 //! The cluster logic of a node: its partition replicas, its requests to other nodes, and cluster formation.
 //!
 //! Logic without IO. Each shard has its own state: its replicas communicate with those of the same partitions on other nodes, over the
-//! shard's own [links](crate::peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
+//! shard's own [links](ringmain_peer). Shard 0 also has the metadata, which is a replicated partition like any other; its leader is the
 //! controller.
 //!
 //! Reading order: this file (per-iteration work), `replication` (replica messages as frames), `founding`, `metadata` (applying decisions on
@@ -50,6 +50,7 @@ mod watermarks;
 use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_metadata::placement;
+use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::replica::message::Message;
@@ -62,8 +63,7 @@ use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::hot::host::handle_peer_throttle_rate;
-use crate::peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
+use crate::hot::handle_peer_throttle_rate;
 use clients::Announcements;
 use disk_rollback::{Memory, Past};
 use echoes::Echoes;

@@ -6,6 +6,7 @@
 use core::time::Duration;
 
 use bytes::Bytes;
+use ringmain_peer::Peer;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
 use ringmain_wire::native::hot::ShardHeat;
@@ -13,7 +14,6 @@ use ringmain_wire::native::hot::ShardHeat;
 use super::remote::{RemoteRequest, requesting_shard_of};
 use crate::host::ShardHost;
 use crate::metadata::messages::MetadataMessage;
-use crate::peer::Peer;
 
 /// A relay message in an envelope between shards.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_metadata::controller::Origin;
+use ringmain_peer::Peer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
@@ -16,7 +17,6 @@ use super::remote_reads::Place;
 use crate::groups::WaitingForGroup;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
-use crate::peer::Peer;
 use crate::transactions::Origin as TransactionOrigin;
 
 /// A request to a shard of another node, identified by what waits for its response here.

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
 use ringmain_shard::reason::Reason;
@@ -24,7 +25,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{LocalFetch, RequestSender};
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// Maximum bytes per remote read, though one batch is always returned.
 const READ_BYTES_MAX: usize = 1 << 20;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::message::{Answer, Append, Body, Entry, Message, Restart};
 use ringmain_shard::replica::position::Position;
@@ -16,7 +17,6 @@ use tracing::warn;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
 
 /// Maximum bytes of batches per frame, though one message always fits.
 const FRAME_BYTES: usize = 2 << 20;
@@ -280,11 +280,11 @@ fn message_of(
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, LinkEvent, Links, PeerAddress};
     use ringmain_wire::ids::{LeaderEpoch, ShardId};
 
     use super::*;
     use crate::host::testing::{config, connect_with_other};
-    use crate::peer::{Introduction, LinkEvent, Links, PeerAddress};
 
     #[test]
     fn a_process_is_not_told_to_begin_anew_because_the_one_before_was_to() {

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::health::ROLLOUT_PREFIX;
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
@@ -14,7 +15,6 @@ use ringmain_wire::native::messages::Counter;
 use ringmain_wire::peer::SyncReport;
 
 use crate::host::ShardHost;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long a report is valid: long enough for one late report, but not two.
 const VALID_FOR: Duration = Duration::from_millis(2_500);

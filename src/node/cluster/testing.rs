@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use ringmain_metadata::catalog::Change;
+use ringmain_peer::{Introduction, Links, Peer};
 use ringmain_shard::replica::HEARTBEAT_EVERY;
 use ringmain_shard::replica::message::{Append, Body, Entry, Message};
 use ringmain_shard::replica::position::Position;
@@ -13,7 +14,6 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs, 
 use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::testing::TestNode;
-use crate::peer::{Introduction, Links, Peer};
 
 /// Returns node 1, with two shards and an empty metadata replica, and the voters of the metadata partition.
 pub(super) fn follower() -> (TestNode, Voters) {

@@ -4,6 +4,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use ringmain_peer::{Kind, encode};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::peer::ReadOn;
@@ -11,7 +12,6 @@ use ringmain_wire::peer::ReadOn;
 use super::remote::RemoteRequest;
 use crate::data::FetchedPart;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, encode};
 
 /// How long a leader waits for progress before it responds that there is none.
 const WAIT_MS: u32 = 5_000;
@@ -102,6 +102,7 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::{Introduction, Links, PeerAddress, Proof};
     use ringmain_shard::effect::{Effect, Effects};
     use ringmain_shard::event::{ConnectionId, Received};
     use ringmain_shard::replica::message::Entry;
@@ -115,7 +116,6 @@ mod tests {
     use crate::cluster::testing::{append, follower, grant_lease, orders_entry, tell};
     use crate::host::mail::Mail;
     use crate::host::testing::{TestNode, request};
-    use crate::peer::{Introduction, Links, PeerAddress, Proof};
 
     const ID: PartitionId = PartitionId::new(TopicId([2; 16]), PartitionIndex(0));
     /// The connection to the only shard of node 2.

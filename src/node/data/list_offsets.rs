@@ -403,13 +403,13 @@ fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
 #[cfg(test)]
 mod tests {
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_wal::state::ReplicaId;
     use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
 
     use super::*;
     use crate::host::testing;
-    use crate::peer::{Introduction, Links, PeerAddress};
 
     #[test]
     fn a_copy_that_leads_no_more_tells_no_end_in_the_turn_in_which_it_learns_that() {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_metadata::config::MAX_MESSAGE_BYTES_LIMIT;
+use ringmain_peer::Peer;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
@@ -28,8 +29,7 @@ use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, of_ticket, ticket};
 use crate::host::stages::ProduceTimes;
-use crate::hot::host::{note_forwarded, note_written, push_back, throttle_peer};
-use crate::peer::Peer;
+use crate::hot::{note_forwarded, note_written, push_back, throttle_peer};
 
 /// A produce request from a client of this shard.
 #[derive(Debug)]

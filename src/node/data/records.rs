@@ -1,15 +1,15 @@
 //! Validates the records of a produced batch: consumers must be able to read every one, and each must follow its topic's rules.
 
+use ringmain_hot::keys::Sample;
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_traces::Sieve;
 use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
 use ringmain_wire::ids::TimestampMs;
 
 use super::timestamps::{TimeLimits, WrongTime};
 use super::{PartError, RefusedRecord};
-use crate::hot::keys::Sample;
-use crate::traces::Sieve;
 
 /// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
 const LISTED_REJECTIONS_MAX: usize = 1_000;

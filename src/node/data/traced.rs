@@ -4,6 +4,7 @@ use bytes::Bytes;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{Appended, Ticket};
 use ringmain_shard::time::{Mono, Now};
+use ringmain_traces::{Outlet, Progress, Traces};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::messages::Counter;
@@ -11,7 +12,6 @@ use ringmain_wire::native::messages::Counter;
 use super::produce::Begun;
 use super::{Acks, FetchPart, Order, PartError, Within};
 use crate::host::ShardHost;
-use crate::traces::{self, Outlet, Progress, Traces};
 
 impl ShardHost {
     /// Sets where the shard's spans are exported, if anywhere.
@@ -60,7 +60,7 @@ impl ShardHost {
         });
         let topic = self.state.catalog.topic_of(partition).map_or("", |topic| &topic.name);
         if let Some(traces) = &mut self.traces {
-            let begun = traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
+            let begun = ringmain_traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
             traces.handle_begun(now.mono, &mut self.data.record_validator.sieve, &begun);
         }
         if let Some(result) = &begun.result {

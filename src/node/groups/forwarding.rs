@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::{Answer, GroupError, ListGroups, Request, partition_of};
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
@@ -22,7 +23,6 @@ use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::Waiting;
 use crate::native;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long another node may take to respond to a request that does not wait for members.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);

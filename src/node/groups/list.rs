@@ -9,6 +9,7 @@ use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::{Allowance, GroupError, GroupSummary, ListGroups, Name, Request};
+use ringmain_peer::Peer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Now;
@@ -22,7 +23,6 @@ use crate::host::permissions::Judge;
 use crate::host::reply::{Form, Reply};
 use crate::host::requests::Waiting;
 use crate::native;
-use crate::peer::Peer;
 
 /// The number of groups that a shard returns per page.
 const GROUPS_PER_CHUNK: usize = 500;

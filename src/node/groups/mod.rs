@@ -26,23 +26,22 @@ use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
 use self::certainty::Told;
 pub(crate) use self::forwarding::WaitingForGroup;
-use self::list::Lists;
-use self::routing::TopicCreation;
-use self::scheduling::Pieces;
-use self::slot::{GroupState, Slot};
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_peer::Peer;
 
+use self::list::Lists;
+use self::routing::TopicCreation;
+use self::scheduling::Pieces;
+use self::slot::{GroupState, Slot};
 use crate::cluster::leader_confirmation::Uncertain;
-pub(crate) use crate::coordinator_runtime::SlotId as SeatId;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::outbox::Post;
 use crate::native;
-use crate::peer::Peer;
 
 pub use self::messages::GroupPost;
 pub(crate) use self::routing::{GroupGather, Original};

@@ -8,6 +8,7 @@ use ringmain_coordinators::groups::record::{Generation, Record};
 use ringmain_coordinators::groups::{AppendNumber, Committed};
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::{Decided, Refusal};
+use ringmain_peer::Introduction;
 use ringmain_shard::event::{Event, Listener};
 use ringmain_shard::host::Host;
 use ringmain_shard::reason::Reason;
@@ -28,7 +29,6 @@ use crate::cluster::Cluster;
 use crate::cluster::testing::grant_lease;
 use crate::coordinator_runtime::SlotId;
 use crate::host::{ShardHost, testing};
-use crate::peer::Introduction;
 
 /// Returns the change that creates a topic with one partition.
 fn create(id: u8, name: &str) -> Change {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
+use ringmain_peer::Links;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::Store;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
@@ -29,7 +30,6 @@ use crate::data::records::RecordValidator;
 use crate::metadata::adjusting::PendingAdjustments;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
-use crate::peer::Links;
 
 /// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.
 #[derive(Debug)]

@@ -8,6 +8,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use ringmain_hot::{BulkWindows, Priority};
+use ringmain_peer::Peer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::{MemoryOwner, Store};
@@ -18,8 +20,6 @@ use super::ShardHost;
 use super::mail::{Mail, RequestNumber};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, ForwardedBatch};
-use crate::hot::{BulkWindows, Priority};
-use crate::peer::Peer;
 
 /// How long a request waits before it is rejected: much longer than a flush takes, much shorter than client timeouts.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! Configures a shard for cluster operation and routes the events of connections with other nodes to [`Links`].
 
+use ringmain_peer::{Links, Proof};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{Event, Listener};
 use ringmain_shard::time::{Mono, Now};
@@ -8,7 +9,6 @@ use super::ShardHost;
 use super::mail::Mail;
 use crate::cluster::{Acceptance, Cluster};
 use crate::host::StartHistory;
-use crate::peer::{Links, Proof};
 
 impl ShardHost {
     /// Turns this shard into a shard of a node that has peers.
@@ -149,11 +149,11 @@ impl ShardHost {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, PeerAddress};
     use ringmain_wire::ids::{NodeId, ShardId};
 
     use super::*;
     use crate::host::testing::{config, connect_with_other};
-    use crate::peer::{Introduction, PeerAddress};
 
     #[test]
     fn copies_hear_of_a_new_connection_before_anything_is_sent_on_it() {

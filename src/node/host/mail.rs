@@ -1,6 +1,7 @@
 //! The messages that the shards of a node exchange.
 
 use ringmain_access::quotas::meters::Used;
+use ringmain_hot::ThrottleRate;
 use ringmain_metadata::controller::Command;
 pub use ringmain_metadata::controller::RequestNumber;
 use ringmain_shard::reason::Reason;
@@ -16,7 +17,6 @@ use crate::data::fetch_messages::FetchMail;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
 use crate::groups::GroupPost;
-use crate::hot::ThrottleRate;
 use crate::metadata::messages::MetadataMessage;
 use crate::transactions::TransactionPost;
 

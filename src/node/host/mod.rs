@@ -72,20 +72,20 @@ pub use crate::cluster::disk_rollback::StartHistory;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 pub use crate::cluster::growth::{DISK_LOST, claim_parts};
+use ringmain_peer::Links;
+
 use crate::data::PartError;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
 use crate::groups::Groups;
-use crate::hot::Hot;
-use crate::hot::host::poll_heat;
+use crate::hot::{Hot, poll_heat};
 use crate::kafka::KafkaWork;
 use crate::kafka::chunked_produce::resume_chunked_produces;
 use crate::kafka::elect_leaders::poll_pending_elections;
 use crate::metadata::adjusting::PendingAdjustments;
 use crate::metadata::leaving::Leaving;
 use crate::metadata::producer_ids::ProducerIds;
-use crate::peer::Links;
 use crate::transactions::Transactions;
 use audit::Audit;
 use components::{AccessControl, Clients, DataPath, MetadataWork, ShardState};
@@ -168,7 +168,7 @@ pub struct ShardHost {
     pub(crate) life: Life,
     pub(crate) kafka: KafkaSettings,
     pub(crate) transactions: Transactions,
-    pub(crate) traces: Option<Box<crate::traces::Traces>>,
+    pub(crate) traces: Option<Box<ringmain_traces::Traces>>,
     /// Set on shard 0 only.
     pub(crate) former_logs: Option<OldLogRemoval>,
     /// Whether shard 0 has been notified that this shard no longer depends on the WAL files of previous runs.

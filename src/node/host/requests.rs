@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ringmain_coordinators::groups::AppendNumber;
+use ringmain_peer::Peer;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
@@ -15,14 +16,14 @@ use super::mail::RequestNumber;
 use super::reply::Reply;
 use super::stats::StatsGather;
 use crate::cluster::growth::Admitting;
+use crate::coordinator_runtime::SlotId;
 use crate::data::gathering::{Tally, Telling};
 use crate::data::list_offsets::{ListingOffsets, LocalListOffsets, TimeSearch};
 use crate::data::partition_tasks::{LocalTasks, TaskGather};
 use crate::data::produce::{Producing, RemoteProduce};
 use crate::data::{FetchPart, FetchedPart};
-use crate::groups::{GroupGather, SeatId};
+use crate::groups::GroupGather;
 use crate::metadata::topics::PendingCommands;
-use crate::peer::Peer;
 use crate::transactions::{InStore, RequestKind};
 
 /// Maximum number of parts per request. Enough for any Kafka request, in which each part is an element.
@@ -90,9 +91,9 @@ pub(crate) enum Waiting {
     /// Responses from group coordinators, for a client of this shard.
     Groups(GroupGather),
     /// An append by a coordinator to its partition.
-    GroupsAppend(SeatId, AppendNumber),
+    GroupsAppend(SlotId, AppendNumber),
     /// A segment read for loading a coordinator's partition.
-    GroupsRead(SeatId),
+    GroupsRead(SlotId),
     /// The creation of the topic that stores groups.
     OffsetsTopic,
     /// Transaction responses, for a client of this shard.

@@ -19,7 +19,7 @@ use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::rollout;
 use crate::host::components::{Clients, ShardState};
-use crate::hot::host::{heat_counters, local_heat};
+use crate::hot::{heat_counters, local_heat};
 
 /// A query to several shards that is waiting for their reports.
 #[derive(Debug)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_peer::{Introduction, Kind, encode};
 use ringmain_shard::effect::{Effect, FileId, FileOperation};
 use ringmain_shard::event::{ConnectionId, Encryption, Ends, Event, FileOutcome, Listener, Received};
 use ringmain_shard::host::Host;
@@ -21,7 +22,6 @@ use ringmain_wire::peer::{VERSION, Welcome};
 
 use super::mail::Mail;
 use super::{FormerLogs, HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
-use crate::peer::{Introduction, Kind, encode};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
 const MEMORY_BYTES: usize = 64 << 20;

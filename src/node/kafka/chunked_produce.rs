@@ -24,7 +24,7 @@ use crate::host::connection::{AnswerKey, Phase};
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::stages::ProduceTimes;
-use crate::hot::host::push_back;
+use crate::hot::push_back;
 
 /// Maximum bytes of batches in a chunk, unless a single batch is larger. Equals the most that a native client may send at once.
 const PRODUCE_CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;

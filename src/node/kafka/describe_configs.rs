@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::vec;
 
-use crate::host::protocol::REQUEST_BYTES_MAX;
 use ringmain_access::permissions;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::replicas_by_default;
@@ -29,6 +28,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::shows_setting;
+use crate::host::protocol::REQUEST_BYTES_MAX;
 use crate::host::requester::Requester;
 
 /// Kafka's codes for the resource types that have settings.

@@ -152,6 +152,7 @@ mod tests {
 
     use ringmain_coordinators::groups::Allowance;
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_wal::state::ReplicaId;
@@ -183,7 +184,6 @@ mod tests {
     use crate::kafka::long_lists::LongList;
     use crate::kafka::metadata_listing::Told;
     use crate::kafka::testing::Client;
-    use crate::peer::{Introduction, Links, PeerAddress};
 
     /// Returns the error, name and partition count of each topic.
     fn topics(

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use ringmain_metadata::catalog::Change;
+use ringmain_peer::{Introduction, LinkEvent, Links, Loss, Peer};
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_wal::state::ReplicaId;
@@ -25,7 +26,6 @@ use super::testing::Client;
 use super::topics::NO_TOPIC;
 use crate::cluster::Cluster;
 use crate::host::testing::TestNode;
-use crate::peer::{Introduction, LinkEvent, Links, Loss, Peer};
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const VERSION: i16 = 12;

@@ -273,6 +273,7 @@ mod tests {
     use core::time::Duration;
 
     use ringmain_metadata::catalog::Change;
+    use ringmain_peer::Introduction;
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_wal::state::ReplicaId;
@@ -285,7 +286,6 @@ mod tests {
     use crate::cluster::Cluster;
     use crate::cluster::testing::grant_lease;
     use crate::host::testing::TestNode;
-    use crate::peer::Introduction;
 
     /// Connects a client that has completed the hello.
     fn greet(node: &mut TestNode) -> ConnectionId {

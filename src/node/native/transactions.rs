@@ -27,7 +27,7 @@ use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
-use crate::hot::host::push_back;
+use crate::hot::push_back;
 use crate::transactions::{Errand, OffsetsToCommit, Reach};
 
 pub(super) fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {

@@ -3,8 +3,6 @@
 use core::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use crate::host::logins::login_stamp;
-use crate::host::views::{Authorizer, RequestContext};
 use bytes::Bytes;
 use ringmain_access::login::{Demand, Way};
 use ringmain_access::scram::Refusal;
@@ -24,8 +22,10 @@ use super::refuse;
 use super::reply;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
+use crate::host::logins::login_stamp;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
+use crate::host::views::{Authorizer, RequestContext};
 
 /// The error message for any other client.
 const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node may act for others";

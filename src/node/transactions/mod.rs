@@ -34,6 +34,7 @@ use self::refusals::Refusal;
 pub use self::routing::TransactionPost;
 use ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT;
 use ringmain_coordinators::transactions::coordinator::{Coordinator, Delivery};
+use ringmain_peer::Peer;
 
 use self::slot::Slot;
 use self::topic::TopicCreation;
@@ -42,7 +43,6 @@ use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::outbox::Post;
-use crate::peer::Peer;
 
 /// The requester that waits for a response.
 #[derive(Debug)]

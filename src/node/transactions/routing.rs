@@ -3,6 +3,7 @@
 
 use core::time::Duration;
 
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::ShardId;
@@ -18,7 +19,6 @@ use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::outbox::MailEnvelope;
-use crate::peer::{Kind, Peer, PeerFrame, encode};
 
 /// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(10);

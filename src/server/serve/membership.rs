@@ -1,7 +1,7 @@
 //! Determines a starting node's role: single node, founder of a cluster, member, or about to join.
 
 use ringmain_node::host::{ShardHost, StartHistory};
-use ringmain_node::peer::{Links, PeerAddress, copy_of};
+use ringmain_peer::{Links, PeerAddress, copy_of};
 use ringmain_tls::Tls;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};

@@ -52,7 +52,6 @@ use tracing::{info, warn};
 
 use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
-
 use descriptors::FileBudget;
 pub use descriptors::raise_limit;
 use driver::Choice;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_gateway::Port;
-use ringmain_node::peer::RPC_PORT_DEFAULT;
+use ringmain_peer::RPC_PORT_DEFAULT;
 use ringmain_shard::ring::{BoundSocket, Sockets};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::messages::ShardEndpoint;

@@ -10,7 +10,7 @@ use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::kafka::KafkaSettings;
-use ringmain_node::peer::{PeerAddress, host_of};
+use ringmain_peer::{PeerAddress, host_of};
 use ringmain_shard::replica::CATCH_UP_RATE_DEFAULT;
 use ringmain_tls::TlsSettings;
 

@@ -14,14 +14,14 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::node_info::EncryptionStats;
 use ringmain_node::host::{HostConfig, ShardHost, StartHistory};
 use ringmain_node::kafka::KafkaSettings;
-use ringmain_node::peer::Links;
-use ringmain_node::traces::Outlet;
+use ringmain_peer::Links;
 use ringmain_shard::background::{Background, BackgroundConfig};
 use ringmain_shard::effect::StopReason;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
 use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
 use ringmain_tls::Standing;
+use ringmain_traces::Outlet;
 use ringmain_wire::ids::TimestampMs;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 

@@ -1,3 +1,4 @@
+use ringmain_peer::Introduction;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::errors::ErrorCode;
@@ -8,7 +9,6 @@ use super::*;
 use crate::cluster::Cluster;
 use crate::cluster::testing::grant_lease;
 use crate::host::testing::TestNode;
-use crate::peer::Introduction;
 
 /// Creates an isolated node, and sends it `request` once it has been isolated for `after`.
 fn ask<T: Body>(after: Duration, api: Api, request: &T) -> (TestNode, ConnectionId) {

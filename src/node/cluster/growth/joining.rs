@@ -6,6 +6,7 @@ use core::time::Duration;
 use ringmain_metadata::controller::{Command, Controller, Decision};
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_metadata::layout::deciding::check_site;
+use ringmain_peer::{Applicant, Links, copy_of, ip_of};
 use ringmain_shard::effect::{Effect, Effects, StopReason};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
@@ -18,7 +19,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
-use crate::peer::{Applicant, Links, copy_of, ip_of};
 
 /// The message for operators.
 const DISMISSED: &str =
@@ -233,6 +233,7 @@ pub fn claim_parts(claim: &str) -> (&str, &str) {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_peer::{Introduction, Kind, Proof, encode};
     use ringmain_shard::event::Received;
     use ringmain_wire::ids::ShardId;
     use ringmain_wire::peer::{Hello, VERSION};
@@ -240,7 +241,6 @@ mod tests {
     use super::*;
     use crate::cluster::testing::orders;
     use crate::host::testing::config;
-    use crate::peer::{Introduction, Kind, Proof, encode};
 
     /// Returns whether a node that started standalone on a new directory stops when a cluster claims it `after` its start.
     fn stops(has_topic: bool, after: Duration) -> bool {

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::layout::LayoutChange;
+use ringmain_peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
@@ -32,7 +33,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::messages::MetadataMessage;
-use crate::peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 
 pub(crate) use joining::Admitting;
 pub use joining::{DISK_LOST, claim_parts};

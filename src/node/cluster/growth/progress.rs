@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_metadata::catalog::Catalog;
+use ringmain_peer::{Kind, PeerFrame, encode};
 use ringmain_shard::replica::moves::{MoveStatus, Stage};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
@@ -14,7 +15,6 @@ use ringmain_wire::peer::{MoveReport, Moves};
 use super::GrowthMail;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, PeerFrame, encode};
 
 /// Maximum number of reports per frame.
 const REPORTS_MAX: usize = 4_096;

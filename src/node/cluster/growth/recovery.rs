@@ -2,6 +2,7 @@
 //! once.
 
 use ringmain_metadata::layout::deciding;
+use ringmain_peer::{Kind, encode};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
@@ -14,7 +15,6 @@ use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::peer::{Kind, encode};
 
 impl ShardHost {
     /// Accepts the loss on behalf of an operator, for the cluster with this ID.

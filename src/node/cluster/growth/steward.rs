@@ -7,6 +7,7 @@ use ringmain_metadata::controller::{Command, Controller, Decision, REPLICATION_F
 use ringmain_metadata::layout::deciding::check_site;
 use ringmain_metadata::layout::{LayoutChange, Step, planning};
 use ringmain_metadata::level::Level;
+use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::status::WhyBehind;
 use ringmain_shard::time::Now;
@@ -19,7 +20,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
-use crate::peer::{Kind, Links, Peer, PeerFrame, encode};
 
 /// Maximum number of partitions that the cluster moves automatically at a time, and whose leaders are permitted elections at once.
 const CONCURRENT_MOVES_MAX: usize = 256;

@@ -1,3 +1,4 @@
+use ringmain_peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
 use ringmain_shard::effect::Effect;
 use ringmain_shard::event::{Event, Listener, Received};
 use ringmain_shard::host::Host;
@@ -11,7 +12,6 @@ use crate::data::Order;
 use crate::host::mail::{PRODUCES_MAX, Question, ShardReport};
 use crate::host::peers::RequestKind;
 use crate::host::testing::{TestNode, config, request};
-use crate::peer::{Introduction, Kind, LinkEvent, Links, Loss, PeerAddress, encode};
 
 const NOW: Mono = Mono(0);
 

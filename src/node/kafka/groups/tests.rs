@@ -2,6 +2,7 @@ use core::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_metadata::catalog::Change;
+use ringmain_peer::Introduction;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -25,7 +26,6 @@ use crate::cluster::Cluster;
 use crate::cluster::testing::grant_lease;
 use crate::host::testing::TestNode;
 use crate::kafka::testing::Client;
-use crate::peer::Introduction;
 
 /// Commits an offset without being a member, as tools do.
 fn commit(client: &mut Client, group: &str, topic: &str, partition_index: i32, offset: i64) -> KafkaError {

@@ -18,8 +18,8 @@ use tracing::{info, warn};
 
 use self::collector::{Collector, Failure};
 pub use self::settings::TraceSettings;
-use ringmain_node::traces::otlp::Encoder;
-use ringmain_node::traces::{ExportCounts, Outlet, Span};
+use ringmain_traces::otlp::Encoder;
+use ringmain_traces::{ExportCounts, Outlet, Span};
 
 /// How often the queue is drained.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,7 +1,7 @@
 //! Creates spans for records that carry a sampled trace, showing where their time went in the broker. Logic without IO.
 //!
 //! [`Sieve`] finds such records while a batch is validated. [`Traces`] follows them until they are acknowledged and fetched, and puts their
-//! spans into a bounded queue. A separate thread (`src/serve/traces/`) drains the queue and sends the spans as encoded by [`otlp`].
+//! spans into a bounded queue. A separate thread (`src/server/serve/traces/`) drains the queue and sends the spans as encoded by [`otlp`].
 
 mod allowance;
 mod following;
@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 
-pub(crate) use following::{Begun, Progress, Traces};
-pub(crate) use sieve::Sieve;
+pub use following::{Begun, Progress, Traces};
+pub use sieve::Sieve;
 pub use span::Span;
 
 /// The destination for the spans of a node's shards.

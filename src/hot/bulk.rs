@@ -34,7 +34,7 @@ const NEIGHBOUR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a produce request is admitted to the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Priority {
+pub enum Priority {
     /// The shard has no bulk partition: first come, first served.
     Normal,
     /// The request writes to no bulk partition, and overtakes the waiting requests.
@@ -45,7 +45,7 @@ pub(crate) enum Priority {
 
 /// The windows of the bulk partitions that one shard leads.
 #[derive(Debug, Default)]
-pub(crate) struct BulkWindows {
+pub struct BulkWindows {
     windows: Vec<Window>,
     /// The store's count of appended batches at the last update.
     batches_before: u64,
@@ -85,13 +85,7 @@ struct MinLatency {
 impl BulkWindows {
     /// Decides which partitions are bulk and sizes their windows. `loads` still include the interval of `seconds` that ends now, in which
     /// the shard appended `led_work` as a leader. `batches` is the store's counter, which includes batches appended as a follower.
-    pub(super) fn update(
-        &mut self,
-        now: Mono,
-        loads: &[Load],
-        (led_work, seconds): (f64, f64),
-        batches: u64,
-    ) {
+    pub fn update(&mut self, now: Mono, loads: &[Load], (led_work, seconds): (f64, f64), batches: u64) {
         let rate = |load: &Load| (load.past.work() + load.fresh.work()) / (load.seconds + seconds);
         let led = || loads.iter().filter(|load| !load.is_sent_on);
         let total: f64 = led().map(rate).sum();
@@ -118,7 +112,7 @@ impl BulkWindows {
     }
 
     /// Records the append of a batch that ends at `end`.
-    pub(super) fn handle_append(&mut self, now: Mono, partition: PartitionId, end: Offset, bytes: usize) {
+    pub fn handle_append(&mut self, now: Mono, partition: PartitionId, end: Offset, bytes: usize) {
         if let Some(window) = self.windows.iter_mut().find(|window| window.partition == partition) {
             let (work, is_probe) = (work_of(bytes), window.is_draining && window.batches.is_empty());
             window.queued += work;
@@ -127,11 +121,7 @@ impl BulkWindows {
     }
 
     /// Takes the batches below each partition's high watermark out of its window.
-    pub(crate) fn handle_progress(
-        &mut self,
-        now: Mono,
-        high_watermark: impl Fn(PartitionId) -> Option<Offset>,
-    ) {
+    pub fn handle_progress(&mut self, now: Mono, high_watermark: impl Fn(PartitionId) -> Option<Offset>) {
         for window in &mut self.windows {
             let committed = high_watermark(window.partition).unwrap_or(Offset(i64::MAX));
             let is_over =
@@ -147,12 +137,12 @@ impl BulkWindows {
     }
 
     /// Whether any partition has a window.
-    pub(super) fn is_active(&self) -> bool {
+    pub fn is_active(&self) -> bool {
         !self.windows.is_empty()
     }
 
     /// Returns the priority of a request that writes to `partitions`.
-    pub(crate) fn priority(&self, partitions: impl Iterator<Item = PartitionId>) -> Priority {
+    pub fn priority(&self, partitions: impl Iterator<Item = PartitionId>) -> Priority {
         if !self.is_active() {
             return Priority::Normal;
         }
@@ -162,7 +152,7 @@ impl BulkWindows {
     }
 
     /// Whether the next batch of `partition` has to wait. A batch of any size fits a window that is not full.
-    pub(crate) fn is_full(&self, partition: PartitionId) -> bool {
+    pub fn is_full(&self, partition: PartitionId) -> bool {
         self.window(partition)
             .is_some_and(|window| window.queued >= if window.is_draining { 1 } else { window.limit })
     }
@@ -205,9 +195,9 @@ mod tests {
     use ringmain_wire::ids::{PartitionIndex, TopicId};
 
     use super::*;
-    use crate::hot::keys::Sample;
-    use crate::hot::loads::{Batch, Loads};
-    use crate::hot::watch::HOT_SAMPLE_INTERVAL;
+    use crate::keys::Sample;
+    use crate::loads::{Batch, Loads};
+    use crate::watch::HOT_SAMPLE_INTERVAL;
 
     const BATCH_BYTES: usize = 60 << 10;
     const STEP: Duration = Duration::from_micros(100);

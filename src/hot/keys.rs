@@ -38,7 +38,7 @@ impl Key {
 
 /// The keys sampled from the most recently read batch.
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub struct Sample {
     /// Each key with the size of its record's key and value.
     keys: [(Key, usize); SAMPLES_MAX as usize],
     taken: usize,
@@ -56,7 +56,7 @@ impl Default for Sample {
 
 impl Sample {
     /// Starts sampling a batch of `records` records. The first sample's index is random, because keys often repeat in cycles.
-    pub(crate) fn begin(&mut self, records: u32) {
+    pub fn begin(&mut self, records: u32) {
         self.random = self.random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
         self.stride = records.div_ceil(SAMPLES_MAX).max(1);
         (self.taken, self.next) = (0, (self.random >> 8) % self.stride);
@@ -64,7 +64,7 @@ impl Sample {
 
     /// Offers the key and value of the record at index `place` for sampling.
     #[inline]
-    pub(crate) fn offer(&mut self, place: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
+    pub fn offer(&mut self, place: u32, key: Option<&[u8]>, value: Option<&[u8]>) {
         if place == self.next
             && let Some(sample) = self.keys.get_mut(self.taken)
         {
@@ -86,7 +86,7 @@ struct Counted {
 
 /// Counts keys in constant space: a new key evicts the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
 #[derive(Clone, Debug)]
-pub(super) struct FrequentKeys {
+pub struct FrequentKeys {
     counted: [Counted; COUNTED_MAX],
     used: usize,
     work: f64,
@@ -143,7 +143,7 @@ impl FrequentKeys {
     }
 
     /// Returns the frequent keys, most frequent first.
-    pub(super) fn tell(&self) -> Vec<FrequentKey> {
+    pub fn tell(&self) -> Vec<FrequentKey> {
         if self.samples < SAMPLES_MIN {
             return Vec::new();
         }

@@ -22,31 +22,38 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// The properties of a batch that are counted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Batch {
-    pub(super) records: u32,
-    pub(super) bytes: usize,
+pub struct Batch {
+    /// The number of records.
+    pub records: u32,
+    /// The size of the batch.
+    pub bytes: usize,
     /// The batch was forwarded to another node, which leads its partition.
-    pub(super) is_sent_on: bool,
+    pub is_sent_on: bool,
 }
 
 /// Counts of written data.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
-    pub(super) records: f64,
-    pub(super) batches: f64,
-    pub(super) bytes: f64,
+pub struct Counts {
+    /// The number of records.
+    pub records: f64,
+    /// The number of batches.
+    pub batches: f64,
+    /// Their total size.
+    pub bytes: f64,
 }
 
 impl Counts {
-    pub(super) fn work(&self) -> f64 {
+    /// Returns the cost of these batches to a shard, in bytes.
+    pub fn work(&self) -> f64 {
         self.bytes + self.batches * BATCH_WORK as f64
     }
 }
 
 /// The write load of one partition.
 #[derive(Clone, Debug)]
-pub(super) struct Load {
-    pub(super) partition: PartitionId,
+pub struct Load {
+    /// The partition.
+    pub partition: PartitionId,
     /// The partition's work plus that of the partitions it has evicted.
     rank: f64,
     /// The counts since the last sample.
@@ -54,22 +61,24 @@ pub(super) struct Load {
     /// How many of those batches found a queue ahead of them.
     pub(super) behind: u64,
     /// The decayed counts of earlier samples; `seconds` is the equally decayed time that they cover.
-    pub(super) past: Counts,
-    pub(super) seconds: f64,
+    pub past: Counts,
+    /// The time that the counts cover.
+    pub seconds: f64,
     /// The work of the whole shard in those seconds.
-    pub(super) all_work: f64,
+    pub all_work: f64,
     /// The partition's work while it was not suspected, and the seconds covered. Both decay slowly.
     calm: (f64, f64),
-    pub(super) keys: FrequentKeys,
+    /// Its most frequent keys.
+    pub keys: FrequentKeys,
     pub(super) written: Mono,
     /// Rises with each sample in which this partition is why its shard falls behind, and falls with every other sample.
     pub(super) suspicion: u8,
     /// The partition was not suspected when it was last written.
     pub(super) is_bystander: bool,
     /// Its last batch was forwarded to another node, which leads it.
-    pub(super) is_sent_on: bool,
+    pub is_sent_on: bool,
     /// If the partition is hot: since when, and which resource is saturated.
-    pub(super) heat: Option<(Mono, Limit)>,
+    pub heat: Option<(Mono, Limit)>,
 }
 
 impl Load {
@@ -81,7 +90,7 @@ impl Load {
 
 /// The tracked partitions. As with keys, a new partition evicts the one with the least work.
 #[derive(Clone, Debug)]
-pub(super) struct Loads(pub(super) Vec<Load>);
+pub struct Loads(pub Vec<Load>);
 
 impl Default for Loads {
     fn default() -> Self {

@@ -7,9 +7,9 @@ use core::time::Duration;
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::peer::Peer;
 
 use super::work_of;
-use crate::peer::Peer;
 
 /// Maximum number of hot partitions per shard.
 pub(super) const HOT_MAX: usize = 2;
@@ -32,7 +32,8 @@ pub struct ThrottleRate {
 }
 
 impl ThrottleRate {
-    pub(super) fn holds(&self, partition: PartitionId) -> bool {
+    /// Whether this rate applies to `partition`.
+    pub fn holds(&self, partition: PartitionId) -> bool {
         self.partitions.contains(&Some(partition))
     }
 }
@@ -58,19 +59,19 @@ impl Lane {
 
 /// The throttle rates that one shard enforces.
 #[derive(Debug, Default)]
-pub(super) struct Pacing {
+pub struct Pacing {
     /// One for each throttle rate.
     lanes: Vec<Lane>,
 }
 
 impl Pacing {
     /// Whether no partition is throttled.
-    pub(super) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.lanes.is_empty()
     }
 
     /// Replaces the throttle rates for the partitions of `owner`.
-    pub(super) fn set(&mut self, now: Mono, owner: ShardId, paces: &[ThrottleRate]) {
+    pub fn set(&mut self, now: Mono, owner: ShardId, paces: &[ThrottleRate]) {
         let goes_on = |lane: &Lane| paces.iter().any(|pace| pace.set_by == lane.pace.set_by);
         self.lanes.retain(|lane| lane.owner != owner || goes_on(lane));
         for &pace in paces {
@@ -82,13 +83,7 @@ impl Pacing {
     }
 
     /// Charges an admitted batch to a connection that has sent `sent` work since its last wait. Returns how long it must wait now.
-    pub(super) fn charge(
-        &mut self,
-        now: Mono,
-        partition: PartitionId,
-        bytes: usize,
-        sent: &mut u64,
-    ) -> Duration {
+    pub fn charge(&mut self, now: Mono, partition: PartitionId, bytes: usize, sent: &mut u64) -> Duration {
         self.lanes.retain(|lane| now.since(lane.told) < THROTTLE_RATE_TTL);
         let work = work_of(bytes);
         // Both the leader and the forwarding shard may have set a rate.

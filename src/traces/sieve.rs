@@ -13,7 +13,7 @@ pub(super) struct Sampled {
 
 /// Collects sampled records. Inactive unless [`Traces`](super::Traces) has opened it for a batch.
 #[derive(Debug, Default)]
-pub(crate) struct Sieve {
+pub struct Sieve {
     /// Maximum number of records to keep.
     pub(super) room: usize,
     pub(super) kept: Vec<Sampled>,
@@ -24,7 +24,7 @@ pub(crate) struct Sieve {
 impl Sieve {
     /// Inspects a record's headers for a trace context. If there are several, the last one counts, as in Kafka's clients.
     #[inline]
-    pub(crate) fn look(&mut self, place: u32, headers: &Headers<'_>) {
+    pub fn look(&mut self, place: u32, headers: &Headers<'_>) {
         if self.room == 0 {
             return;
         }

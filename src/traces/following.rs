@@ -34,9 +34,9 @@ const SPANS_PER_RECORD: usize = 2;
 
 /// The sampled records of one shard. Owned by the shard and local to its core.
 #[derive(Debug)]
-pub(crate) struct Traces {
+pub struct Traces {
     /// When the batches being processed arrived on this node.
-    pub(crate) received: Mono,
+    pub received: Mono,
     allowance: Allowance,
     waiting: BTreeMap<Ticket, Followed>,
     remembered: Recent<Remembered>,
@@ -47,23 +47,28 @@ pub(crate) struct Traces {
 
 /// The state of a batch just after it was offered to the store.
 #[derive(Debug)]
-pub(crate) struct Begun<'a> {
-    pub(crate) ticket: Ticket,
-    pub(crate) topic: &'a str,
-    pub(crate) partition: PartitionId,
-    pub(crate) header: BatchHeader,
+pub struct Begun<'a> {
+    /// Identifies the append in the store.
+    pub ticket: Ticket,
+    /// The name of the topic.
+    pub topic: &'a str,
+    /// The partition.
+    pub partition: PartitionId,
+    /// The header of the batch.
+    pub header: BatchHeader,
     /// The batch's base offset and leader epoch, if it was appended.
-    pub(crate) appended: Option<(Offset, LeaderEpoch)>,
-    pub(crate) is_forwarded: bool,
+    pub appended: Option<(Offset, LeaderEpoch)>,
+    /// Whether the batch came through another node.
+    pub is_forwarded: bool,
 }
 
 /// The write progress of a partition.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// Records below this offset are on this node's disk.
-    pub(crate) written: Offset,
+    pub written: Offset,
     /// Records below this offset are on a majority of the replicas; `None` if there is only one replica.
-    pub(crate) replicated: Option<Offset>,
+    pub replicated: Option<Offset>,
 }
 
 /// A traced batch that has not completed.
@@ -105,7 +110,8 @@ impl Out {
 }
 
 impl Traces {
-    pub(crate) fn new(shard: ShardId, outlet: Outlet) -> Self {
+    /// Creates the tracker of a shard, which sends its spans to `outlet`.
+    pub fn new(shard: ShardId, outlet: Outlet) -> Self {
         Self {
             received: Mono::default(),
             allowance: Allowance::per_second(outlet.spans_per_second),
@@ -117,7 +123,7 @@ impl Traces {
     }
 
     /// Lets `sieve` keep as many records of the next batch as the span limit allows. At the limit, no header is inspected.
-    pub(crate) fn open(&mut self, now: Mono, sieve: &mut Sieve) {
+    pub fn open(&mut self, now: Mono, sieve: &mut Sieve) {
         let has_room = self.waiting.len() < BATCHES_MAX;
         sieve.room =
             if has_room { (self.allowance.left(now) / SPANS_PER_RECORD).min(SAMPLED_MAX) } else { 0 };
@@ -125,14 +131,14 @@ impl Traces {
     }
 
     /// Closes `sieve`. Returns whether it kept a record, in which case [`handle_begun`](Self::handle_begun) must be called next.
-    pub(crate) fn close(&mut self, sieve: &mut Sieve) -> bool {
+    pub fn close(&mut self, sieve: &mut Sieve) -> bool {
         sieve.room = 0;
         self.out.dropped += core::mem::take(&mut sieve.missed);
         !sieve.kept.is_empty()
     }
 
     /// Follows the records that `sieve` has kept, until their batch [completes](Self::handle_settled).
-    pub(crate) fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
+    pub fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
         let &Begun { ticket, partition, header, appended, is_forwarded, .. } = begun;
         let (topic, records) = (Arc::<str>::from(begun.topic), core::mem::take(&mut sieve.kept));
         self.allowance.spend(records.len() * SPANS_PER_RECORD);
@@ -160,7 +166,7 @@ impl Traces {
     }
 
     /// Notes which batches have been written or replicated by now.
-    pub(crate) fn handle_progress(&mut self, now: Mono, progress: impl Fn(PartitionId) -> Option<Progress>) {
+    pub fn handle_progress(&mut self, now: Mono, progress: impl Fn(PartitionId) -> Option<Progress>) {
         for Followed { partition, base_offset, production, .. } in self.waiting.values_mut() {
             let Some((base_offset, progress)) = base_offset.zip(progress(*partition)) else { continue };
             if progress.written > base_offset {
@@ -173,7 +179,7 @@ impl Traces {
     }
 
     /// Ends the produce spans of a batch whose result is known.
-    pub(crate) fn handle_settled(&mut self, now: Mono, ticket: Ticket, result: Result<Appended, Reason>) {
+    pub fn handle_settled(&mut self, now: Mono, ticket: Ticket, result: Result<Appended, Reason>) {
         let Some(followed) = self.waiting.remove(&ticket) else { return };
         let Followed { topic, partition, base_offset, received, production, records } = followed;
         let is_duplicate = result.is_ok_and(|appended| appended.duplicate);
@@ -201,13 +207,7 @@ impl Traces {
     }
 
     /// Emits fetch spans for the batches returned to a fetch from offset `from`.
-    pub(crate) fn handle_fetched(
-        &mut self,
-        now: Mono,
-        partition: PartitionId,
-        from: Offset,
-        given: &[Bytes],
-    ) {
+    pub fn handle_fetched(&mut self, now: Mono, partition: PartitionId, from: Offset, given: &[Bytes]) {
         let mut known = self.remembered.since(partition, from).peekable();
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
@@ -243,7 +243,7 @@ impl Traces {
     }
 
     /// Returns the counters by name. The first shard adds those of the exporter thread.
-    pub(crate) fn counters(&self) -> [(&'static str, u64); 3] {
+    pub fn counters(&self) -> [(&'static str, u64); 3] {
         let (exported, failed) =
             if self.out.shard == ShardId(0) { self.out.outlet.counts.get() } else { (0, 0) };
         [

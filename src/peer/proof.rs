@@ -63,7 +63,7 @@ impl Links {
     }
 
     /// If this node has a CA for other nodes, rejects plaintext peer connections from now on and closes the existing ones.
-    pub(crate) fn refuse_plain_peers<M>(&mut self, effects: &mut Effects<M>) {
+    pub fn refuse_plain_peers<M>(&mut self, effects: &mut Effects<M>) {
         if !self.roster.needs_certificate || core::mem::replace(&mut self.needs_tls, true) {
             return;
         }
@@ -94,7 +94,7 @@ mod tests {
     use ringmain_wire::peer::{Hello, Introduction, Kind, VERSION, encode};
 
     use super::*;
-    use crate::peer::PeerAddress;
+    use crate::PeerAddress;
 
     fn introduction(node: u32) -> Introduction {
         Introduction { node: NodeId(node), ports: vec![1], ..Introduction::default() }

@@ -3,15 +3,14 @@
 
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, PartitionId};
-use ringmain_wire::peer::PaceTold;
+use ringmain_wire::peer::{PaceTold, Peer};
 
 use super::throttle::{THROTTLE_RATE_TTL, ThrottleRate};
 use super::whole;
-use crate::peer::Peer;
 
 /// One shard's state for exchanging throttle rates with other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Peers {
+pub struct Peers {
     /// The peers that forwarded batches for a throttled partition, and when they last did. Ordered by node.
     senders: Vec<(Peer, Mono)>,
     /// The rates received from leaders, with the time of receipt.
@@ -20,7 +19,7 @@ pub(super) struct Peers {
 
 impl Peers {
     /// Records a forwarding peer. Returns whether it is new and so does not know the rate yet.
-    pub(super) fn handle_sender(&mut self, now: Mono, peer: Peer) -> bool {
+    pub fn handle_sender(&mut self, now: Mono, peer: Peer) -> bool {
         let index = self.senders.binary_search_by_key(&peer, |&(sender, _)| sender);
         match index {
             Ok(index) => self.senders[index].1 = now,
@@ -30,18 +29,19 @@ impl Peers {
     }
 
     /// Returns the peers to send the rate to. If throttling `is_over`, they are returned one last time and forgotten.
-    pub(super) fn poll_senders(&mut self, is_over: bool) -> Vec<Peer> {
+    pub fn poll_senders(&mut self, is_over: bool) -> Vec<Peer> {
         let senders = self.senders.iter().map(|&(peer, _)| peer).collect();
         self.senders.retain(|_| !is_over);
         senders
     }
 
     /// Returns the distinct nodes of the forwarding peers.
-    pub(super) fn sending_nodes(&self) -> impl Iterator<Item = NodeId> {
+    pub fn sending_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.senders.chunk_by(|one, other| one.0.node == other.0.node).map(|of_node| of_node[0].0.node)
     }
 
-    pub(super) fn handle_told(&mut self, now: Mono, from: Peer, told: &PaceTold) {
+    /// Records the throttle rate that a leader on another node has sent.
+    pub fn handle_told(&mut self, now: Mono, from: Peer, told: &PaceTold) {
         self.paces.retain(|(pace, _)| pace.set_by != Some(from));
         if !told.partitions.is_empty() {
             let partitions = core::array::from_fn(|index| told.partitions.get(index).copied());
@@ -51,19 +51,19 @@ impl Peers {
     }
 
     /// Returns the rates that other nodes have set.
-    pub(super) fn paces(&self) -> impl Iterator<Item = ThrottleRate> {
+    pub fn paces(&self) -> impl Iterator<Item = ThrottleRate> {
         self.paces.iter().map(|&(pace, _)| pace)
     }
 
     /// Removes the senders and rates that have expired.
-    pub(super) fn forget_old(&mut self, now: Mono) {
+    pub fn forget_old(&mut self, now: Mono) {
         self.senders.retain(|&(_, sent)| now.since(sent) < THROTTLE_RATE_TTL);
         self.paces.retain(|&(_, told)| now.since(told) < THROTTLE_RATE_TTL);
     }
 }
 
 /// Builds the message that reports a throttle rate, or its absence, to another node.
-pub(super) fn told(pace: Option<ThrottleRate>) -> PaceTold {
+pub fn told(pace: Option<ThrottleRate>) -> PaceTold {
     let partitions: Vec<PartitionId> = pace.iter().flat_map(|pace| pace.partitions).flatten().collect();
     PaceTold { partitions, work_per_second: pace.map_or(0, |pace| whole(pace.work_per_second)) }
 }

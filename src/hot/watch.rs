@@ -15,7 +15,7 @@ use super::throttle::{HOT_MAX, ThrottleRate};
 use super::work_of;
 
 /// The sampling interval.
-pub(super) const HOT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+pub const HOT_SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// This many suspicious samples make a partition hot, and twice as many others cool it down.
 const SUSPICION_HOT: u8 = 4;
 const SUSPICION_MAX: u8 = 2 * SUSPICION_HOT;
@@ -45,9 +45,12 @@ const THROTTLED_WORK_FRACTION: f64 = 0.125;
 
 /// The saturated resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Limit {
+pub enum Limit {
+    /// The shard's core is saturated.
     Processor,
+    /// Batches wait for the disk.
     Disk,
+    /// Batches wait for followers.
     Copies,
     /// The processor of a shard that forwards the batches to their leader.
     Forwarding,
@@ -64,7 +67,8 @@ impl Limit {
         self.is_of_all() || !load.is_sent_on
     }
 
-    pub(super) const fn name(self) -> &'static str {
+    /// Returns the name used in metrics and responses.
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Processor => "processor",
             Self::Disk => "disk",
@@ -76,12 +80,12 @@ impl Limit {
 
 /// The bytes queued ahead of a batch.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Backlog {
+pub struct Backlog {
     /// Bytes not yet written to the disk.
-    pub(super) unwritten: u64,
+    pub unwritten: u64,
     /// Bytes of the batch's own partition that wait for a majority. For a forwarded batch, all bytes that wait for a response from the same
     /// shard.
-    pub(super) uncommitted: u64,
+    pub uncommitted: u64,
 }
 
 /// The measurements since the last sample.
@@ -113,16 +117,17 @@ impl Span {
 
 /// The overload detector of one shard.
 #[derive(Clone, Debug)]
-pub(super) struct Watch {
-    pub(super) loads: Loads,
+pub struct Watch {
+    /// The load of each partition.
+    pub loads: Loads,
     /// The percentage of their unthrottled rate to which hot partitions may be throttled. With `None` or 100 they are not throttled.
-    pub(super) hot_share: Option<u8>,
+    pub hot_share: Option<u8>,
     /// The recent utilization of the event loop while no partition was suspected.
     usual_busy: f64,
     /// The recent value of [`Self::others_behind`] while no partition was suspected.
     usual_behind: f64,
     /// The number of shards that a hot partition's producers may be connected to: those of this node and of the forwarding nodes.
-    pub(super) senders_max: u32,
+    pub senders_max: u32,
     looked: Mono,
     span: Span,
     /// The highest work per second that the suspected partitions reached.
@@ -132,7 +137,7 @@ pub(super) struct Watch {
 
 impl Watch {
     /// Creates the detector for one of `shards` shards.
-    pub(super) fn new(shards: u16) -> Self {
+    pub fn new(shards: u16) -> Self {
         let (loads, span) = (Loads::default(), Span::default());
         Self {
             loads,
@@ -148,17 +153,17 @@ impl Watch {
     }
 
     /// Records time that the event loop spent working.
-    pub(super) fn handle_work(&mut self, took: Duration) {
+    pub fn handle_work(&mut self, took: Duration) {
         self.span.busy += took;
     }
 
     /// Records that a producer had to wait for capacity.
-    pub(super) fn handle_no_room(&mut self) {
+    pub fn handle_no_room(&mut self) {
         self.span.lacked_capacity = true;
     }
 
     /// Records an accepted batch.
-    pub(super) fn handle_batch(
+    pub fn handle_batch(
         &mut self,
         now: Mono,
         partition: PartitionId,
@@ -187,16 +192,17 @@ impl Watch {
     }
 
     /// Returns the work of locally led partitions since the last sample, and the seconds since then.
-    pub(super) fn led_work(&self, now: Mono) -> (f64, f64) {
+    pub fn led_work(&self, now: Mono) -> (f64, f64) {
         (self.span.led as f64, now.since(self.looked).as_secs_f64())
     }
 
-    pub(super) fn is_due(&self, now: Mono) -> bool {
+    /// Whether the next sample is due.
+    pub fn is_due(&self, now: Mono) -> bool {
         now.since(self.looked) >= HOT_SAMPLE_INTERVAL
     }
 
     /// Takes a sample: evaluates the measurements since the last one.
-    pub(super) fn look(&mut self, now: Mono) {
+    pub fn look(&mut self, now: Mono) {
         let since = now.since(core::mem::replace(&mut self.looked, now));
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
@@ -293,7 +299,8 @@ impl Watch {
         };
     }
 
-    pub(super) fn hot(&self) -> impl Iterator<Item = &Load> {
+    /// Returns the loads of the hot partitions.
+    pub fn hot(&self) -> impl Iterator<Item = &Load> {
         self.loads.0.iter().filter(|load| load.heat.is_some())
     }
 
@@ -303,7 +310,7 @@ impl Watch {
     }
 
     /// Returns the rate that each shard may admit for this shard's hot partitions, while they are throttled.
-    pub(super) fn pace(&self) -> Option<ThrottleRate> {
+    pub fn pace(&self) -> Option<ThrottleRate> {
         let work_per_second = self.control?.for_each_shard();
         let mut hot = self.hot().map(|load| load.partition);
         Some(ThrottleRate { partitions: core::array::from_fn(|_| hot.next()), work_per_second, set_by: None })
