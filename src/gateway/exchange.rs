@@ -133,7 +133,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::entrance::Entrance;
+    use crate::protocol_detection::Entrance;
     use crate::server::serve;
 
     const CONNECTIONS_MAX: usize = 4;

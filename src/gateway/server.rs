@@ -18,9 +18,9 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
 use super::connections::{Connection, Connections, SPARE};
-use super::entrance::Entrance;
 use super::exchange::answer;
 use super::link::Link;
+use super::protocol_detection::Entrance;
 use super::socket;
 use super::traffic::now;
 

@@ -2,7 +2,7 @@
 
 mod differences;
 mod known_keys;
-mod nearest;
+mod suggestions;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 pub use differences::difference;
 use known_keys::{Expected, LONG_MAX, SETTINGS, Setting, WITHOUT_EFFECT};
-use nearest::nearest;
+use suggestions::nearest;
 
 /// The default of `max.message.bytes`, as in Kafka.
 pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;

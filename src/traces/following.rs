@@ -14,7 +14,7 @@ use ringmain_wire::trace_context::TraceParent;
 
 use super::allowance::Allowance;
 use super::recent::Recent;
-use super::sieve::Sampled;
+use super::sampling::Sampled;
 use super::span::{Production, Work};
 use super::{Outlet, Sieve, Span};
 

@@ -7,7 +7,7 @@ mod allowance;
 mod following;
 pub mod otlp;
 mod recent;
-mod sieve;
+mod sampling;
 mod span;
 #[cfg(test)]
 mod tests;
@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 
 pub use following::{Begun, Progress, Traces};
-pub use sieve::Sieve;
+pub use sampling::Sieve;
 pub use span::Span;
 
 /// The destination for the spans of a node's shards.

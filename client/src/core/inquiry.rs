@@ -17,9 +17,9 @@ use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
+use super::attempts::Tries;
 use super::backoff::Jitter;
 use super::connection::Connection;
-use super::tries::Tries;
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
 

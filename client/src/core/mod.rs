@@ -10,6 +10,7 @@
 
 mod addresses;
 mod appending;
+mod attempts;
 mod backoff;
 mod breaker;
 mod cluster;
@@ -24,17 +25,16 @@ mod inquiry;
 mod latencies;
 mod links;
 mod listed_metrics;
+mod liveness;
 mod metrics;
 mod named_metrics;
 mod outages;
 mod polling;
 pub(crate) mod producer;
-mod pulse;
 mod receiving;
 mod request;
 mod routes;
 mod sending;
-mod tries;
 
 use core::time::Duration;
 use std::collections::{BTreeMap, VecDeque};
@@ -70,10 +70,10 @@ use self::group::GroupRequests;
 use self::inquiry::Inquiries;
 pub(crate) use self::inquiry::Inquiry;
 use self::links::{Lane, Links};
+use self::liveness::{Leaders, Pulse};
 pub(crate) use self::outages::Outage;
 use self::outages::Outages;
 use self::producer::{Producer, SentBatch};
-use self::pulse::{Leaders, Pulse};
 use self::request::Requests;
 use self::routes::{NodeShard, Way};
 use self::sending::MetadataRefresh;

@@ -12,8 +12,8 @@ use ringmain_wire::native::messages::{
 };
 
 use super::links::{Failure, Lane};
+use super::liveness::{Need, reports_no_leaders};
 use super::producer::Producer;
-use super::pulse::{Need, reports_no_leaders};
 use super::routes::{Way, behind_is_not_leading};
 use super::{ClientCore, Endpoint, Event, Purpose, Request, connection};
 use crate::error::{ClientError, Fault};

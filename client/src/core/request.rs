@@ -14,9 +14,9 @@ use ringmain_wire::native::messages::{
     StatsResponse, TopicDescription,
 };
 
+use super::attempts::Tries;
 use super::backoff::Jitter;
 use super::connection::Connection;
-use super::tries::Tries;
 use super::{ClientCore, Purpose, RequestId};
 use crate::error::{ClientError, Fault, words_of};
 

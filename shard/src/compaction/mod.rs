@@ -2,15 +2,15 @@
 //!
 //! A shard's store requests a compaction, which runs step by step off the event loop. This is logic without IO: [`Compaction`] returns the
 //! next file operation and receives its outcome. A pass reads the segments not yet compacted and records the last offset of every key
-//! (`keys`). It then rewrites all segments, one group of adjacent segments at a time, with the records that the [`sieve`](self) retains.
+//! (`keys`). It then rewrites all segments, one group of adjacent segments at a time, with the records that the [`batch_filter`](self) retains.
 //! The store replaces a group's sources as soon as its output is durable.
 //!
 //! Offsets do not change and have no gaps: batches with no remaining records are replaced by an empty batch that covers their offsets. The
 //! log format is otherwise unchanged for readers, checks and replicas.
 
+mod batch_filter;
 mod keys;
 mod output;
-mod sieve;
 mod steps;
 
 use ringmain_wal::group::LogSalt;
@@ -24,8 +24,8 @@ use crate::inspection::InspectionDamage;
 use crate::partition::epochs::EpochTable;
 use crate::partition::transactions::AbortedSet;
 
+pub use batch_filter::DECOMPRESSED_BYTES_MAX;
 pub use keys::KEYS_MAX;
-pub use sieve::DECOMPRESSED_BYTES_MAX;
 pub use steps::Compaction;
 
 /// A request to compact segments of a partition. A shard runs at most one at a time.

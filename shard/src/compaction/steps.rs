@@ -5,8 +5,8 @@ use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchHeader, emptied};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
+use super::batch_filter::{Left, Sieve};
 use super::output::Output;
-use super::sieve::{Left, Sieve};
 use super::{Compacted, CompactionEvent, CompactionRequest, Obstacle, Replacement};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};

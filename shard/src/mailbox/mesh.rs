@@ -7,8 +7,8 @@ use std::sync::Arc;
 use ringmain_wire::ids::ShardId;
 
 use super::pending_senders::PendingSenders;
+use super::queue::{Entrance, Exit, way};
 use super::sleep::SleepFlag;
-use super::way::{Entrance, Exit, way};
 
 /// Creates the mailboxes of `shards` shards, ordered by id. Each queue holds at least `capacity` messages.
 ///

@@ -5,8 +5,8 @@
 
 mod mesh;
 mod pending_senders;
+mod queue;
 mod sleep;
-mod way;
 
 /// The atomics that [`SleepFlag`] uses. `tests/mailbox_loom.rs` compiles its file again with loom's atomics instead.
 mod atomics {

@@ -14,7 +14,7 @@ mod isolation;
 mod needed;
 mod replayed;
 mod replicated;
-mod shown;
+mod visible;
 
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ use self::transactions::Transactions;
 use crate::replica::position::Position;
 
 pub use self::isolation::Isolation;
-pub use self::shown::with_records;
+pub use self::visible::with_records;
 
 /// Sizes in bytes of the parts of a logged state: the fixed part including the entry header, one segment, and one leader epoch.
 const STATE_HEAD_BYTES: usize = 144;

@@ -5,7 +5,7 @@ use ringmain_wire::ids::Offset;
 
 use crate::partition::Partition;
 
-use super::emptied::clipped;
+use super::empty_batches::clipped;
 use super::message::Entry;
 use super::position::Position;
 

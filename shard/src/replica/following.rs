@@ -13,7 +13,7 @@ use crate::time::Mono;
 use super::Replicas;
 use super::catching_up::appended_to;
 use super::election::Head;
-use super::emptied::rest_of;
+use super::empty_batches::rest_of;
 use super::message::{Answer, Append, Body, Entry, Message, Restart};
 use super::position::{LogShape, Position};
 use super::refill::{is_refill_vote, no_vote};

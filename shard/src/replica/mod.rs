@@ -26,7 +26,7 @@
 //! | It does so in a new range of a million epochs, in which no replica stands that has only heard of it. | `epoch_before`, `may_stand_after` |
 //!
 //! Reading order: `position` (log comparison), `message`, this file (the replicas of a shard), `election`, `leading`, `follower`,
-//! `entries`, `following`, `backpressure`, `emptied`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
+//! `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
 //! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`, `leadership_check`.
 
 pub mod leadership_check;
@@ -41,7 +41,7 @@ mod catching_up;
 mod deletions;
 mod election;
 mod election_limit;
-mod emptied;
+mod empty_batches;
 mod entries;
 mod follower;
 mod following;

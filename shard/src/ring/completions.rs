@@ -7,10 +7,10 @@ use bytes::BytesMut;
 use ringmain_wire::ids::ShardId;
 use socket2::SockRef;
 
-use super::carrier::Carrier;
 use super::clock;
 use super::connections::{Party, Phase, Receive};
 use super::engine::{Completion, Engine};
+use super::event_loop::Carrier;
 use super::files::{WriteProgress, file_error, opening_error, should_continue_read, write_progress};
 use super::operations::{FileCall, Operation};
 use super::outgoing::Outgoing;

@@ -7,10 +7,10 @@ use std::os::fd::OwnedFd;
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use super::carrier::Carrier;
 use super::connections::Party;
 use super::dials::{Late, Target};
 use super::engine::Engine;
+use super::event_loop::Carrier;
 use super::operations::Operation;
 use super::sockets::tune_for_low_latency;
 use crate::effect::DialToken;

@@ -1,10 +1,10 @@
 //! Drains the event loop at shutdown: in-flight operations finish, no new ones start, and the host gets no more events.
 
-use super::carrier::Carrier;
 use super::clock;
 use super::completions::adopt;
 use super::engine::Engine;
 use super::error::RingError;
+use super::event_loop::Carrier;
 use super::operations::{FileCall, Operation};
 use super::tokens::{OperationId, Token};
 use crate::host::Host;

@@ -2,14 +2,13 @@
 //! uses epoll and a few threads for file IO.
 //!
 //! Each iteration passes completions to the [`Host`] event by event, delivers the mail, submits latency-critical work, lets the host finish
-//! the iteration, starts its effects, and enters the kernel to submit them and wait. All work per iteration is bounded. See `carrier` (the
+//! the iteration, starts its effects, and enters the kernel to submit them and wait. All work per iteration is bounded. See `event_loop` (the
 //! iteration), `completions` (completion to event), `starting` (effect to operation), `engine` (the interface of both drivers), and `uring`
 //! and `epoll` (the drivers).
 //!
 //! Idle time costs nothing: a connection that waits for bytes holds no buffer, and an idle shard sleeps in the kernel until a completion,
 //! its host's deadline, or a wake-up from another shard.
 
-mod carrier;
 mod clock;
 mod completions;
 mod computations;
@@ -23,6 +22,7 @@ mod driver;
 mod engine;
 mod epoll;
 mod error;
+mod event_loop;
 mod files;
 mod operations;
 mod outgoing;
@@ -54,9 +54,9 @@ pub use sockets::{BoundSocket, Sockets};
 pub(crate) use uring::check_background_executor;
 pub use uring::check_io_uring;
 
-use self::carrier::Carrier;
 use self::engine::Engine;
 use self::epoll::Epoll;
+use self::event_loop::Carrier;
 use self::rendezvous::Attendance;
 use self::sockets::Listeners;
 use self::uring::Uring;

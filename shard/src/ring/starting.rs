@@ -5,9 +5,9 @@ use std::os::fd::AsRawFd;
 use bytes::{Bytes, BytesMut};
 use ringmain_wire::ids::ShardId;
 
-use super::carrier::Carrier;
 use super::connections::{Phase, Receive};
 use super::engine::Engine;
+use super::event_loop::Carrier;
 use super::operations::Operation;
 use super::outgoing::Outgoing;
 use crate::compaction::{Compacted, CompactionEvent, CompactionRequest, Obstacle};

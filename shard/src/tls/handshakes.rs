@@ -8,9 +8,9 @@ use bytes::Bytes;
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
-use super::arriving::{Arriving, Dial, HandshakeOutput, Party, Stage, Start, Way};
 use super::channel::Standing;
 use super::failures::Problem;
+use super::pending_handshakes::{Arriving, Dial, HandshakeOutput, Party, Stage, Start, Way};
 use super::session::{End, Inbox, Session};
 use super::{Entry, Farewell, TlsHost};
 use crate::computation::{Computation, ComputationError, ComputationToken, Outcome};

@@ -2,7 +2,7 @@
 
 use core::sync::atomic::{AtomicUsize, Ordering};
 
-use super::crowd;
+use super::handshake_limit;
 use crate::store::MemoryOwner;
 
 /// Clients and other nodes each have their own budget for pending handshakes.
@@ -29,7 +29,7 @@ impl TlsMemory {
             MemoryOwner {
                 name: "tls_handshakes",
                 bytes: arriving,
-                bytes_max: Some(CROWDS * crowd::BYTES_MAX),
+                bytes_max: Some(CROWDS * handshake_limit::BYTES_MAX),
             },
         ]
     }

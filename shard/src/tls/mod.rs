@@ -8,16 +8,16 @@
 //!
 //! rustls obtains random numbers and the time for certificate checks itself. Everything else here is driven by events alone.
 //!
-//! Reading order: `channel` (encryption and decryption), `session` (an established connection), `arriving`, `crowd` and `handshakes`
+//! Reading order: `channel` (encryption and decryption), `session` (an established connection), `pending_handshakes`, `handshake_limit` and `handshakes`
 //! (establishing one), `translating` (the inner host's effects).
 
-mod arriving;
 mod channel;
-mod crowd;
 mod failures;
+mod handshake_limit;
 mod handshakes;
 mod memory;
 mod pace;
+mod pending_handshakes;
 mod session;
 mod table;
 #[cfg(test)]
@@ -38,10 +38,10 @@ use crate::effect::{DialToken, Effect, Effects};
 use crate::event::{ConnectionId, DialError, Event, Listener, Received};
 use crate::host::Host;
 use crate::time::{Mono, Now};
-use arriving::{Arrivals, Arriving, Dial};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
 use pace::ThrottleRate;
+use pending_handshakes::{Arrivals, Arriving, Dial};
 use session::{End, Inbox, Session};
 use table::Table;
 

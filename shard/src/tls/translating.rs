@@ -1,6 +1,6 @@
 //! Translates the inner host's effects on connections that are not plaintext.
 
-use super::arriving::Dial;
+use super::pending_handshakes::Dial;
 use super::session::End;
 use super::{Entry, Farewell, LINGER, TlsHost};
 use crate::effect::{Effect, Effects};

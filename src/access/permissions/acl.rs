@@ -5,7 +5,7 @@ use core::net::IpAddr;
 
 use ringmain_wire::native::permissions::AclEntry;
 
-use super::words::{CLUSTER, Kind, Operation, Resource};
+use super::resources::{CLUSTER, Kind, Operation, Resource};
 
 /// The wildcard that matches any user, address or name.
 pub const ANY: &str = "*";

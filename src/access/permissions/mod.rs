@@ -5,7 +5,7 @@ mod acl;
 mod action;
 mod enforcement;
 mod filter;
-mod words;
+mod resources;
 
 use core::net::IpAddr;
 use core::ops::Bound;
@@ -17,7 +17,7 @@ pub use self::acl::{ANONYMOUS, ANY, Acl, USER};
 pub use self::action::Wish;
 pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
-pub use self::words::{CLUSTER, Kind, Operation, Resource};
+pub use self::resources::{CLUSTER, Kind, Operation, Resource};
 
 /// Maximum number of ACLs.
 pub const ACLS_MAX: usize = 100_000;

@@ -2,8 +2,8 @@
 //!
 //! Must never import: anything of this crate that serves, boots or hosts.
 
+mod blocked_readers;
 mod explain;
-mod held;
 mod seek;
 mod waiting;
 
@@ -15,8 +15,8 @@ use ringmain_client::{
 };
 use ringmain_wire::ids::PartitionId;
 
+pub use self::blocked_readers::open_transactions;
 pub use self::explain::{Finding, age, explain};
-pub use self::held::open_transactions;
 pub use self::seek::{Move, Place, carry_out, plan};
 pub use self::waiting::{Unread, first_unread};
 

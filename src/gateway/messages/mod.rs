@@ -2,8 +2,8 @@
 
 mod dedicated;
 mod filter;
-mod form;
 mod idempotency;
+mod parsing;
 pub(super) mod produce;
 mod producers;
 pub(super) mod read;
@@ -13,7 +13,7 @@ pub(super) mod selection;
 mod watch;
 
 pub(super) use self::dedicated::DedicatedConnections;
-pub(super) use self::form::Records;
 pub(super) use self::idempotency::Once;
+pub(super) use self::parsing::Records;
 pub(super) use self::producers::Producers;
 pub(super) use self::reader::Reader;

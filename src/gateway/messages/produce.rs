@@ -10,8 +10,8 @@ use ringmain_admin::documents::{Schema, answers};
 use ringmain_client::{ClientError, Delivered, ErrorCode};
 use serde_json::{Value, json};
 
-use super::form::{Form, NewRecord, Records};
 use super::idempotency::{Answered, Clients, check_key, name_of};
+use super::parsing::{Form, NewRecord, Records};
 use crate::callers::By;
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};

@@ -8,7 +8,7 @@ use ringmain_client::{
 };
 use tokio::time::Instant;
 
-use super::form::NewRecord;
+use super::parsing::NewRecord;
 use crate::traffic;
 
 /// Maximum record size, subject to the broker's own limit.

@@ -1,6 +1,6 @@
 //! Detects a node that runs on an older copy of its data directory, after a VM rollback or a restored backup. Such a node lacks records
 //! that it acknowledged and votes that it cast, and could cause their loss on all nodes. So nothing in the directory is served, as for one
-//! that was [abandoned](super::returned).
+//! that was [abandoned](super::stale_directory).
 //!
 //! Every node continuously reports the progress of its disk's logs to the others, which remember it. They send what they remember first on
 //! each new connection, and also share it with each other, so that a node that was down learns it again. The node compares: a later run

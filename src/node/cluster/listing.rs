@@ -6,7 +6,7 @@ use ringmain_metadata::controller::Refusal;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
-use super::knowledge::MetadataFreshness;
+use super::metadata_freshness::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 

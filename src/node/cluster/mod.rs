@@ -8,9 +8,9 @@
 //! every node), `remote` (outstanding requests to other nodes), `relay` (sending through another shard), `forwarding` (requests for
 //! partitions that another node leads), `echoes` (whether that node receives them), `remote_reads` (records without a local replica),
 //! `watermarks` (readers at the end of a replica), `clients` (clients that connect to leaders), `listing` (requests for all topics),
-//! `lease` and `grants` (whether the local metadata is current), `knowledge` and `fence` (what is served while it is not), `auth` (the
-//! cluster's authentication mode), `held` (what may be discarded), `inquiry`, `health`, `behind` and `drivers` (reports for operators),
-//! `full_disks` (full-disk errors for producers), `loss` (loss of most disks), `returned` (a disk that its cluster has continued without),
+//! `lease` and `grants` (whether the local metadata is current), `metadata_freshness` and `fence` (what is served while it is not), `auth` (the
+//! cluster's authentication mode), `tombstone_horizon` (what may be discarded), `replica_status`, `health`, `behind` and `drivers` (reports for operators),
+//! `full_disks` (full-disk errors for producers), `loss` (loss of most disks), `stale_directory` (a disk that its cluster has continued without),
 //! `disk_rollback` (a disk that is an older copy), `leader_confirmation` (responses that only a leader may give), `growth` (adding and removing nodes,
 //! moving partitions).
 
@@ -27,24 +27,24 @@ mod grants;
 pub(crate) mod growth;
 pub(crate) mod health;
 mod heat;
-mod held;
-mod inquiry;
-pub(crate) mod knowledge;
 pub(crate) mod leader_confirmation;
 mod leaders;
 pub(crate) mod lease;
 mod listing;
 mod loss;
 mod metadata;
+pub(crate) mod metadata_freshness;
 mod reasons;
 pub(crate) mod relay;
 pub(crate) mod remote;
 mod remote_reads;
+mod replica_status;
 mod replication;
-mod returned;
 pub(crate) mod rollout;
+mod stale_directory;
 #[cfg(test)]
 pub(crate) mod testing;
+mod tombstone_horizon;
 mod watermarks;
 
 use std::collections::{BTreeMap, VecDeque};

@@ -5,13 +5,13 @@
 //! its start, and then its coordinator serves requests.
 
 pub(crate) mod audit;
-mod certainty;
+mod confirmed_offsets;
 mod forwarding;
 mod list;
 mod messages;
+mod multi_group;
 mod routing;
 mod scheduling;
-mod several;
 mod slot;
 mod topic;
 
@@ -24,7 +24,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
-use self::certainty::Told;
+use self::confirmed_offsets::Told;
 pub(crate) use self::forwarding::WaitingForGroup;
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};

@@ -14,7 +14,7 @@ use ringmain_wire::peer::TransactionReply;
 
 use super::list::{GroupList, Reader};
 use super::messages::GroupPost;
-use super::several::MultiGroupGather;
+use super::multi_group::MultiGroupGather;
 use super::slot::Slot;
 use super::{GROUPS_BYTES_MAX, RequestSender, audit};
 use crate::host::ShardHost;

@@ -27,8 +27,8 @@ use crate::cluster::growth::Growth;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
-use crate::metadata::adjusting::PendingAdjustments;
-use crate::metadata::leaving::Leaving;
+use crate::metadata::partition_removal::Leaving;
+use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
 
 /// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.

@@ -3,7 +3,7 @@
 use ringmain_shard::event::Listener;
 
 use super::ShardHost;
-use super::disk_room::DiskSpaceGauge;
+use super::disk_space::DiskSpaceGauge;
 
 /// Settings of the Kafka listener.
 #[derive(Clone, Debug)]

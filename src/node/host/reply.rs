@@ -25,7 +25,7 @@ use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::components::Clients;
-use crate::kafka::form::{respond_with_kafka_decisions, respond_with_kafka_reports};
+use crate::kafka::response_context::{respond_with_kafka_decisions, respond_with_kafka_reports};
 use crate::kafka::sasl::complete_kafka_login;
 use crate::native::permissions::without_hidden_offsets;
 use crate::native::stats::native_reports;

@@ -20,10 +20,10 @@ use ringmain_wire::kafka::describe_acls::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
 use super::errors::{Refused, code_of_decision};
-use super::form::Kept;
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::respond;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};

@@ -4,9 +4,9 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse};
 
-use super::form::Kept;
 use super::groups::refuse_group;
 use super::respond;
+use super::response_context::Kept;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};

@@ -9,8 +9,8 @@ use ringmain_wire::kafka::add_partitions_to_txn::{
 use ringmain_wire::native::transactions::TransactionTopic;
 use ringmain_wire::peer::TransactionalIdAction as Wish;
 
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::transactions::kafka_forward_to_transaction;

@@ -12,8 +12,8 @@ use ringmain_wire::kafka::alter_client_quotas::{
 };
 
 use super::errors::{Refused, code_of_decision};
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::Clients;

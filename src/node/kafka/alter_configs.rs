@@ -7,8 +7,8 @@ use ringmain_wire::kafka::alter_configs::{AlterConfigsRequest, AlterConfigsResou
 
 use super::config_changes::{Change, Changing, Wanted};
 use super::errors::unless_known_elsewhere;
-use super::form::Kept;
 use super::needs::is_permitted;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

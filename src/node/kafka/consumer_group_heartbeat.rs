@@ -10,11 +10,11 @@ use ringmain_wire::kafka::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
 
-use super::form::Kept;
 use super::groups::code_of;
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::needs::is_topic_permitted;
+use super::response_context::Kept;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -14,8 +14,8 @@ use ringmain_wire::kafka::create_partitions::{
 use super::errors::admit_topic;
 use super::errors::unless_known_elsewhere;
 use super::errors::{Refused, code_of_decision};
-use super::form::Kept;
 use super::needs::is_topic_permitted;
+use super::response_context::Kept;
 use super::settings::kafka_node_id;
 use super::topics::duplicates;
 use super::{Asked, Closing};

@@ -11,8 +11,8 @@ use ringmain_wire::kafka::delete_records::{
 
 use super::brokers::refuse_led_elsewhere;
 use super::errors::code_of;
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};

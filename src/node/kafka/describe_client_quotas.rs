@@ -45,7 +45,7 @@ pub(super) fn kafka_describe_quotas(
 ) -> Result<Flow, Closing> {
     Ok(match Filter::of(&asked.decode()?) {
         Ok(filter) => {
-            let form = asked.form(super::form::Kept::Nothing);
+            let form = asked.form(super::response_context::Kept::Nothing);
             host.respond_incrementally(
                 asked.from,
                 QuotaListBuilder { form, filter, last: None, entries: Vec::new() },

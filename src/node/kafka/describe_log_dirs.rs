@@ -14,9 +14,9 @@ use ringmain_wire::kafka::describe_log_dirs::{
 };
 use ringmain_wire::kafka::{Elements, Written};
 
-use super::form::Kept;
 use super::long_lists::complete_with_list;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::AnswerKey;

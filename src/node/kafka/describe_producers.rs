@@ -11,8 +11,8 @@ use ringmain_wire::kafka::describe_producers::{
 
 use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::requested_topic;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};

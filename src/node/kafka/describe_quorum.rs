@@ -12,8 +12,8 @@ use ringmain_wire::native::cluster::ReplicaStatus;
 
 use super::brokers::brokers;
 use super::brokers::{Broker, Brokers, broker_id};
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;

@@ -25,7 +25,7 @@ use super::metadata::missing_topic;
 use super::needs::is_topic_permitted;
 use super::topics::{DENIED, NO_TOPIC};
 use super::{Asked, Closing};
-use crate::cluster::knowledge::MetadataFreshness;
+use crate::cluster::metadata_freshness::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;

@@ -10,8 +10,8 @@ use ringmain_wire::kafka::describe_transactions::{
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionTopic};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
-use super::form::Kept;
 use super::needs::is_permitted;
+use super::response_context::Kept;
 use super::transactions::{ID_DENIED, code_of};
 use super::{Asked, Closing};
 use crate::host::ShardHost;

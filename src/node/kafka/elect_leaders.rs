@@ -17,8 +17,8 @@ use ringmain_wire::kafka::elect_leaders::{
 
 use super::errors::Refused;
 use super::errors::unless_known_elsewhere;
-use super::form::{Form, Kept};
 use super::respond;
+use super::response_context::{Form, Kept};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};

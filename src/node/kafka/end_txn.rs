@@ -4,8 +4,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::transactions::check_versions;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;

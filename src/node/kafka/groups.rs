@@ -10,8 +10,8 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::client_authorizer::ClientAuthorizer;
 use super::client_authorizer::sight;
-use super::form::{Form, Kept};
 use super::needs::is_permitted;
+use super::response_context::{Form, Kept};
 use super::{
     Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
 };

@@ -4,9 +4,9 @@ use ringmain_coordinators::groups::{Caller, GroupError, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
-use super::form::Kept;
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -9,8 +9,8 @@ use ringmain_wire::kafka::incremental_alter_configs::{
 
 use super::config_changes::{Change, Changing, Wanted};
 use super::errors::unless_known_elsewhere;
-use super::form::Kept;
 use super::needs::is_permitted;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -9,8 +9,8 @@ use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducer
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::errors::code_of;
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::transactions::check_versions;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::may_transact;

@@ -8,9 +8,9 @@ use ringmain_coordinators::groups::{GroupError, JoinGroup, Joined, JoinedMember,
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
-use super::form::Kept;
 use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
+use super::response_context::Kept;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -4,9 +4,9 @@ use ringmain_coordinators::groups::{GroupError, LeaveGroup, Leaving, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, MemberResponse};
 
-use super::form::Kept;
 use super::groups::kafka_forward_to_group;
 use super::groups::{code, codes};
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

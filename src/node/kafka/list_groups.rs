@@ -5,9 +5,9 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ringmain_wire::kafka::{Elements, Written};
 
-use super::form::{Form, Kept};
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
+use super::response_context::{Form, Kept};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;

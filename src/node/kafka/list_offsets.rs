@@ -8,9 +8,9 @@ use ringmain_wire::kafka::list_offsets::{
 };
 
 use super::errors::code_of;
-use super::form::Kept;
 use super::offset_lookup::seek;
 use super::offset_lookup::{Place, Sought};
+use super::response_context::Kept;
 use super::topics::{PartRefused, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::list_offsets::Listed;

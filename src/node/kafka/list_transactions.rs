@@ -12,8 +12,8 @@ use ringmain_wire::kafka::list_transactions::{
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::transactions::code_of;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -12,9 +12,9 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::metadata::MetadataRequest;
 
 use super::errors::code_of;
-use super::form::Kept;
 use super::metadata_listing::{Topics, Wanted};
 use super::needs::is_topic_permitted;
+use super::response_context::Kept;
 use super::topics::NO_TOPIC;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

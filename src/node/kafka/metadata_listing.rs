@@ -26,7 +26,7 @@ use super::metadata::missing_topic;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
 use super::topics::{DENIED, NO_TOPIC};
-use crate::cluster::knowledge::MetadataFreshness;
+use crate::cluster::metadata_freshness::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::kafka_settings::KafkaSettings;

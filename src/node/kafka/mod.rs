@@ -40,7 +40,7 @@ mod fairness_tests;
 mod fence;
 mod fetch;
 mod find_coordinator;
-pub(crate) mod form;
+mod follower_fetch;
 mod groups;
 mod heartbeat;
 mod incremental_alter_configs;
@@ -56,7 +56,6 @@ mod long_lists;
 mod metadata;
 mod metadata_listing;
 mod multi_group;
-mod nearest;
 mod needs;
 mod offset_commit;
 mod offset_delete;
@@ -69,6 +68,7 @@ mod produce;
 #[cfg(test)]
 mod quota_tests;
 mod registry;
+pub(crate) mod response_context;
 pub(crate) mod sasl;
 mod settings;
 mod sync_group;
@@ -107,10 +107,10 @@ use elect_leaders::PendingElection;
 use needs::Needs;
 use offset_lookup::SuspendedLookups;
 
-pub use crate::host::disk_room::DiskSpaceGauge;
+pub use crate::host::disk_space::DiskSpaceGauge;
 pub use crate::host::kafka_settings::KafkaSettings;
 pub(crate) use client_authorizer::ClientAuthorizer;
-pub(crate) use form::Form;
+pub(crate) use response_context::Form;
 
 /// Kafka requests that are handled over several iterations of the event loop.
 #[derive(Debug, Default)]

@@ -15,9 +15,9 @@ use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
 use ringmain_wire::kafka::{Api, Elements, Written};
 
 use super::client_authorizer::ClientAuthorizer;
-use super::form::{Form, Kept};
 use super::needs::Needs;
 use super::needs::has_required_acls;
+use super::response_context::{Form, Kept};
 use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;

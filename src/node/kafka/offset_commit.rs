@@ -9,12 +9,12 @@ use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
 
-use super::form::Kept;
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::groups::{Named, Results};
 use super::needs::is_topic_permitted;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -9,11 +9,11 @@ use ringmain_wire::kafka::offset_delete::{
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
 };
 
-use super::form::Kept;
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::groups::{Named, Results, code};
 use super::needs::is_topic_permitted;
+use super::response_context::Kept;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -13,11 +13,11 @@ use ringmain_wire::kafka::offset_fetch::{
 };
 
 use super::client_authorizer::ClientAuthorizer;
-use super::form::Kept;
 use super::groups::kafka_forward_to_group;
 use super::groups::{Named, code_of};
 use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
+use super::response_context::Kept;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

@@ -15,7 +15,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::brokers::led_by_other;
-use super::form::Kept;
+use super::response_context::Kept;
 use super::topics::requested_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Asked, Closing};

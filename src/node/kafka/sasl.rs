@@ -11,8 +11,8 @@ use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthe
 use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
-use super::form::{Form, Kept};
 use super::respond;
+use super::response_context::{Form, Kept};
 use super::{Asked, Closing};
 use crate::host::components::AccessControl;
 use crate::host::connection::{AnswerKey, Connection};

@@ -5,9 +5,9 @@ use ringmain_coordinators::groups::{Caller, GroupError, Request, SyncGroup, Sync
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
-use super::form::Kept;
 use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
+use super::response_context::Kept;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;

@@ -8,7 +8,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::Asked;
 use super::brokers::Broker;
-use super::nearest::Server;
+use super::follower_fetch::Server;
 use super::needs::is_topic_permitted;
 use crate::host::views::Authorizer;
 

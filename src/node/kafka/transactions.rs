@@ -8,7 +8,7 @@ use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::form::{Form, Kept};
+use super::response_context::{Form, Kept};
 use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};

@@ -11,11 +11,11 @@ use ringmain_wire::kafka::txn_offset_commit::{
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::form::Kept;
 use super::groups::refuse_group;
 use super::groups::{Named, Results};
 use super::needs::is_topic_permitted;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::DENIED;
 use super::transactions::check_versions;
 use super::transactions::may_transact;

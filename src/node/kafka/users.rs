@@ -20,8 +20,8 @@ use ringmain_wire::kafka::describe_user_scram_credentials::{
 };
 
 use super::errors::{Refused, code_of_decision};
-use super::form::Kept;
 use super::respond;
+use super::response_context::Kept;
 use super::topics::duplicates;
 use super::{Asked, Closing};
 use crate::host::ShardHost;

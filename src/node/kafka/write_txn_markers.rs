@@ -13,8 +13,8 @@ use ringmain_wire::kafka::write_txn_markers::{
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::form::Kept;
 use super::needs::is_permitted;
+use super::response_context::Kept;
 use super::topics::{NO_TOPIC, PartRefused, Topic, Topics};
 use super::transactions::code_of;
 use super::{Asked, Closing};

@@ -1,11 +1,11 @@
 //! Runs the controller on shard 0, and applies its changes on every shard.
 //!
-//! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `adjusting` creates and removes partitions.
+//! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions.
 
-pub(crate) mod adjusting;
-pub(crate) mod leaving;
 pub(crate) mod levels;
 pub(crate) mod messages;
+pub(crate) mod partition_removal;
+pub(crate) mod partition_updates;
 pub(crate) mod producer_ids;
 pub(crate) mod revocation;
 pub(crate) mod topics;

@@ -15,7 +15,7 @@
 //! A file's old contents never pass for valid, nor do bytes of older generations or other data directories, because the header identifies
 //! all three. If the first files have been recycled, the log begins with the first group of the first remaining file.
 
-mod ahead;
+mod after_damage;
 mod repair;
 mod report;
 mod source;
@@ -27,7 +27,7 @@ pub use source::{LogSource, ReadFailed};
 
 use crate::block::BLOCK_BYTES;
 use crate::group::{Generation, GroupDamage, GroupHeader, LogId, LogSalt, Sequence, note, parse_directory};
-use ahead::{Ahead, Place, Search, look_ahead};
+use after_damage::{Ahead, Place, Search, look_ahead};
 use repair::HeaderLeft;
 use source::{ReadWindow, usable_bytes};
 

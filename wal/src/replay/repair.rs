@@ -3,7 +3,7 @@
 //! A header lies within one sector, which a disk writes atomically, so a torn write never leaves one with wrong bits. A single wrong bit is
 //! corrected and replay continues. The correction is unambiguous, because any two intact headers differ in several bits.
 
-use super::ahead::Place;
+use super::after_damage::Place;
 use super::source::{LogSource, ReadWindow};
 use super::{Mended, Replay, ReplayError};
 use crate::block::BLOCK_BYTES;

@@ -12,7 +12,7 @@ use ringmain_wire::native::errors::ErrorCode;
 use super::buffers::Buffers;
 use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, Stored};
 use crate::core::ConnectionId;
-use crate::core::tries::Tries;
+use crate::core::attempts::Tries;
 use crate::error::ClientError;
 use crate::progress::Progress;
 

@@ -5,8 +5,8 @@ use ringmain_wal::segment::{Scan, ScanEnd, ScannedBatch, SegmentDamage};
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordReader};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-use super::ahead::StreamId;
 use super::indexes::Known;
+use super::read_ahead::StreamId;
 use super::request::{Purpose, ReadError, ReadRequest, ReadResult, ReadingConfig};
 use super::window::{Span, Window};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;

@@ -4,12 +4,12 @@
 //! target. It leaves a [stream](ahead) behind, so that the next fetch continues where it ended. The module does no IO: file reads go out as
 //! effects, and their results come in through [`Reading::handle_file`].
 
-mod ahead;
 mod descriptors;
 mod index_files;
 mod indexes;
 mod job;
 mod operations;
+mod read_ahead;
 mod recency;
 mod request;
 mod token;
@@ -29,11 +29,11 @@ use crate::event::{FileError, FileOutcome};
 pub(super) use request::{Purpose, ReadDone, ReadError, ReadRequest, ReadResult, ReadingConfig};
 pub(super) use token::ReadToken;
 
-use ahead::{StreamId, Streams};
 use index_files::{IndexFiles, Loaded};
 use indexes::Indexes;
 use job::{Job, Step};
 use operations::{Finished, Operations, Owner, Piece};
+use read_ahead::{StreamId, Streams};
 use request::{JobId, SegmentId};
 
 /// All segment reads of one shard.
@@ -283,7 +283,7 @@ impl Reading {
     fn stream_read(&mut self, id: StreamId, result: Result<Bytes, FileError>) {
         let error = match result {
             Ok(read) => {
-                let is_awaited = |stream: &ahead::Stream| !stream.waiting.is_empty();
+                let is_awaited = |stream: &read_ahead::Stream| !stream.waiting.is_empty();
                 if !self.streams.filled(id, read) || !self.streams.get(id).is_some_and(is_awaited) {
                     return;
                 }

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use ringmain_wal::state::SharedFile;
 
-use super::ahead::StreamId;
 use super::descriptors::{Acquired, Descriptors, FileNumber};
+use super::read_ahead::StreamId;
 use super::request::{JobId, ReadingConfig, SegmentId};
 use super::token::{PIECES, ReadToken, token};
 use super::window::Span;

@@ -13,7 +13,7 @@ use crate::effect::{Effect, Effects};
 use crate::event::{ConnectionId, Event, Listener, Received};
 use crate::host::Host;
 use crate::time::Now;
-use crate::tls::crowd::{BYTES_MAX, COUNT_MAX};
+use crate::tls::handshake_limit::{BYTES_MAX, COUNT_MAX};
 use crate::tls::{TlsHost, TlsMemory};
 
 const fn id(slot: usize) -> ConnectionId {

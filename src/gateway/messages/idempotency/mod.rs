@@ -17,7 +17,7 @@ use ringmain_wire::partitioner::partition_for_key;
 
 use self::journal::{Journal, Place};
 use self::ledger::{Begun, Claim, Key, Ledger};
-use super::form::NewRecord;
+use super::parsing::NewRecord;
 use super::producers::{self, Outcomes};
 use crate::clock::now_ms;
 use crate::problem::Problem;

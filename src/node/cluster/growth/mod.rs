@@ -2,17 +2,17 @@
 //! [layout](ringmain_metadata::layout); here it is carried out. Logic without IO.
 //!
 //! Reading order: this file (turns), `joining` (a node asks to be a member), `relocation` (copies come and go on this node), `progress`
-//! (what leaders tell of moves), `steward` (what the controller does by itself), `placing` (new partitions avoid nodes that are
-//! down), `throttles`, `nearest` (copies for readers in other racks), `status` and `recovery` (for people).
+//! (what leaders tell of moves), `reconciler` (what the controller does by itself), `placing` (new partitions avoid nodes that are
+//! down), `throttles`, `read_replicas` (copies for readers in other racks), `status` and `recovery` (for people).
 
 mod joining;
-mod nearest;
 pub(crate) mod placing;
 mod progress;
+mod read_replicas;
+mod reconciler;
 mod recovery;
 mod relocation;
 mod status;
-mod steward;
 mod throttles;
 
 use core::time::Duration;
@@ -36,10 +36,10 @@ use crate::metadata::messages::MetadataMessage;
 
 pub(crate) use joining::Admitting;
 pub use joining::{DISK_LOST, claim_parts};
-use nearest::Lagging;
 use progress::Progress;
+use read_replicas::Lagging;
+use reconciler::Steward;
 use relocation::Relocation;
-use steward::Steward;
 
 /// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
 const POLLED_EVERY: Duration = Duration::from_millis(90);

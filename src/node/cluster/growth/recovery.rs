@@ -10,7 +10,7 @@ use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use tracing::warn;
 
 use super::GrowthMail;
-use super::steward::Recovery;
+use super::reconciler::Recovery;
 use crate::cluster::founding::named;
 use crate::cluster::loss::Acceptance;
 use crate::host::ShardHost;

@@ -3,14 +3,14 @@
 //! It runs one task at a time: [`Member::poll_task`] returns the task, and the matching `handle_*` method takes its result.
 //!
 //! Reading order: this file (state and application calls), `task` (the next task), `outcome` (handling results), `handover` (cooperative
-//! rebalances), `aside` (work while waiting for other members), `lending` (concurrently processed records), `leaving` (leaving within a
+//! rebalances), `rebalancing` (work while waiting for other members), `lending` (concurrently processed records), `leaving` (leaving within a
 //! deadline).
 
-mod aside;
 mod handover;
 mod leaving;
 mod lending;
 mod outcome;
+mod rebalancing;
 mod task;
 
 use core::ops::Range;
@@ -23,11 +23,11 @@ use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupAssignment, GroupErrorCode, JoinedGroupMember,
 };
 
-pub(crate) use self::aside::Aside;
 use self::handover::Handover;
 use self::leaving::Farewell;
 pub use self::leaving::LeaveError;
 use self::lending::Lending;
+pub(crate) use self::rebalancing::Aside;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
 use super::positions::{Begun, Partition, Places};

@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, Error, ServerConfig};
 
 use super::channel::{Channel, Standing};
-use super::crowd::Crowd;
+use super::handshake_limit::Crowd;
 use crate::effect::{DialToken, Effect};
 use crate::event::{ConnectionId, Ends, Listener};
 use crate::time::Mono;
