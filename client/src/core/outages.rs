@@ -46,7 +46,7 @@ pub(super) struct Outages {
     gone: BTreeSet<Endpoint>,
     /// Unreachable nodes, each with the start of the outage and whether it was reported.
     unreached: BTreeMap<NodeId, (Duration, bool)>,
-    from_failover_error: VecDeque<Outage>,
+    unreported: VecDeque<Outage>,
     /// When and why a broker at capacity last rejected a connection, unless one has succeeded since.
     no_room: Option<(Duration, String)>,
 }
@@ -56,7 +56,7 @@ impl Outages {
     pub(super) fn handle_lost(&mut self, endpoint: &Endpoint, reason: &str) {
         if self.gone.insert(endpoint.clone()) {
             let (endpoint, reason) = (endpoint.clone(), reason.to_owned());
-            self.from_failover_error.push_back(Outage::Began { endpoint, reason });
+            self.unreported.push_back(Outage::Began { endpoint, reason });
         }
     }
 
@@ -79,7 +79,7 @@ impl Outages {
     pub(super) fn handle_ready(&mut self, endpoint: &Endpoint, has_new_map: bool) {
         self.no_room = None;
         if self.gone.remove(endpoint) {
-            self.from_failover_error.push_back(Outage::Ended { endpoint: endpoint.clone() });
+            self.unreported.push_back(Outage::Ended { endpoint: endpoint.clone() });
         }
         if has_new_map {
             self.gone.clear();
@@ -97,11 +97,7 @@ impl Outages {
         let (since, is_reported) = self.unreached.entry(node).or_insert((now, false));
         if !*is_reported && now >= *since + TOLD_AFTER {
             *is_reported = true;
-            self.from_failover_error.push_back(Outage::Roundabout {
-                node,
-                endpoint: endpoint.clone(),
-                reason,
-            });
+            self.unreported.push_back(Outage::Roundabout { node, endpoint: endpoint.clone(), reason });
         }
     }
 
@@ -111,7 +107,7 @@ impl Outages {
     }
 
     pub(super) fn poll(&mut self) -> Option<Outage> {
-        self.from_failover_error.pop_front()
+        self.unreported.pop_front()
     }
 }
 

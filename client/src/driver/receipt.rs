@@ -49,7 +49,7 @@ struct ReceiptState {
     outcome: Option<Result<(PartitionIndex, Stored), ClientError>>,
     waiting: Vec<Waker>,
     /// The number of failed records whose futures have not reported the failure.
-    from_failover_error: usize,
+    unreported: usize,
 }
 
 /// The receipts of one producer's incomplete batches for which the caller holds a record's future.
@@ -81,7 +81,7 @@ impl PendingDelivery {
                 duplicate: stored.duplicate,
             })),
             Some(Err(error)) => {
-                state.from_failover_error -= usize::from(!std::mem::replace(&mut self.has_reported, true));
+                state.unreported -= usize::from(!std::mem::replace(&mut self.has_reported, true));
                 Some(Err(error.clone()))
             }
             None => {
@@ -121,23 +121,23 @@ impl Receipts {
     /// Delivers the outcome of a batch to all its futures.
     pub(super) fn deliver(&mut self, delivery: Delivery) {
         self.spans.end(&delivery);
-        let from_failover_error = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
+        let unreported = if delivery.outcome.is_err() { delivery.records.len() } else { 0 };
         let receipt = match self.batches.remove(&delivery.batch) {
             Some(receipt) => receipt,
-            None if from_failover_error == 0 => return,
+            None if unreported == 0 => return,
             None => {
-                self.lost += from_failover_error;
+                self.lost += unreported;
                 Arc::default()
             }
         };
         let waiting = {
             let mut state = receipt.lock();
             state.outcome = Some(delivery.outcome.map(|stored| (delivery.partition, stored)));
-            state.from_failover_error = from_failover_error;
+            state.unreported = unreported;
             std::mem::take(&mut state.waiting)
         };
         waiting.into_iter().for_each(Waker::wake);
-        if from_failover_error > 0 {
+        if unreported > 0 {
             self.keep_failed(receipt);
         }
     }
@@ -151,7 +151,7 @@ impl Receipts {
             let mut is_final = false;
             self.failed.retain(|receipt| {
                 let has_no_future = Arc::strong_count(receipt) == 1;
-                let stays = !is_final && receipt.lock().from_failover_error > 0;
+                let stays = !is_final && receipt.lock().unreported > 0;
                 is_final |= stays && has_no_future;
                 stays
             });
@@ -164,7 +164,7 @@ impl Receipts {
         (self.lost, self.failed_kept) = (0, 0);
         std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
             let state = receipt.lock();
-            state.outcome.clone().filter(|_| state.from_failover_error > 0)?.err()
+            state.outcome.clone().filter(|_| state.unreported > 0)?.err()
         })
     }
 

@@ -72,7 +72,7 @@ impl From<&Problem> for DialError {
 #[derive(Debug, Default)]
 pub(super) struct Failures {
     told: Option<Mono>,
-    from_failover_error: u64,
+    untold: u64,
 }
 
 impl Failures {
@@ -83,11 +83,11 @@ impl Failures {
         // A peer that disconnects in mid-handshake was usually stopped, or has connected elsewhere.
         let is_common = matches!(problem, Problem::Gone);
         if is_common || self.told.is_some_and(|told| now.since(told) < REPEAT_EVERY) {
-            self.from_failover_error += u64::from(!is_common);
+            self.untold += u64::from(!is_common);
             return tracing::debug!("a TLS handshake with {other} failed: {problem}");
         }
         self.told = Some(now);
-        let from_failover_error = core::mem::take(&mut self.from_failover_error);
-        tracing::warn!(from_failover_error, "a TLS handshake with {other} failed: {problem}");
+        let untold = core::mem::take(&mut self.untold);
+        tracing::warn!(untold, "a TLS handshake with {other} failed: {problem}");
     }
 }

@@ -77,7 +77,7 @@ pub struct Used {
 pub struct Meters {
     /// The time at which each meter drains to zero.
     paid_at: BTreeMap<u64, Mono>,
-    from_failover_error: BTreeMap<u64, Used>,
+    unreported: BTreeMap<u64, Used>,
     report_at: Mono,
     sweep_at: Mono,
 }
@@ -88,8 +88,7 @@ impl Meters {
 
     /// Returns the size of the entries in bytes.
     pub fn bytes(&self) -> usize {
-        self.paid_at.len() * size_of::<(u64, Mono)>()
-            + self.from_failover_error.len() * size_of::<(u64, Used)>()
+        self.paid_at.len() * size_of::<(u64, Mono)>() + self.unreported.len() * size_of::<(u64, Used)>()
     }
 
     /// Returns how long the quota takes to pay off the usage so far.
@@ -106,9 +105,9 @@ impl Meters {
     pub fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
         let cost = account.cost(amount);
         let account = Account { meter: self.add(now, Used { account, cost }), ..account };
-        let from_failover_error =
-            self.from_failover_error.entry(account.meter).or_insert(Used { account, cost: Duration::ZERO });
-        from_failover_error.cost = from_failover_error.cost.saturating_add(cost);
+        let unreported =
+            self.unreported.entry(account.meter).or_insert(Used { account, cost: Duration::ZERO });
+        unreported.cost = unreported.cost.saturating_add(cost);
         self.wait(now, account)
     }
 
@@ -119,17 +118,17 @@ impl Meters {
 
     /// Returns the usage to report to the other shards now.
     pub fn poll_unreported(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
-        let mut from_failover_error = BTreeMap::new();
+        let mut unreported = BTreeMap::new();
         if self.deadline().is_some_and(|deadline| deadline <= now) {
             self.report_at = now + REPORT_INTERVAL;
-            from_failover_error = core::mem::take(&mut self.from_failover_error);
+            unreported = core::mem::take(&mut self.unreported);
         }
-        from_failover_error.into_values()
+        unreported.into_values()
     }
 
     /// Returns when the next report is due.
     pub fn deadline(&self) -> Option<Mono> {
-        (!self.from_failover_error.is_empty()).then_some(self.report_at)
+        (!self.unreported.is_empty()).then_some(self.report_at)
     }
 
     /// Adds usage and returns the meter that counted it.
@@ -137,7 +136,7 @@ impl Meters {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_INTERVAL;
             self.paid_at.retain(|_, paid_at| *paid_at > now);
-            self.from_failover_error.retain(|meter, _| self.paid_at.contains_key(meter));
+            self.unreported.retain(|meter, _| self.paid_at.contains_key(meter));
         }
         let meter = self.meter_of(account);
         let paid_at = self.paid_at.entry(meter).or_default();
@@ -204,11 +203,8 @@ mod tests {
         let waits: Vec<_> =
             (0..METERS_MAX + 3).map(|number| meters.charge(Mono(0), of(number), 1_000)).collect();
         assert_eq!(waits[METERS_MAX - 1..], [0, 0, 1, 2].map(Duration::from_secs));
-        assert_eq!(
-            (meters.paid_at.len(), meters.from_failover_error.len()),
-            (METERS_MAX + 1, METERS_MAX + 1)
-        );
+        assert_eq!((meters.paid_at.len(), meters.unreported.len()), (METERS_MAX + 1, METERS_MAX + 1));
         meters.charge(Mono(0) + 10 * SECOND, of(0), 1);
-        assert_eq!((meters.paid_at.len(), meters.from_failover_error.len()), (1, 1));
+        assert_eq!((meters.paid_at.len(), meters.unreported.len()), (1, 1));
     }
 }

@@ -39,8 +39,8 @@ pub(crate) struct ConnectionLimiter {
     opened: u64,
     closed: u64,
     refused: u64,
-    advertised_endpoint: Option<Mono>,
-    from_failover_error: u64,
+    logged_at: Option<Mono>,
+    untold: u64,
 }
 
 /// The outcome of admitting a new connection.
@@ -116,17 +116,14 @@ impl ConnectionLimiter {
     }
 
     fn tell(&mut self, now: Mono, from: &Requester, full: Full) {
-        if self
-            .advertised_endpoint
-            .is_some_and(|advertised_endpoint| now.since(advertised_endpoint) < REPEAT_EVERY)
-        {
-            self.from_failover_error += 1;
+        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
+            self.untold += 1;
             return;
         }
-        self.advertised_endpoint = Some(now);
-        let from_failover_error = core::mem::take(&mut self.from_failover_error);
+        self.logged_at = Some(now);
+        let untold = core::mem::take(&mut self.untold);
         let client = from.address().map_or_else(String::new, |address| address.to_string());
-        tracing::warn!(%client, from_failover_error, "a connection is refused: {full}");
+        tracing::warn!(%client, untold, "a connection is refused: {full}");
     }
 }
 
@@ -273,7 +270,7 @@ mod tests {
         let kafka = connect(&mut node, 1, Listener::Kafka, "10.0.0.4");
         assert!(node.is_closed(kafka));
         assert_eq!(
-            node.shard(1).access.login_manager.seating.from_failover_error,
+            node.shard(1).access.login_manager.seating.untold,
             1,
             "the log has told of the first alone"
         );

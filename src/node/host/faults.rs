@@ -23,7 +23,7 @@ const PLACES_MAX: usize = 1024;
 pub(crate) struct Faults {
     places: BTreeMap<String, Place>,
     /// Faults since the last log line in files that could not be tracked.
-    from_failover_error: u64,
+    untold: u64,
     met: u64,
     /// A full disk was logged, and its recovery was not yet.
     is_full: bool,
@@ -34,7 +34,7 @@ pub(crate) struct Faults {
 /// A file with a fault.
 #[derive(Debug)]
 struct Place {
-    advertised_endpoint: Mono,
+    logged_at: Mono,
     /// Faults since then that were not logged.
     again: u64,
 }
@@ -48,7 +48,7 @@ pub(crate) struct FaultReport {
     /// Faults in the same file since it was last logged.
     again: u64,
     /// Faults in other files that were never logged.
-    from_failover_error: u64,
+    untold: u64,
 }
 
 impl Faults {
@@ -89,7 +89,7 @@ impl Faults {
     pub(crate) fn handle(&mut self, now: Mono, fault: StorageFault) -> Option<FaultReport> {
         let StorageFault { partition, path, problem } = fault;
         self.met += 1;
-        let is_due = |place: &Place| now.since(place.advertised_endpoint) >= REPEAT_EVERY;
+        let is_due = |place: &Place| now.since(place.logged_at) >= REPEAT_EVERY;
         let again = match self.places.get_mut(&path) {
             Some(place) if !is_due(place) => {
                 place.again += 1;
@@ -101,15 +101,15 @@ impl Faults {
                     self.places.retain(|_, place| !is_due(place) || place.again > 0);
                 }
                 if self.places.len() >= PLACES_MAX {
-                    self.from_failover_error += 1;
+                    self.untold += 1;
                     return None;
                 }
                 0
             }
         };
-        self.places.insert(path.clone(), Place { advertised_endpoint: now, again: 0 });
-        let from_failover_error = core::mem::take(&mut self.from_failover_error);
-        Some(FaultReport { partition, path, problem, again, from_failover_error })
+        self.places.insert(path.clone(), Place { logged_at: now, again: 0 });
+        let untold = core::mem::take(&mut self.untold);
+        Some(FaultReport { partition, path, problem, again, untold })
     }
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn warn_unfinished_log(shard: ShardId) {
 impl FaultReport {
     /// Logs the report, with the name of the topic.
     pub(crate) fn tell(&self, catalog: &Catalog) {
-        let Self { partition, path, problem, again, from_failover_error } = self;
+        let Self { partition, path, problem, again, untold } = self;
         let partition = catalog.name_of(*partition);
         if *again > 0 {
             let more = counted(*again, "more time");
@@ -133,12 +133,12 @@ impl FaultReport {
         } else {
             tracing::error!(%partition, path, "{problem}");
         }
-        if *from_failover_error > 0 {
+        if *untold > 0 {
             tracing::error!(
-                from_failover_error,
+                untold,
                 "too many files have faults to name them all: {} {} not logged",
-                counted(*from_failover_error, "fault"),
-                agreeing(*from_failover_error, "was", "were")
+                counted(*untold, "fault"),
+                agreeing(*untold, "was", "were")
             );
         }
     }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     fn told(telling: Option<FaultReport>) -> Option<(u64, u64)> {
-        telling.map(|telling| (telling.again, telling.from_failover_error))
+        telling.map(|telling| (telling.again, telling.untold))
     }
 
     #[test]

@@ -23,9 +23,9 @@ pub(crate) struct SlowClients {
     /// The number of connections closed so far.
     cut_off: u64,
     /// When an oversized request was last logged.
-    advertised_endpoint: Option<Mono>,
+    logged_at: Option<Mono>,
     /// Oversized requests since then that were not logged.
-    from_failover_error: u64,
+    untold: u64,
 }
 
 impl SlowClients {
@@ -41,15 +41,12 @@ impl SlowClients {
     /// Counts a connection closed for an oversized request. If it is to be logged now, returns how many others were not.
     pub(crate) fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
         self.cut_off += 1;
-        if self
-            .advertised_endpoint
-            .is_some_and(|advertised_endpoint| now.since(advertised_endpoint) < REPEAT_EVERY)
-        {
-            self.from_failover_error += 1;
+        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
+            self.untold += 1;
             return None;
         }
-        self.advertised_endpoint = Some(now);
-        Some(core::mem::take(&mut self.from_failover_error))
+        self.logged_at = Some(now);
+        Some(core::mem::take(&mut self.untold))
     }
 }
 

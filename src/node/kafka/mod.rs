@@ -211,11 +211,11 @@ fn reject_plaintext(clients: &mut Clients, now: Now, from: &Requester, bytes: &[
 fn log_closing(clients: &mut Clients, now: Mono, from: &Requester, problem: &Closing) {
     if !problem.is_too_large() {
         tracing::debug!(connection = ?from.connection, "a Kafka connection is closed: {problem}");
-    } else if let Some(from_failover_error) = clients.slow_clients.handle_too_large(now) {
+    } else if let Some(untold) = clients.slow_clients.handle_too_large(now) {
         let client = settings::client_host(from);
         tracing::warn!(
             %client,
-            from_failover_error,
+            untold,
             "a Kafka connection is closed: {problem}; let the client send less at once (Java: max.request.size, librdkafka: \
              message.max.bytes, franz-go: BrokerMaxWriteBytes)"
         );

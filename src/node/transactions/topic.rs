@@ -27,7 +27,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
     /// The reason for the last rejection, until it is logged, and the earliest time to log another.
-    from_failover_error: Option<String>,
+    unreported: Option<String>,
     silent_until: Mono,
 }
 
@@ -39,14 +39,14 @@ impl ShardHost {
             return Code::Loading.into();
         }
         let problem = Level::TRANSACTIONS_TOO_EARLY.to_owned();
-        self.transactions.topic.from_failover_error = Some(problem.clone());
+        self.transactions.topic.unreported = Some(problem.clone());
         Answer::Refused(Code::Unavailable, Some(problem))
     }
 
     /// Requests the creation of the topic from the controller if it is needed.
     pub(super) fn poll_transactions_topic(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let (topic, slots) = (&mut self.transactions.topic, &mut self.transactions.slots);
-        if let Some(problem) = topic.from_failover_error.take().filter(|_| topic.silent_until <= now) {
+        if let Some(problem) = topic.unreported.take().filter(|_| topic.silent_until <= now) {
             topic.silent_until = now + WARNING_INTERVAL;
             tracing::warn!(
                 "transactions are unavailable, because {TRANSACTIONS_TOPIC} cannot be created: {problem}"
@@ -62,7 +62,7 @@ impl ShardHost {
 
     /// Handles the controller's decision on creating the topic.
     pub(crate) fn handle_transactions_topic(&mut self, decision: &Decision) {
-        self.transactions.topic.from_failover_error =
+        self.transactions.topic.unreported =
             self.transactions.slots.end_topic_creation(&self.state, decision);
     }
 }

@@ -284,7 +284,7 @@ fn responsive_address_keeps_its_turn_whatever_metadata_it_returns() {
 fn lost_nodes_are_tried_after_the_others_in_order_of_loss() {
     let endpoint = |host: &str| Endpoint { host: host.to_owned(), port: 7100 };
     let mut cluster = Cluster::new(vec![endpoint("given")]);
-    let mut advertised_endpoint = |host: &str, node, others| {
+    let mut reported_at = |host: &str, node, others| {
         let hello = HelloResponse { node: NodeId(node), ..HelloResponse::default() };
         cluster.handle_greeting(&endpoint(host), &hello);
         cluster.handle_metadata(told(others));
@@ -295,9 +295,9 @@ fn lost_nodes_are_tried_after_the_others_in_order_of_loss() {
         cluster.addresses.handle_failed();
         cluster.addresses.current().host.clone()
     };
-    assert_eq!(advertised_endpoint("given", 1, [2, 3]), "2");
-    assert_eq!(advertised_endpoint("2", 2, [1, 3]), "3", "the first node is where it was lost");
-    assert_eq!(advertised_endpoint("3", 3, [1, 2]), "given");
+    assert_eq!(reported_at("given", 1, [2, 3]), "2");
+    assert_eq!(reported_at("2", 2, [1, 3]), "3", "the first node is where it was lost");
+    assert_eq!(reported_at("3", 3, [1, 2]), "given");
 }
 
 #[test]

@@ -99,7 +99,7 @@ impl GroupConsumer {
         min: usize,
         max: usize,
     ) -> Result<(), ClientError> {
-        if let Some(error) = self.from_failover_error.take() {
+        if let Some(error) = self.unreported.take() {
             return Err(error);
         }
         let committer = self.committer();
@@ -117,7 +117,7 @@ impl GroupConsumer {
                 if jobs.is_empty() {
                     return Some(Err(error));
                 }
-                self.from_failover_error = Some(error);
+                self.unreported = Some(error);
                 return Some(Ok(()));
             }
             if jobs.len() >= min {

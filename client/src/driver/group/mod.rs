@@ -48,7 +48,7 @@ pub struct GroupConsumer {
     rest: VecDeque<Record>,
     high_watermark: Offset,
     /// A partition error that occurred after the records of a chunk and has yet to be reported.
-    from_failover_error: Option<ClientError>,
+    unreported: Option<ClientError>,
     /// Aborts the task that drives the member.
     attending: AbortHandle,
 }
@@ -118,7 +118,7 @@ impl Client {
             consumer,
             rest: VecDeque::new(),
             high_watermark: Offset::ZERO,
-            from_failover_error: None,
+            unreported: None,
             attending: attending.abort_handle(),
         })
     }

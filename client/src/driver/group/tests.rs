@@ -46,7 +46,7 @@ async fn member(client: &Client) -> GroupConsumer {
         consumer,
         rest: VecDeque::new(),
         high_watermark: Offset::ZERO,
-        from_failover_error: None,
+        unreported: None,
         attending,
     }
 }

@@ -95,7 +95,7 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
         let of_partitions = topic.partitions.iter().map(|partition| {
             let found =
                 ends.get(name).and_then(|ends| ends.get(&PartitionId::new(topic.id, partition.index)));
-            (partition.index, found.map(|ends| (ends.start, ends.stored_end)).ok_or_else(from_failover_error))
+            (partition.index, found.map(|ends| (ends.start, ends.stored_end)).ok_or_else(unreported))
         });
         let mut document = TopicDocument::new(topic, &of_partitions.collect::<Ends>());
         if let Some(replicas) = replicas.get(name) {
@@ -180,7 +180,7 @@ fn no_response() -> ClientError {
 }
 
 /// Returns the error for a partition whose offsets are unknown.
-fn from_failover_error() -> ClientError {
+fn unreported() -> ClientError {
     ClientError::Refused { code: ErrorCode::TimedOut, message: "no leader has reported them".to_owned() }
 }
 
