@@ -11,7 +11,7 @@ use crate::partition::Partition;
 use crate::time::Mono;
 
 use super::entries::entries_after_position;
-use super::in_sync::ThrottleRate;
+use super::in_sync::LagTracker;
 use super::leadership_check::Calls;
 use super::message::{Append, Body, Entry, Restart};
 use super::position::Position;
@@ -40,7 +40,7 @@ pub(super) struct Follower {
     /// Its progress according to its last response, for reporting. A replica being filled is far behind the start of this leader's epoch.
     pub(super) reached: Option<Offset>,
     pub(super) unanswered: VecDeque<Sent>,
-    pub(super) unacknowledged_forwarded_bytes: usize,
+    pub(super) unacked_bytes: usize,
     pub(super) answered: Mono,
     /// It lacked the capacity for what it was sent.
     pub(super) lacks_room: bool,
@@ -50,7 +50,7 @@ pub(super) struct Follower {
     pub(super) tried_again: Option<Position>,
     pub(super) sent_high_watermark: Offset,
     pub(super) sent_log_start: Offset,
-    pub(super) pace: ThrottleRate,
+    pub(super) pace: LagTracker,
     /// Whether it was an in-sync voter at the last check.
     pub(super) was_in_sync: bool,
     /// `None` until it has responded since its node connected.
@@ -107,14 +107,14 @@ impl Follower {
             taken: None,
             reached: None,
             unanswered: VecDeque::new(),
-            unacknowledged_forwarded_bytes: 0,
+            unacked_bytes: 0,
             answered,
             lacks_room: false,
             capacity_backoff: SPACE_WAIT_MAX,
             tried_again: None,
             sent_high_watermark: Offset(-1),
             sent_log_start: Offset::ZERO,
-            pace: ThrottleRate::new(answered),
+            pace: LagTracker::new(answered),
             was_in_sync: false,
             said: None,
             was_sent_all: false,
@@ -136,7 +136,7 @@ impl Follower {
         self.round = self.round.wrapping_add(1);
         self.next = next;
         self.unanswered.clear();
-        self.unacknowledged_forwarded_bytes = 0;
+        self.unacked_bytes = 0;
         (self.is_new, self.was_sent_all) = (true, false);
         self.lags = self.replaces.then_some(Lag::Restart);
         self.asked = Asked::No;
@@ -184,7 +184,7 @@ impl Follower {
             self.calls = Calls::default();
             (self.matched, self.taken, self.said) = (None, None, None);
             self.reached = Some(Offset::ZERO);
-            self.pace = ThrottleRate::behind();
+            self.pace = LagTracker::behind();
         }
     }
 
@@ -227,7 +227,7 @@ impl Follower {
 
     /// Returns an append with new entries or offsets. Also returns `None` if too much is unacknowledged or the entries are not in memory.
     pub(super) fn poll_news(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
-        if self.unacknowledged_forwarded_bytes >= UNACKED_BYTES_MAX || self.lags.is_some() {
+        if self.unacked_bytes >= UNACKED_BYTES_MAX || self.lags.is_some() {
             return None;
         }
         let Some((entries, end, bytes)) = entries_after_position(partition, self.next) else {
@@ -254,7 +254,7 @@ impl Follower {
         let previous = core::mem::replace(&mut self.next, end);
         if !entries.is_empty() {
             self.unanswered.push_back(Sent { previous, end, bytes });
-            self.unacknowledged_forwarded_bytes += bytes;
+            self.unacked_bytes += bytes;
         }
         Some(self.append(partition, previous, entries))
     }
@@ -274,7 +274,7 @@ impl Follower {
     /// Records that entries from a segment were sent.
     pub(super) fn handle_sent(&mut self, now: Mono, end: Position, bytes: usize) {
         self.unanswered.push_back(Sent { previous: self.next, end, bytes });
-        self.unacknowledged_forwarded_bytes += bytes;
+        self.unacked_bytes += bytes;
         self.answered = now;
         self.next = end;
         self.is_new = false;
@@ -282,7 +282,7 @@ impl Follower {
 
     /// Returns whether more may be read from segments for this follower.
     pub(super) const fn can_read_more_chunks(&self) -> bool {
-        self.unacknowledged_forwarded_bytes < CATCH_UP_UNACKED_BYTES_MAX
+        self.unacked_bytes < CATCH_UP_UNACKED_BYTES_MAX
     }
 
     /// Returns whether nothing more may be sent until it confirms its restart.
@@ -312,7 +312,7 @@ impl Follower {
             self.taken = self.taken.max(Some(position.offset));
         }
         while let Some(sent) = self.unanswered.pop_front_if(|sent| sent.end <= position) {
-            self.unacknowledged_forwarded_bytes -= sent.bytes;
+            self.unacked_bytes -= sent.bytes;
         }
         if self.unanswered.is_empty() && self.asked == Asked::Yes {
             self.asked = Asked::No;

@@ -21,13 +21,13 @@ const RESPOND_WITHIN: Duration = Duration::from_millis(300);
 
 /// Tracks when a follower last had everything that its leader had.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ThrottleRate {
+pub(super) struct LagTracker {
     caught_up: Mono,
     /// The leader's log end at a later time. A follower that reaches it was caught up as of that time.
     mark: (Offset, Mono),
 }
 
-impl ThrottleRate {
+impl LagTracker {
     pub(super) const fn new(now: Mono) -> Self {
         Self { caught_up: now, mark: (Offset(-1), now) }
     }
@@ -61,7 +61,7 @@ impl ThrottleRate {
     }
 }
 
-impl Default for ThrottleRate {
+impl Default for LagTracker {
     fn default() -> Self {
         Self::behind()
     }
@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn replica_is_in_sync_while_it_has_the_log_end_of_a_while_ago() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let mut pace = ThrottleRate::new(at(0));
+        let mut pace = LagTracker::new(at(0));
         assert!(!pace.lags(at(5), Offset(0), Offset(9), IN_SYNC_LAG_MAX), "it has begun just now");
         assert!(pace.lags(at(6), Offset(0), Offset(9), IN_SYNC_LAG_MAX));
         assert!(!pace.lags(at(60), Offset(9), Offset(9), IN_SYNC_LAG_MAX), "nothing is lacking");
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn returning_replica_is_not_in_sync_until_it_has_caught_up() {
         let mut now = Mono(0);
-        let mut pace = ThrottleRate::new(now);
+        let mut pace = LagTracker::new(now);
         let mut look = |matched, end| {
             now = now + Duration::from_secs(3);
             pace.handle_matched(now, Offset(matched), Offset(end));

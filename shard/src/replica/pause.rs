@@ -9,7 +9,7 @@ use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
-use super::in_sync::ThrottleRate;
+use super::in_sync::LagTracker;
 use super::replica_state::{Copy, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
@@ -73,7 +73,7 @@ impl Replicas {
         }
         for copy in self.copies.values_mut() {
             if let Role::Follower(following) = &mut copy.role {
-                following.pace = ThrottleRate::behind();
+                following.pace = LagTracker::behind();
             }
         }
         let before = Mono(now.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)));

@@ -9,7 +9,7 @@ use ringmain_wire::peer::Peer;
 
 use crate::time::Mono;
 
-use super::in_sync::{InSyncBefore, ThrottleRate};
+use super::in_sync::{InSyncBefore, LagTracker};
 use super::leading::Leading;
 use super::moves::Mandate;
 use super::position::Position;
@@ -84,7 +84,7 @@ pub(super) struct Following {
     /// The commit offset that the leader last reported.
     pub(super) committed: Option<Offset>,
     /// When this replica last had everything committed. After an absence it must catch up once before it may lag.
-    pub(super) pace: ThrottleRate,
+    pub(super) pace: LagTracker,
 }
 
 impl Copy {

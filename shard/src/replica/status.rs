@@ -15,7 +15,7 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::full_disk::SAID_WITHIN;
-use super::in_sync::{IN_SYNC_LAG_MAX, ThrottleRate};
+use super::in_sync::{IN_SYNC_LAG_MAX, LagTracker};
 use super::replica_state::{Copy, Role};
 
 /// The interval between samples of follower progress.
@@ -73,7 +73,7 @@ pub(super) struct Looks {
 pub(super) struct Said {
     /// It has everything below this offset.
     matched: Offset,
-    pace: ThrottleRate,
+    pace: LagTracker,
 }
 
 impl Said {

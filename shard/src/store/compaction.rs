@@ -54,7 +54,7 @@ struct UnderWay {
     deletions_upto: Offset,
     only_aborted: bool,
     /// No records are dropped, not even aborted ones; the data only moves to other files.
-    is_replica: bool,
+    is_copy: bool,
     is_cancelled: bool,
 }
 
@@ -147,14 +147,14 @@ impl Store {
             sifting.map(|request| (request, false)).or_else(|| Some((self.copy_of(id, clock)?, true)))
         });
         self.compaction.candidates = candidates;
-        if let Some((request, is_replica)) = next {
+        if let Some((request, is_copy)) = next {
             self.compaction.under_way = Some(UnderWay {
                 partition: request.partition,
                 truncations: self.partition(request.partition).map_or(0, Partition::truncations),
                 groups: request.groups.clone(),
                 deletions_upto: request.deletions_upto,
                 only_aborted: request.only_aborted,
-                is_replica,
+                is_copy,
                 is_cancelled: false,
             });
             effects.push(Effect::Compact { request: Box::new(request) });
@@ -246,7 +246,7 @@ impl Store {
         let Replacement { sources, segment, index, compacted_upto, forgotten_upto } = replacement;
         let truncations = self.compaction.under_way.as_ref().map(|under_way| under_way.truncations);
         let only_aborted = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.only_aborted);
-        let is_replica = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.is_replica);
+        let is_copy = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.is_copy);
         let Some(&slot) = self.slots.get(&id) else { return false };
         let partition = &mut super::resident(&mut self.residents, slot).partition;
         if Some(partition.truncations()) != truncations
@@ -260,7 +260,7 @@ impl Store {
         partition.forget_aborted(forgotten_upto);
         if !only_aborted {
             super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
-        } else if !is_replica {
+        } else if !is_copy {
             self.handle_purged(slot, segment.end);
         }
         for source in &sources {

@@ -40,7 +40,7 @@ use crate::host::Host;
 use crate::time::{Mono, Now};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
-use pace::ThrottleRate;
+use pace::EncryptionThrottle;
 use pending_handshakes::{Arrivals, Arriving, Dial};
 use session::{End, Inbox, Session};
 use table::Table;
@@ -124,7 +124,7 @@ pub struct TlsHost<H: Host> {
     due: BTreeSet<(Mono, ConnectionId)>,
     /// Connections on which the host has requested data that is already buffered.
     ready: Vec<ConnectionId>,
-    pace: ThrottleRate,
+    pace: EncryptionThrottle,
     failures: Failures,
     memory: Arc<TlsMemory>,
     counted: Option<Mono>,
@@ -174,7 +174,7 @@ impl<H: Host> TlsHost<H> {
             encrypting: BTreeSet::new(),
             due: BTreeSet::new(),
             ready: Vec::new(),
-            pace: ThrottleRate::default(),
+            pace: EncryptionThrottle::default(),
             failures: Failures::default(),
             memory: Arc::default(),
             counted: None,

@@ -11,12 +11,12 @@ const SMALL_BYTES: usize = 16 * 1024;
 
 /// The iteration's encryption budget, and the connections waiting for it.
 #[derive(Debug, Default)]
-pub(super) struct ThrottleRate {
+pub(super) struct EncryptionThrottle {
     turn_bytes: usize,
     held_back: VecDeque<ConnectionId>,
 }
 
-impl ThrottleRate {
+impl EncryptionThrottle {
     /// Returns whether `bytes` may be encrypted for a connection now. If not, [`begin_turn`](Self::begin_turn) later returns the
     /// connection.
     pub(super) fn admit(&mut self, connection: ConnectionId, bytes: usize) -> bool {
@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn large_pieces_take_turns_and_small_ones_do_not_wait() {
         let id = |slot| ConnectionId { slot, generation: 0 };
-        let mut pace = ThrottleRate::default();
+        let mut pace = EncryptionThrottle::default();
         let admitted: Vec<u32> = (0..10).filter(|&slot| pace.admit(id(slot), 128 * 1024)).collect();
         assert_eq!(admitted, [0, 1, 2, 3]);
         assert!(pace.admit(id(10), SMALL_BYTES) && pace.holds_back());
