@@ -178,7 +178,7 @@ impl ClientError {
     }
 
     /// Adds the topic's name to an unknown-topic error, for requests that used an ID that the broker no longer knows.
-    pub(crate) fn naming_topic(self, topic: &str) -> Self {
+    pub(crate) fn with_topic_name(self, topic: &str) -> Self {
         match self {
             Self::Refused { code: code @ ErrorCode::UnknownTopicOrPartition, message }
                 if !message.contains(topic) =>

@@ -23,7 +23,7 @@ pub enum Progress {
 }
 
 /// What a record waits for while the buffer is full.
-pub(crate) const ROOM: &str = "room in the producer's buffer";
+pub(crate) const BUFFER_SPACE: &str = "room in the producer's buffer";
 /// What a record waits for while its topic is unknown.
 pub(crate) const METADATA: &str = "metadata of the topic";
 
@@ -57,7 +57,7 @@ impl ClientError {
     pub fn progress(&self) -> Progress {
         match self {
             Self::TimedOut { waited_for } => match split_remarks(waited_for).0 {
-                ROOM => Progress::NoRoom,
+                BUFFER_SPACE => Progress::NoRoom,
                 what if what.starts_with("metadata of ") || what.ends_with(NEVER_SENT) => Progress::NotSent,
                 what if what.ends_with(ALWAYS_REFUSED) => Progress::Refused,
                 _ => Progress::Unknown,
@@ -152,7 +152,7 @@ mod tests {
             timed_out("delivery within 9 ms (last error: full)").after(Progress::Refused).to_string(),
             "timed out waiting for delivery within 9 ms, refused each time (last error: full)"
         );
-        assert_eq!(timed_out(ROOM).progress(), Progress::NoRoom);
+        assert_eq!(timed_out(BUFFER_SPACE).progress(), Progress::NoRoom);
         assert_eq!(timed_out(METADATA).progress(), Progress::NotSent);
     }
 

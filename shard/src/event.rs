@@ -224,7 +224,7 @@ pub enum FileError {
     /// Fewer bytes were read or written than required.
     Short,
     /// Neither copy of the table in a linked segment's file locates the segment's batches.
-    Unlisted,
+    NotInTable,
 }
 
 impl FileError {
@@ -235,7 +235,7 @@ impl FileError {
 
     /// Returns whether the path is unusable: missing, of the wrong type, in use as a mount point, or not accessible to the broker. Such an
     /// error concerns one file or directory and implies no disk fault.
-    pub const fn is_about_path(self) -> bool {
+    pub const fn is_path_error(self) -> bool {
         matches!(self, Self::Failed(EPERM | ENOENT | EACCES | EBUSY | ENOTDIR | EISDIR | ELOOP))
     }
 
@@ -258,7 +258,7 @@ impl fmt::Display for FileError {
             Self::NotEmpty => out.write_str("the directory is not empty"),
             Self::Failed(number) => write!(out, "operating system error {number}"),
             Self::Short => out.write_str("fewer bytes were read or written than there have to be"),
-            Self::Unlisted => out.write_str("the table at its end, which locates its batches, is damaged"),
+            Self::NotInTable => out.write_str("the table at its end, which locates its batches, is damaged"),
         }
     }
 }

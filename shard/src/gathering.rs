@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::segment::shared::{Part, Piece, TABLE_BYTES, Table};
-use ringmain_wal::state::SharedFile;
+use ringmain_wal::state::LinkedFile;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::{FileId, FileOperation};
@@ -20,7 +20,7 @@ const GAP_BYTES_MAX: u64 = 16 << 10;
 pub(crate) struct Wanted {
     pub(crate) partition: PartitionId,
     pub(crate) base: Offset,
-    pub(crate) shared: SharedFile,
+    pub(crate) shared: LinkedFile,
     /// The position in bytes, relative to the segment and not to the file.
     pub(crate) position: u64,
     pub(crate) length: u32,
@@ -28,7 +28,7 @@ pub(crate) struct Wanted {
 
 /// One logical read. Its file operations may run concurrently or sequentially.
 #[derive(Debug)]
-pub(crate) struct Gathering {
+pub(crate) struct GatherRead {
     wanted: Wanted,
     /// The locations of the segment's batches. `None` while the table is being read.
     part: Option<Arc<Part>>,
@@ -36,8 +36,8 @@ pub(crate) struct Gathering {
     copy: u64,
     spans: Vec<Span>,
     /// The numbers of span reads that were started and that have completed.
-    begun: usize,
-    ended: usize,
+    reads_started: usize,
+    reads_completed: usize,
     error: Option<FileError>,
 }
 
@@ -49,11 +49,18 @@ struct Span {
     read: Bytes,
 }
 
-impl Gathering {
+impl GatherRead {
     /// Plans a read. `part` is the table entry that an earlier read of the same file has [found](Self::part).
     pub(crate) fn new(wanted: Wanted, part: Option<Arc<Part>>) -> Self {
-        let mut gathering =
-            Self { wanted, part, copy: 0, spans: Vec::new(), begun: 0, ended: 0, error: None };
+        let mut gathering = Self {
+            wanted,
+            part,
+            copy: 0,
+            spans: Vec::new(),
+            reads_started: 0,
+            reads_completed: 0,
+            error: None,
+        };
         gathering.plan();
         if gathering.spans.is_empty() {
             // There is nothing to read, but a read can only complete through an operation, so read the table.
@@ -70,10 +77,10 @@ impl Gathering {
 
     /// Returns the next operation to start, and the number to pass when its outcome is [reported](Self::handle).
     pub(crate) fn poll(&mut self, file: FileId) -> Option<(usize, FileOperation)> {
-        let Span { position, length, .. } = *self.spans.get(self.begun)?;
+        let Span { position, length, .. } = *self.spans.get(self.reads_started)?;
         let length = u32::try_from(length).expect("pieces end below 4 GiB");
-        self.begun += 1;
-        Some((self.begun - 1, FileOperation::Read { file, position, length }))
+        self.reads_started += 1;
+        Some((self.reads_started - 1, FileOperation::Read { file, position, length }))
     }
 
     /// Handles a completed operation. Returns the data once all operations are done. The data is short at the end of the segment.
@@ -82,16 +89,16 @@ impl Gathering {
         number: usize,
         result: Result<FileOutcome, FileError>,
     ) -> Option<Result<Bytes, FileError>> {
-        self.ended += 1;
+        self.reads_completed += 1;
         match result {
             Ok(FileOutcome::Read(bytes)) => self.spans[number].read = bytes,
             Ok(other) => unreachable!("a read gave {other:?}"),
             Err(error) => {
                 self.error = Some(error);
-                self.spans.truncate(self.begun);
+                self.spans.truncate(self.reads_started);
             }
         }
-        if self.ended < self.spans.len() {
+        if self.reads_completed < self.spans.len() {
             return None;
         }
         if self.part.is_none() {
@@ -100,7 +107,7 @@ impl Gathering {
             self.part = table.and_then(|table| table.into_part(partition, base)).map(Arc::new);
             let error = self.error.take();
             if self.part.is_none() && (self.copy > 0 || error.is_some_and(FileError::is_shortage)) {
-                return Some(Err(error.unwrap_or(FileError::Unlisted)));
+                return Some(Err(error.unwrap_or(FileError::NotInTable)));
             }
             self.copy += 1;
             self.plan();
@@ -130,7 +137,7 @@ impl Gathering {
                 _ => spans.push(Span { position, length: length_from(position), read: Bytes::new() }),
             }
         }
-        (self.spans, self.begun, self.ended) = (spans, 0, 0);
+        (self.spans, self.reads_started, self.reads_completed) = (spans, 0, 0);
     }
 
     /// Concatenates the pieces, stopping early if the file is too short.
@@ -174,9 +181,9 @@ mod tests {
         known: Option<Part>,
         bad: Option<u64>,
     ) -> (Result<Bytes, FileError>, usize) {
-        let shared = SharedFile { id: 0, bytes: FILE_BYTES as u32 };
+        let shared = LinkedFile { id: 0, bytes: FILE_BYTES as u32 };
         let wanted = Wanted { partition: PartitionId::default(), base: Offset(3), shared, position, length };
-        let mut gathering = Gathering::new(wanted, known.map(Arc::new));
+        let mut gathering = GatherRead::new(wanted, known.map(Arc::new));
         let (mut under_way, mut operations) = (Vec::new(), 0);
         loop {
             under_way.extend(core::iter::from_fn(|| gathering.poll(FileId(0))));
@@ -223,6 +230,6 @@ mod tests {
         file[FILE_BYTES + 20] ^= 1;
         assert_eq!(read(&file, all, None, None).0.unwrap(), whole);
         file[FILE_BYTES + TABLE_BYTES + 20] ^= 1;
-        assert_eq!(read(&file, all, None, None).0, Err(FileError::Unlisted));
+        assert_eq!(read(&file, all, None, None).0, Err(FileError::NotInTable));
     }
 }

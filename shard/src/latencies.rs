@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 /// The number of buckets per doubling. A bucket's bounds are within an eighth of any latency in it.
-const PER_DOUBLING: u64 = 8;
+const BUCKETS_PER_DOUBLING: u64 = 8;
 /// The resolution as a power of two in nanoseconds: 64 ns.
 const UNIT_BITS: u32 = 6;
 /// Covers up to 18 minutes. Longer latencies are counted in the last bucket.
@@ -38,16 +38,16 @@ impl Latencies {
     /// Returns the upper bound and count of each non-empty bucket, in ascending order.
     pub fn buckets(&self) -> impl Iterator<Item = (Duration, u64)> {
         let counts = self.counts.iter().enumerate().filter(|&(_, &count)| count > 0);
-        counts.map(|(bucket, &count)| (Duration::from_nanos(last_nanos_of(bucket as u64)), count))
+        counts.map(|(bucket, &count)| (Duration::from_nanos(upper_bound_nanos(bucket as u64)), count))
     }
 }
 
 fn bucket_of(nanos: u64) -> usize {
     let units = nanos >> UNIT_BITS;
     let bucket = match units.checked_ilog2() {
-        Some(doubling) if units >= PER_DOUBLING => {
-            let steps = PER_DOUBLING.ilog2();
-            u64::from(doubling - steps) * PER_DOUBLING + (units >> (doubling - steps))
+        Some(doubling) if units >= BUCKETS_PER_DOUBLING => {
+            let steps = BUCKETS_PER_DOUBLING.ilog2();
+            u64::from(doubling - steps) * BUCKETS_PER_DOUBLING + (units >> (doubling - steps))
         }
         _ => units,
     };
@@ -55,11 +55,11 @@ fn bucket_of(nanos: u64) -> usize {
 }
 
 /// The inverse of `bucket_of`: returns a bucket's inclusive upper bound in nanoseconds.
-fn last_nanos_of(bucket: u64) -> u64 {
-    let (doubling, step) = (bucket / PER_DOUBLING, bucket % PER_DOUBLING);
+fn upper_bound_nanos(bucket: u64) -> u64 {
+    let (doubling, step) = (bucket / BUCKETS_PER_DOUBLING, bucket % BUCKETS_PER_DOUBLING);
     let next_units = match doubling {
         0 => step + 1,
-        _ => (PER_DOUBLING + step + 1) << (doubling - 1),
+        _ => (BUCKETS_PER_DOUBLING + step + 1) << (doubling - 1),
     };
     (next_units << UNIT_BITS) - 1
 }
@@ -71,14 +71,17 @@ mod tests {
     #[test]
     fn buckets_follow_each_other_without_gaps_and_an_eighth_apart() {
         for bucket in 0..BUCKETS as u64 - 1 {
-            let last = last_nanos_of(bucket);
+            let last = upper_bound_nanos(bucket);
             assert_eq!(bucket_of(last), bucket as usize);
             assert_eq!(bucket_of(last + 1), bucket as usize + 1);
-            let width = last_nanos_of(bucket + 1) - last;
-            assert!(width <= 64 || width * PER_DOUBLING <= last + 1, "bucket {bucket} is {width} ns wide");
+            let width = upper_bound_nanos(bucket + 1) - last;
+            assert!(
+                width <= 64 || width * BUCKETS_PER_DOUBLING <= last + 1,
+                "bucket {bucket} is {width} ns wide"
+            );
         }
         assert_eq!(bucket_of(u64::MAX), BUCKETS - 1);
-        assert!(last_nanos_of(BUCKETS as u64 - 1) > 1_000 * 1_000_000_000);
+        assert!(upper_bound_nanos(BUCKETS as u64 - 1) > 1_000 * 1_000_000_000);
     }
 
     #[test]

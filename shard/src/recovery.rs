@@ -17,7 +17,7 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
 use crate::partition::Partition;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 use crate::replica::position::Position;
 
 /// Rebuilds partitions. Used once, before a node serves; view: node.
@@ -29,7 +29,7 @@ pub struct Recovery {
     /// Partitions that no entry has named yet are also suspects if they existed in this generation.
     unseen_suspected_upto: Option<Generation>,
     /// The first lost commit group of the current log that may have held metadata entries, while that is unresolved.
-    metadata_doubted_from: Option<Sequence>,
+    metadata_suspect_from: Option<Sequence>,
     /// The entries after each gap that a state has yet to bridge.
     gaps: BTreeMap<PartitionId, Gap>,
     /// For each damaged partition, the end of all records seen in the log. A state that reaches this offset repairs the loss.
@@ -37,7 +37,7 @@ pub struct Recovery {
     /// Partitions whose last state records them as damaged, so their remaining contents are known exactly.
     known_damaged: BTreeSet<PartitionId>,
     /// While replaying a log whose oldest files were recycled: the partitions that it has named so far.
-    renewed: Option<BTreeSet<PartitionId>>,
+    seen_since_recycle: Option<BTreeSet<PartitionId>>,
 }
 
 /// A partition's log entries after a gap.
@@ -48,7 +48,7 @@ struct Gap {
     /// The partition's end offset.
     end: Offset,
     /// The log start, if an entry after the gap moved it.
-    log_start: Option<(Offset, LogPlace)>,
+    log_start: Option<(Offset, LogPosition)>,
 }
 
 #[derive(Debug)]
@@ -57,7 +57,7 @@ struct ReplayedBatch {
     head: EntryHead,
     bytes: Bytes,
     charge: usize,
-    place: LogPlace,
+    place: LogPosition,
 }
 
 impl ReplayedBatch {
@@ -110,27 +110,27 @@ impl Recovery {
     /// names, and supersedes the logs of earlier generations for them.
     pub fn begin_log(&mut self, is_recycled: bool) {
         self.suspect_metadata_if_lost();
-        self.renewed = is_recycled.then(BTreeSet::new);
+        self.seen_since_recycle = is_recycled.then(BTreeSet::new);
     }
 
     /// Applies the entry at `place`, with its bytes, if any, and their memory charge. Entries without a partition are ignored.
-    pub fn apply(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
+    pub fn apply(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         if id == PartitionId::METADATA {
             self.suspect_metadata_if_lost();
         }
-        self.begin_anew(id);
+        self.note_seen(id);
         match head.kind {
             EntryKind::Append => self.apply_append(place, head, bytes, charge),
             EntryKind::Carried => self.apply_relogged(place, head, bytes, charge),
             EntryKind::State
             | EntryKind::CompactedState
             | EntryKind::TransactionalState
-            | EntryKind::SharedState => {
+            | EntryKind::LinkedState => {
                 self.apply_state(place, head, &bytes);
             }
             EntryKind::Truncate => {
-                self.cut_gap(id, head.offset);
+                self.truncate_gap(id, head.offset);
                 // Truncate a damaged partition too, because its files may be gone.
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     partition.truncate(head.offset.min(partition.end()), place);
@@ -146,7 +146,7 @@ impl Recovery {
                 }
             }
             EntryKind::PartitionDrop => self.forget(id),
-            EntryKind::Floor => {}
+            EntryKind::TruncationPoint => {}
             EntryKind::Vote => {
                 let candidate = u32::try_from(head.offset.get()).ok().map(NodeId);
                 self.partition(id).voted(Vote { epoch: head.leader_epoch, candidate }, place);
@@ -162,11 +162,11 @@ impl Recovery {
                 self.forget(id);
                 self.apply_state(place, head, &bytes);
                 if let Some(before) = &before {
-                    self.keep_tail(id, before);
+                    self.restore_tail(id, before);
                 }
             }
             EntryKind::Cut => {
-                self.cut_gap(id, head.offset);
+                self.truncate_gap(id, head.offset);
                 if let Some(partition) = self.partitions.get_mut(&id) {
                     let offset = head.offset.min(partition.end());
                     partition.cut(Position { epoch: head.leader_epoch, offset }, place);
@@ -178,22 +178,22 @@ impl Recovery {
 
     /// Handles the current log's next commit group stating that no group from `since` up to it has a metadata entry.
     pub fn handle_no_metadata(&mut self, since: Sequence) {
-        if self.metadata_doubted_from.is_some_and(|first| since <= first) {
-            self.metadata_doubted_from = None;
+        if self.metadata_suspect_from.is_some_and(|first| since <= first) {
+            self.metadata_suspect_from = None;
         }
     }
 
     /// Marks the metadata as suspect if lost groups were not proven free of metadata entries. Even empty metadata may have lost its first
     /// change.
     fn suspect_metadata_if_lost(&mut self) {
-        if self.metadata_doubted_from.take().is_some() {
-            self.begin_anew(PartitionId::METADATA);
+        if self.metadata_suspect_from.take().is_some() {
+            self.note_seen(PartitionId::METADATA);
             self.suspect(PartitionId::METADATA);
         }
     }
 
     /// Truncates the entries after a gap to `end`.
-    fn cut_gap(&mut self, id: PartitionId, end: Offset) {
+    fn truncate_gap(&mut self, id: PartitionId, end: Offset) {
         if let Some(gap) = self.gaps.get_mut(&id) {
             gap.behind.retain(|batch| batch.next_offset() <= end);
             gap.end = gap.end.min(end);
@@ -209,7 +209,7 @@ impl Recovery {
         match &rot.lost {
             Lost::Entries(heads) => {
                 for head in heads {
-                    if self.begin_anew(head.partition) {
+                    if self.note_seen(head.partition) {
                         // All of this log's earlier entries for the partition are lost, so later ones must cover them.
                         self.suspect(head.partition);
                     } else {
@@ -223,9 +223,9 @@ impl Recovery {
                 self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(place.generation));
                 if place.log == LogId::METADATA {
                     // If the oldest files are gone and the start of the remainder is also lost, any group may be the first lost one.
-                    let is_beginning = self.renewed.as_ref().is_some_and(BTreeSet::is_empty);
+                    let is_beginning = self.seen_since_recycle.as_ref().is_some_and(BTreeSet::is_empty);
                     let first = if is_beginning { Sequence::ZERO.next() } else { rot.first };
-                    self.metadata_doubted_from.get_or_insert(first);
+                    self.metadata_suspect_from.get_or_insert(first);
                 }
             }
         }
@@ -246,14 +246,14 @@ impl Recovery {
         Recovered { partitions: self.partitions, unseen_suspected_upto: self.unseen_suspected_upto }
     }
 
-    fn apply_append(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
+    fn apply_append(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let next_offset = head.offset.plus(head.records);
         let partition = self.partition(id);
         let Some(header) = header_of(head, &bytes).filter(|_| !partition.is_damaged()) else {
             return self.damage(id, next_offset);
         };
-        let is_contiguous = partition.end() == head.offset && !epoch_falls(partition, head.leader_epoch);
+        let is_contiguous = partition.end() == head.offset && !is_epoch_stale(partition, head.leader_epoch);
         let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
         if is_contiguous && !self.gaps.contains_key(&id) {
             batch.append_to(self.partition(id));
@@ -269,15 +269,15 @@ impl Recovery {
     }
 
     /// Applies a relogged batch. It is already known unless the files that first held it are gone.
-    fn apply_relogged(&mut self, place: LogPlace, head: &EntryHead, bytes: Bytes, charge: usize) {
+    fn apply_relogged(&mut self, place: LogPosition, head: &EntryHead, bytes: Bytes, charge: usize) {
         let id = head.partition;
         let end = self.partition(id).end();
         if head.offset.plus(head.records) <= end {
-            self.partition(id).replayed_again(head.offset, bytes, charge, place);
+            self.partition(id).replayed_relog(head.offset, bytes, charge, place);
         } else if head.offset == end
             && self.known_damaged.contains(&id)
             && let Some(header) = header_of(head, &bytes)
-            && !epoch_falls(self.partition(id), head.leader_epoch)
+            && !is_epoch_stale(self.partition(id), head.leader_epoch)
         {
             // The batch existed when the damage was found, and no other replica may have it any more.
             let batch = ReplayedBatch { header, head: *head, bytes, charge, place };
@@ -293,7 +293,7 @@ impl Recovery {
         }
     }
 
-    fn apply_state(&mut self, place: LogPlace, head: &EntryHead, bytes: &[u8]) {
+    fn apply_state(&mut self, place: LogPosition, head: &EntryHead, bytes: &[u8]) {
         let id = head.partition;
         let Ok(state) = PartitionState::decode(bytes) else {
             return self.damage(id, head.offset);
@@ -333,7 +333,7 @@ impl Recovery {
 
     /// Restores the tail of a partition that restarts from its remaining data. Its unflushed batches are relogged after the restart entry,
     /// but if a crash came first, they exist only at their original positions.
-    fn keep_tail(&mut self, id: PartitionId, before: &Partition) {
+    fn restore_tail(&mut self, id: PartitionId, before: &Partition) {
         let (Some(gap), Some(partition)) = (self.gaps.get(&id), self.partitions.get_mut(&id)) else { return };
         for batch in before.tail().batches() {
             let follows = batch.base_offset == partition.end() && batch.next_offset <= gap.end;
@@ -352,7 +352,8 @@ impl Recovery {
         };
         while let Some(batch) = gap.behind.front() {
             if batch.next_offset() > partition.end() {
-                if batch.head.offset != partition.end() || epoch_falls(partition, batch.head.leader_epoch) {
+                if batch.head.offset != partition.end() || is_epoch_stale(partition, batch.head.leader_epoch)
+                {
                     return;
                 }
                 if let Some(batch) = gap.behind.pop_front() {
@@ -376,8 +377,9 @@ impl Recovery {
 
     /// Notes that the log names a partition. On its first mention in a recycled log, discards its outdated state from earlier generations
     /// and returns `true`.
-    fn begin_anew(&mut self, id: PartitionId) -> bool {
-        let is_first = self.renewed.as_mut().is_some_and(|renewed| renewed.insert(id));
+    fn note_seen(&mut self, id: PartitionId) -> bool {
+        let is_first =
+            self.seen_since_recycle.as_mut().is_some_and(|seen_since_recycle| seen_since_recycle.insert(id));
         if is_first {
             self.forget(id);
         }
@@ -426,7 +428,7 @@ fn header_of(head: &EntryHead, bytes: &[u8]) -> Option<BatchHeader> {
 
 /// Returns whether `epoch` is too old for a batch at the partition's end. A replicated partition logs its epochs as separate entries, which
 /// may precede older relogged batches.
-fn epoch_falls(partition: &Partition, epoch: LeaderEpoch) -> bool {
+fn is_epoch_stale(partition: &Partition, epoch: LeaderEpoch) -> bool {
     !partition.is_replicated() && partition.epochs().last().is_some_and(|last| last > epoch)
 }
 

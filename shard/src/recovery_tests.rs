@@ -8,7 +8,7 @@ use crate::partition::Admission;
 use crate::partition::producers::NewProducerPolicy;
 use crate::partition::testing::{batch, header};
 
-const PLACE_IN_LOG: LogPlace = LogPlace { generation: Generation(1), sequence: Sequence(1) };
+const PLACE_IN_LOG: LogPosition = LogPosition { generation: Generation(1), sequence: Sequence(1) };
 const PLACE: CorruptedLog = CorruptedLog { generation: Generation(1), log: LogId(1) };
 
 fn id(index: u32) -> PartitionId {
@@ -152,7 +152,7 @@ fn replica_reappearing_after_corruption_in_a_recycled_log_is_not_taken_for_new()
 #[test]
 fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
     // If the oldest files are gone, the loss before the first remaining commit group may be any earlier group.
-    for (is_recycled, since, is_doubted) in
+    for (is_recycled, since, is_unverified) in
         [(false, 2, false), (false, 3, true), (true, 1, false), (true, 2, true)]
     {
         let mut recovery = Recovery::default();
@@ -162,8 +162,8 @@ fn metadata_is_not_doubted_for_lost_groups_that_are_known_to_have_had_none() {
         recovery.handle_log_corruption(&rot(Lost::Groups), CorruptedLog { log: LogId::METADATA, ..PLACE });
         recovery.handle_no_metadata(Sequence(since));
         let metadata = recovery.finish().take(PartitionId::METADATA, LeaderEpoch(0));
-        assert_eq!(metadata.is_damaged(), is_doubted, "{is_recycled} {since}");
-        assert!(is_doubted || metadata.end() == Offset(2));
+        assert_eq!(metadata.is_damaged(), is_unverified, "{is_recycled} {since}");
+        assert!(is_unverified || metadata.end() == Offset(2));
     }
 }
 
@@ -179,8 +179,8 @@ fn loss_in_a_recycled_log_is_repaired_by_batches_relogged_after_a_state() {
     assert_eq!(found(recovery), (0, 6, false));
 }
 
-fn place_at(sequence: u64) -> LogPlace {
-    LogPlace { generation: Generation(1), sequence: Sequence(sequence) }
+fn place_at(sequence: u64) -> LogPosition {
+    LogPosition { generation: Generation(1), sequence: Sequence(sequence) }
 }
 
 /// Builds a two-record batch as it is stored in the log.
@@ -312,7 +312,11 @@ fn batches_relogged_after_a_state_that_starts_above_them_are_dropped() {
     }
     let partition = &recovery.partitions[&id(0)];
     assert_eq!((partition.tail().start(), partition.flushed_end()), (Some(Offset(4)), Offset(4)));
-    assert_eq!(partition.needed_place(), Some(place_at(1)), "what brought them there is needed all the same");
+    assert_eq!(
+        partition.oldest_needed_position(),
+        Some(place_at(1)),
+        "what brought them there is needed all the same"
+    );
     recovery.apply(place_at(3), &head(EntryKind::Truncate, 0, 5, 0), Bytes::new(), 0);
     put(&mut recovery, EntryKind::Append, 5, 4);
     let partition = &recovery.partitions[&id(0)];

@@ -6,8 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringmain_shard::background::{Background, BackgroundConfig};
-use ringmain_shard::compaction::{CompactionEvent, CompactionGroup, CompactionRequest, Obstacle};
-use ringmain_shard::inspection::{Inspected, InspectionKind, InspectionRequest, Sound, Unsound};
+use ringmain_shard::compaction::{CompactionError, CompactionEvent, CompactionGroup, CompactionRequest};
+use ringmain_shard::inspection::{Inspected, InspectionKind, InspectionRequest, Intact, Unsound};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::ring::Doorbell;
 use ringmain_wal::block::round_up;
@@ -149,7 +149,7 @@ fn a_segment_is_sealed_scrubbed_and_found_damaged_at_idle_priority() {
         let mut background = start(config);
         let request = segment(directory, 0, u64::MAX);
         background.inspect(request.clone());
-        let written = Ok(Sound { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
+        let written = Ok(Intact { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
         assert_eq!(wait(&mut background), Inspected { request: request.clone(), result: written });
         assert!(directory.join(request.index_path()).exists());
         let policies = policies(&name).expect("/proc is there");
@@ -157,7 +157,7 @@ fn a_segment_is_sealed_scrubbed_and_found_damaged_at_idle_priority() {
 
         let scrub = InspectionRequest { kind: InspectionKind::Scrub, ..request.clone() };
         background.inspect(scrub.clone());
-        let agrees = Ok(Sound { index_was_written: false, index_damage: None, newest: TimestampMs(7) });
+        let agrees = Ok(Intact { index_was_written: false, index_damage: None, newest: TimestampMs(7) });
         assert_eq!(wait(&mut background), Inspected { request: scrub.clone(), result: agrees });
 
         let path = directory.join(request.path());
@@ -183,7 +183,7 @@ fn an_empty_index_file_is_the_first_file_that_is_opened() {
         let request = segment(directory, 0, u64::MAX);
         fs::write(directory.join(request.index_path()), []).expect("writable");
         background.inspect(request.clone());
-        let written = Ok(Sound { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
+        let written = Ok(Intact { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
         assert_eq!(wait(&mut background), Inspected { request, result: written });
     });
 }
@@ -205,7 +205,10 @@ fn all_kinds_run_at_a_time_and_a_cancelled_one_ends_early() {
         );
         background.cancel_compaction();
         let compacted = look_for("the end of a compaction", || background.poll_compacted());
-        assert!(matches!(compacted.news, CompactionEvent::Ended(Err(Obstacle::Cancelled))), "{compacted:?}");
+        assert!(
+            matches!(compacted.news, CompactionEvent::Ended(Err(CompactionError::Cancelled))),
+            "{compacted:?}"
+        );
         background.inspect(InspectionRequest { bytes_per_second: u64::MAX, ..slow });
         assert!(wait(&mut background).result.is_ok(), "a cancellation concerns what was under way");
     });
@@ -240,10 +243,10 @@ fn files_use_the_page_cache_if_direct_io_is_unsupported() {
         assert_eq!(wait(&mut background).result, Err(Unsound::Cancelled));
         let request = InspectionRequest { bytes_per_second: u64::MAX, ..request };
         background.inspect(request.clone());
-        let written = Ok(Sound { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
+        let written = Ok(Intact { index_was_written: true, index_damage: None, newest: TimestampMs(7) });
         assert_eq!(wait(&mut background).result, written);
         background.inspect(request);
-        let agrees = Ok(Sound { index_was_written: false, index_damage: None, newest: TimestampMs(7) });
+        let agrees = Ok(Intact { index_was_written: false, index_damage: None, newest: TimestampMs(7) });
         assert_eq!(wait(&mut background).result, agrees);
     });
 }

@@ -49,10 +49,10 @@ impl UserRules {
     /// Returns the user for a client certificate in DER. `None` if no rule matches its name or the result is not a valid user name.
     pub fn user_of(&self, certificate: &[u8]) -> Option<Arc<str>> {
         let (_, read) = x509_parser::parse_x509_certificate(certificate).ok()?;
-        self.user_named(&distinguished_name::written(read.subject()))
+        self.user_for_name(&distinguished_name::format_name(read.subject()))
     }
 
-    fn user_named(&self, name: &str) -> Option<Arc<str>> {
+    fn user_for_name(&self, name: &str) -> Option<Arc<str>> {
         let user = self.rules.iter().find_map(|rule| rule.apply(name))?;
         is_name(&user).then(|| user.into())
     }
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     fn user(rules: &str, name: &str) -> Option<String> {
-        UserRules::parse(rules).unwrap().user_named(name).map(|user| user.to_string())
+        UserRules::parse(rules).unwrap().user_for_name(name).map(|user| user.to_string())
     }
 
     #[test]

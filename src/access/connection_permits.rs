@@ -42,7 +42,7 @@ pub enum Full {
 pub struct ConnectionPermits {
     limits: ConnectionLimits,
     /// The number of connections that the file descriptors of all shards allow.
-    room: u64,
+    capacity: u64,
     taken: AtomicU64,
     /// The per-address counters. Empty if there is no per-address limit.
     slots: Box<[AtomicU64]>,
@@ -53,18 +53,18 @@ pub struct ConnectionPermits {
 /// A connection permit. The connection is counted until this is dropped.
 #[derive(Debug)]
 pub struct Seat {
-    seats: Arc<ConnectionPermits>,
+    permits: Arc<ConnectionPermits>,
     slot: Option<usize>,
 }
 
 impl ConnectionPermits {
-    /// Creates the counters of a node whose file descriptors allow `room` connections.
-    pub fn new(limits: ConnectionLimits, room: u64, seed: u64) -> Self {
-        let seats = Self { limits, room, seed, ..Self::default() };
+    /// Creates the counters of a node whose file descriptors allow `capacity` connections.
+    pub fn new(limits: ConnectionLimits, capacity: u64, seed: u64) -> Self {
+        let permits = Self { limits, capacity, seed, ..Self::default() };
         // Keep at most a quarter of the slots in use, so that rows do not fill up.
-        let wanted = usize::try_from(seats.limit().saturating_mul(4)).unwrap_or(SLOTS_MAX);
+        let wanted = usize::try_from(permits.limit().saturating_mul(4)).unwrap_or(SLOTS_MAX);
         let slots = limits.of_address.map_or(0, |_| wanted.clamp(ROW_SLOTS, SLOTS_MAX));
-        Self { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), ..seats }
+        Self { slots: (0..slots).map(|_| AtomicU64::new(0)).collect(), ..permits }
     }
 
     /// Returns the current number of connections.
@@ -74,7 +74,7 @@ impl ConnectionPermits {
 
     /// Returns the maximum number of connections, as limited by the setting or by file descriptors.
     pub fn limit(&self) -> u64 {
-        self.limits.of_node.map_or(self.room, |limit| self.room.min(limit.get().into()))
+        self.limits.of_node.map_or(self.capacity, |limit| self.capacity.min(limit.get().into()))
     }
 
     /// Acquires a permit for a connection.
@@ -88,7 +88,7 @@ impl ConnectionPermits {
             None => None,
         };
         let before = self.taken.fetch_add(1, SeqCst);
-        let permit = Seat { seats: Arc::clone(self), slot };
+        let permit = Seat { permits: Arc::clone(self), slot };
         match self.limits.of_node {
             Some(limit) if before >= limit.get().into() => Err(Full::Node(limit)),
             _ => Ok(permit),
@@ -124,9 +124,9 @@ impl ConnectionPermits {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        self.seats.taken.fetch_sub(1, SeqCst);
+        self.permits.taken.fetch_sub(1, SeqCst);
         if let Some(index) = self.slot {
-            self.seats.slots[index].fetch_sub(1, SeqCst);
+            self.permits.slots[index].fetch_sub(1, SeqCst);
         }
     }
 }
@@ -150,9 +150,9 @@ impl fmt::Display for Full {
 mod tests {
     use super::*;
 
-    fn seats(of_node: u32, of_address: u32, room: u64) -> Arc<ConnectionPermits> {
+    fn permits(of_node: u32, of_address: u32, capacity: u64) -> Arc<ConnectionPermits> {
         let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
-        Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, room, 7))
+        Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, capacity, 7))
     }
 
     fn address(number: u32) -> Option<IpAddr> {
@@ -161,37 +161,37 @@ mod tests {
 
     #[test]
     fn without_limits_everybody_is_counted_and_nobody_refused() {
-        let seats = seats(0, 0, 2);
-        let taken: Vec<Seat> = (0..5).map(|_| seats.take(address(1)).unwrap()).collect();
-        assert_eq!((seats.taken(), seats.limit()), (5, 2));
+        let permits = permits(0, 0, 2);
+        let taken: Vec<Seat> = (0..5).map(|_| permits.take(address(1)).unwrap()).collect();
+        assert_eq!((permits.taken(), permits.limit()), (5, 2));
         drop(taken);
-        assert_eq!(seats.taken(), 0);
+        assert_eq!(permits.taken(), 0);
     }
 
     #[test]
     fn each_of_many_addresses_has_its_own_count() {
-        let seats = seats(0, 2, 10_000);
+        let permits = permits(0, 2, 10_000);
         for _ in 0..2 {
             let taken: Vec<Seat> =
-                (0..4_000).map(|number| seats.take(address(number / 2)).unwrap()).collect();
-            assert!((0..2_000).all(|number| matches!(seats.take(address(number)), Err(Full::Address(..)))));
-            assert_eq!(seats.taken(), taken.len() as u64);
+                (0..4_000).map(|number| permits.take(address(number / 2)).unwrap()).collect();
+            assert!((0..2_000).all(|number| matches!(permits.take(address(number)), Err(Full::Address(..)))));
+            assert_eq!(permits.taken(), taken.len() as u64);
         }
     }
 
     #[test]
     fn who_is_refused_by_the_node_leaves_no_count_for_the_address() {
-        let seats = seats(1, 1, 100);
-        let first = seats.take(address(1)).unwrap();
-        assert_eq!(seats.take(address(2)).unwrap_err(), Full::Node(NonZeroU32::MIN));
+        let permits = permits(1, 1, 100);
+        let first = permits.take(address(1)).unwrap();
+        assert_eq!(permits.take(address(2)).unwrap_err(), Full::Node(NonZeroU32::MIN));
         drop(first);
-        assert!(seats.take(address(2)).is_ok());
+        assert!(permits.take(address(2)).is_ok());
     }
 
     #[test]
     fn shards_that_count_at_once_never_exceed_a_limit() {
-        let seats = seats(0, 50, 1_000);
-        let take = || (0..100).filter_map(|_| seats.take(address(1)).ok()).collect::<Vec<_>>();
+        let permits = permits(0, 50, 1_000);
+        let take = || (0..100).filter_map(|_| permits.take(address(1)).ok()).collect::<Vec<_>>();
         let taken = std::thread::scope(|scope| {
             [(); 4].map(|()| scope.spawn(take)).map(|shard| shard.join().unwrap())
         });

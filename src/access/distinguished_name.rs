@@ -16,7 +16,7 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 /// The ASN.1 types that Java treats as strings. It decodes all of them as UTF-8.
-const TEXTS: [Tag; 6] = [
+const STRING_TYPES: [Tag; 6] = [
     Tag::Utf8String,
     Tag::PrintableString,
     Tag::T61String,
@@ -26,7 +26,7 @@ const TEXTS: [Tag; 6] = [
 ];
 
 /// Formats the whole name, as in `CN=ann,OU=Orders,C=DE`.
-pub(super) fn written(name: &X509Name<'_>) -> String {
+pub(super) fn format_name(name: &X509Name<'_>) -> String {
     let part = |part: &RelativeDistinguishedName<'_>| joined(part.iter().map(attribute), "+");
     let mut parts: Vec<String> = name.iter_rdn().map(part).collect();
     parts.reverse();
@@ -40,7 +40,7 @@ fn joined(parts: impl Iterator<Item = String>, between: &str) -> String {
 fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
     let (number, value) = (attribute.attr_type().to_id_string(), attribute.attr_value());
     match KEYWORDS.iter().find(|(known, _)| *known == number) {
-        Some((_, keyword)) if TEXTS.contains(&value.tag()) => {
+        Some((_, keyword)) if STRING_TYPES.contains(&value.tag()) => {
             format!("{keyword}={}", escaped(&String::from_utf8_lossy(value.as_bytes())))
         }
         Some((_, keyword)) => format!("{keyword}=#{}", encoded(value)),
@@ -121,7 +121,7 @@ mod tests {
             let byte = |index| u8::from_str_radix(&der[index..index + 2], 16).unwrap();
             let der: Vec<u8> = (0..der.len()).step_by(2).map(byte).collect();
             let (_, name) = X509Name::from_der(&der).unwrap();
-            assert_eq!(written(&name), printed);
+            assert_eq!(format_name(&name), printed);
         }
     }
 }

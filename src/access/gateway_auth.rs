@@ -58,7 +58,7 @@ impl ImpersonationAuth {
     }
 
     /// Records the authentication mode that the shards now enforce.
-    pub fn set_demand(&self, demand: Demand) {
+    pub fn set_auth_mode(&self, demand: Demand) {
         self.demand.store(demand as u8, SeqCst);
     }
 

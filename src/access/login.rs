@@ -127,7 +127,7 @@ impl Logins {
     }
 
     /// Lets the holder of `voucher` impersonate users.
-    pub fn with_voucher(self, voucher: ImpersonationAuth) -> Self {
+    pub fn with_impersonation(self, voucher: ImpersonationAuth) -> Self {
         Self { throttle: Arc::clone(&voucher.throttle), voucher: Some(voucher), ..self }
     }
 }
@@ -225,7 +225,7 @@ impl Login {
                 let (challenge, credentials) = *challenge;
                 let proof = challenge.finish(message)?;
                 // The client may have been slow, and the password may have changed in the meantime.
-                if users.keeps(&user, &credentials) {
+                if users.has_credentials(&user, &credentials) {
                     Ok(Step::Known(user, proof))
                 } else {
                     Err(Refusal::WrongProof)
@@ -244,7 +244,9 @@ impl Login {
     /// Handles the result of a password check. Returns the user if the password was correct.
     pub fn handle_checked(&mut self, is_right: bool, users: &Users) -> Result<Arc<str>, Refusal> {
         match core::mem::take(self) {
-            Self::Checking(user, credentials) if is_right && users.keeps(&user, &credentials) => Ok(user),
+            Self::Checking(user, credentials) if is_right && users.has_credentials(&user, &credentials) => {
+                Ok(user)
+            }
             _ => Err(Refusal::WrongProof),
         }
     }

@@ -11,20 +11,20 @@ pub(super) enum NameRule {
     /// Uses the name unchanged.
     Whole,
     /// If the pattern matches the whole name, replaces each of its matches.
-    Replaced { whole: Regex, found: Regex, by: Vec<Piece>, letters: Letters },
+    Replaced { whole: Regex, found: Regex, by: Vec<ReplacementPart>, letters: CaseConversion },
 }
 
 /// The case conversion applied to the result.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Letters {
-    Same,
-    Small,
-    Capital,
+pub(super) enum CaseConversion {
+    Unchanged,
+    Lower,
+    Upper,
 }
 
 /// A part of a replacement.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Piece {
+pub(super) enum ReplacementPart {
     Text(String),
     /// The text captured by a group of the pattern; empty if the group did not match.
     Group(usize),
@@ -37,13 +37,13 @@ pub(super) fn next(text: &str) -> Result<(NameRule, &str), String> {
     let (pattern, rest) = until_slash(body).ok_or(EXPECTED)?;
     let (replacement, rest) = until_slash(rest).ok_or(EXPECTED)?;
     let (letters, rest) = match rest.as_bytes().first() {
-        Some(b'L') => (Letters::Small, &rest[1..]),
-        Some(b'U') => (Letters::Capital, &rest[1..]),
-        _ => (Letters::Same, rest),
+        Some(b'L') => (CaseConversion::Lower, &rest[1..]),
+        Some(b'U') => (CaseConversion::Upper, &rest[1..]),
+        _ => (CaseConversion::Unchanged, rest),
     };
     let (found, whole) =
         java_pattern::compile(pattern).map_err(|problem| format!("the pattern {pattern:?}: {problem}"))?;
-    let by = pieces(replacement, &found)
+    let by = parse_replacement(replacement, &found)
         .map_err(|problem| format!("the replacement {replacement:?}: {problem}"))?;
     Ok((NameRule::Replaced { whole, found, by, letters }, rest))
 }
@@ -63,9 +63,9 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
 
 /// Parses a replacement. A group reference takes as many digits as still name an existing group. As in Kafka, a `$` before a number that
 /// names no group is a literal.
-fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
+fn parse_replacement(replacement: &str, found: &Regex) -> Result<Vec<ReplacementPart>, String> {
     let groups = found.captures_len() - 1;
-    let (mut pieces, mut text) = (Vec::new(), String::new());
+    let (mut parse_replacement, mut text) = (Vec::new(), String::new());
     let mut letters = replacement.chars().peekable();
     while let Some(character) = letters.next() {
         let group = match character {
@@ -108,11 +108,12 @@ fn pieces(replacement: &str, found: &Regex) -> Result<Vec<Piece>, String> {
                 continue;
             }
         };
-        pieces.extend([Piece::Text(core::mem::take(&mut text)), Piece::Group(group)]);
+        parse_replacement
+            .extend([ReplacementPart::Text(core::mem::take(&mut text)), ReplacementPart::Group(group)]);
     }
-    pieces.push(Piece::Text(text));
-    pieces.retain(|piece| *piece != Piece::Text(String::new()));
-    Ok(pieces)
+    parse_replacement.push(ReplacementPart::Text(text));
+    parse_replacement.retain(|piece| *piece != ReplacementPart::Text(String::new()));
+    Ok(parse_replacement)
 }
 
 impl NameRule {
@@ -121,24 +122,24 @@ impl NameRule {
         let Self::Replaced { whole, found, by, letters } = self else { return Some(name.to_owned()) };
         let user = whole.is_match(name).then(|| replaced(name, found, by))?;
         Some(match letters {
-            Letters::Same => user,
-            Letters::Small => user.to_lowercase(),
-            Letters::Capital => user.to_uppercase(),
+            CaseConversion::Unchanged => user,
+            CaseConversion::Lower => user.to_lowercase(),
+            CaseConversion::Upper => user.to_uppercase(),
         })
     }
 }
 
 /// Replaces all matches of a pattern. Unlike this regex engine, Java also finds an empty match directly after another match: `.*` matches
 /// twice in `a`.
-fn replaced(name: &str, found: &Regex, by: &[Piece]) -> String {
+fn replaced(name: &str, found: &Regex, by: &[ReplacementPart]) -> String {
     let (mut user, mut copied, mut from) = (String::new(), 0, 0);
     while let Some(groups) = (from <= name.len()).then(|| found.captures_at(name, from)).flatten() {
         let whole = groups.get(0).expect("it is what was found");
         user.push_str(&name[copied..whole.start()]);
         for piece in by {
             user.push_str(match piece {
-                Piece::Text(text) => text,
-                Piece::Group(group) => groups.get(*group).map_or("", |found| found.as_str()),
+                ReplacementPart::Text(text) => text,
+                ReplacementPart::Group(group) => groups.get(*group).map_or("", |found| found.as_str()),
             });
         }
         copied = whole.end();

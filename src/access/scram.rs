@@ -31,7 +31,7 @@ pub struct Credentials {
     stored_key: Vec<u8>,
     server_key: Vec<u8>,
     /// These are fake credentials for an unknown user, which reject every proof.
-    is_invented: bool,
+    is_fake: bool,
 }
 
 impl Credentials {
@@ -62,8 +62,8 @@ impl Credentials {
     ) -> Option<Self> {
         let iterations = allowed(iterations)?;
         let is_whole = [&stored_key, &server_key].iter().all(|key| key.len() == mechanism.key_bytes());
-        let is_invented = false;
-        is_whole.then_some(Self { mechanism, salt, iterations, stored_key, server_key, is_invented })
+        let is_fake = false;
+        is_whole.then_some(Self { mechanism, salt, iterations, stored_key, server_key, is_fake })
     }
 
     /// Returns fake credentials for a user that does not exist. `secret` must be the same on all nodes and unknown outside the cluster.
@@ -80,7 +80,7 @@ impl Credentials {
             iterations: NonZeroU32::new(ITERATIONS_DEFAULT).expect("it is not 0"),
             stored_key: derive("stored"),
             server_key: derive("server"),
-            is_invented: true,
+            is_fake: true,
         }
     }
 
@@ -107,15 +107,15 @@ impl Credentials {
     /// Verifies a plaintext password. Takes milliseconds, even for fake credentials.
     pub fn accept(&self, password: &str) -> bool {
         let salted = SaltedPassword::derive(self.mechanism, password.as_bytes(), &self.salt, self.iterations);
-        self.is_kept(&salted.stored_key())
+        self.matches_stored_key(&salted.stored_key())
     }
 
     /// Compares `key` with the stored key in constant time.
-    fn is_kept(&self, key: &[u8]) -> bool {
+    fn matches_stored_key(&self, key: &[u8]) -> bool {
         // ring offers constant-time comparison only for signatures.
         let signing = self.mechanism.signing_key(&self.server_key);
         let signature = hmac::sign(&signing, &self.stored_key);
-        hmac::verify(&signing, key, signature.as_ref()).is_ok() && !self.is_invented
+        hmac::verify(&signing, key, signature.as_ref()).is_ok() && !self.is_fake
     }
 }
 
@@ -271,7 +271,7 @@ impl Challenge {
         }
         let login = format!("{login},{response}");
         let client_key = mask(mechanism, &credentials.stored_key, &login, &proof);
-        if !credentials.is_kept(&stored_key(mechanism, &client_key)) {
+        if !credentials.matches_stored_key(&stored_key(mechanism, &client_key)) {
             return Err(Refusal::WrongProof);
         }
         let signature = hmac::sign(&mechanism.signing_key(&credentials.server_key), login.as_bytes());

@@ -9,7 +9,7 @@ use super::login::{Login, Way};
 use super::scram::Refusal;
 
 /// The minimum time before a client may re-authenticate, as in Kafka.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const REAUTH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The authentication state of a connection.
 #[derive(Debug, Default)]
@@ -17,15 +17,15 @@ pub struct Admission {
     /// The login in progress.
     pub login: Login,
     /// The login's SASL messages arrive raw, not wrapped in requests.
-    pub speaks_bare_sasl: bool,
+    pub uses_raw_sasl: bool,
     /// The client must authenticate before it is served.
     pub is_needed: bool,
     /// The session established by the last login.
     pub session: Option<Session>,
     /// The client was rejected and has until this time to receive the response.
-    pub leaves_at: Option<Mono>,
+    pub close_at: Option<Mono>,
     /// Rights have changed since its running fetch was authorized, so the response carries no records.
-    pub is_fetch_void: bool,
+    pub is_fetch_revoked: bool,
 }
 
 impl Admission {
@@ -37,18 +37,18 @@ impl Admission {
         if self.session.as_ref().is_some_and(|before| before.user != session.user) {
             return Err(Refusal::OtherUser);
         }
-        *self = Self { session: Some(session), is_fetch_void: self.is_fetch_void, ..Self::default() };
+        *self = Self { session: Some(session), is_fetch_revoked: self.is_fetch_revoked, ..Self::default() };
         Ok(())
     }
 
     /// Returns whether the connection may be closed.
-    pub fn may_leave(&self, now: Mono) -> bool {
-        self.leaves_at.is_none_or(|leaves_at| leaves_at <= now)
+    pub fn may_close(&self, now: Mono) -> bool {
+        self.close_at.is_none_or(|close_at| close_at <= now)
     }
 
     /// Returns whether the client may begin a login now: none may be in progress, and re-authentication is allowed only if sessions expire.
     pub fn may_begin(&self, now: Mono, way: Way) -> bool {
-        let is_due = self.session.as_ref().is_none_or(|session| session.may_renew(now, way));
+        let is_due = self.session.as_ref().is_none_or(|session| session.may_reauthenticate(now, way));
         is_due && self.login.way().is_none()
     }
 
@@ -76,8 +76,8 @@ impl Session {
     }
 
     /// Returns whether the client may re-authenticate now: only with the same mechanism, only if the session expires, and not too often.
-    fn may_renew(&self, now: Mono, way: Way) -> bool {
-        self.lifetime.is_some() && way == self.way && now.since(self.since) >= AGAIN_AFTER
+    fn may_reauthenticate(&self, now: Mono, way: Way) -> bool {
+        self.lifetime.is_some() && way == self.way && now.since(self.since) >= REAUTH_INTERVAL_MIN
     }
 
     /// Returns whether the session has expired.
@@ -98,9 +98,11 @@ mod tests {
         let of = |user: &str, lifetime| Session::new(user.into(), Way::Plain, Mono(7), lifetime);
         let (limited, endless) = (of("ann", Some(minute)), of("ann", None));
         let at = |seconds| Mono(7) + Duration::from_secs(seconds);
-        assert!(!limited.may_renew(at(0), Way::Plain) && limited.may_renew(at(1), Way::Plain));
-        assert!(!endless.may_renew(at(1), Way::Plain));
-        assert!(!limited.may_renew(at(1), Way::Scram(Mechanism::Sha256)));
+        assert!(
+            !limited.may_reauthenticate(at(0), Way::Plain) && limited.may_reauthenticate(at(1), Way::Plain)
+        );
+        assert!(!endless.may_reauthenticate(at(1), Way::Plain));
+        assert!(!limited.may_reauthenticate(at(1), Way::Scram(Mechanism::Sha256)));
         assert_eq!([at(59), at(60)].map(|now| limited.is_over(now)), [false, true]);
         assert!(!endless.is_over(at(1_000_000_000)));
         let mut admission = Admission::default();

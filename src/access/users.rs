@@ -71,7 +71,7 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
 }
 
 /// Converts credentials from their wire format. Returns `None` if they are invalid.
-pub fn credentials_of(mechanism: Mechanism, stored: KeptPassword) -> Option<Credentials> {
+pub fn credentials_from_wire(mechanism: Mechanism, stored: KeptPassword) -> Option<Credentials> {
     let KeptPassword { salt, iterations, stored_key, server_key } = stored;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)
 }
@@ -106,9 +106,9 @@ impl AlterUser {
                 Some(stored) if !(1..=SALT_BYTES_MAX).contains(&stored.salt.len()) => {
                     return Err(format!("a salt has 1 to {SALT_BYTES_MAX} bytes"));
                 }
-                Some(stored) => {
-                    Some(credentials_of(mechanism, stored).ok_or("the password credentials are invalid")?)
-                }
+                Some(stored) => Some(
+                    credentials_from_wire(mechanism, stored).ok_or("the password credentials are invalid")?,
+                ),
             };
             Ok((mechanism, credentials))
         };
@@ -213,7 +213,7 @@ impl Users {
     }
 
     /// Returns whether the user still has these credentials.
-    pub(crate) fn keeps(&self, name: &str, credentials: &Credentials) -> bool {
+    pub(crate) fn has_credentials(&self, name: &str, credentials: &Credentials) -> bool {
         self.get(name).is_some_and(|user| user.logins.values().any(|stored| stored == credentials))
     }
 
@@ -222,7 +222,9 @@ impl Users {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();
         }
-        if let Some(changed) = user.logins.values().find(|credentials| !self.keeps(name, credentials)) {
+        if let Some(changed) =
+            user.logins.values().find(|credentials| !self.has_credentials(name, credentials))
+        {
             self.newest.insert(name.to_owned(), changed.mechanism());
         }
         if user.is_gone() {

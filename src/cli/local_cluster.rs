@@ -58,7 +58,7 @@ fn detach(arguments: &DetachArguments, format: Format) -> Result<(), Failure> {
     let failed = |message: String| Failure::failed("detach_failed", message);
     let mut directory =
         DataDirectory::lock(path).map_err(|error| failed(ServeError::locking(path, error).to_string()))?;
-    let detached = Claim::lift(&mut directory).map_err(|error| failed(error.to_string()))?;
+    let detached = Claim::mark_detached(&mut directory).map_err(|error| failed(error.to_string()))?;
     match format {
         Format::Json => write_document(&Detached { node: node.get(), detached }),
         Format::Text if detached => write_text(&format!("node {node} runs alone from its next start\n")),

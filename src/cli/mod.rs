@@ -37,7 +37,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
                 Err(failure) => failure.report(format),
             }
         }
-        Err(error) => refuse(&error, &arguments),
+        Err(error) => handle_parse_error(&error, &arguments),
     }
 }
 
@@ -69,7 +69,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
 }
 
 /// Prints the help, the version, or a one-line usage error.
-fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
+fn handle_parse_error(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
     let format = if wants_json(arguments) { Format::Json } else { Format::Text };
     match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
@@ -83,7 +83,7 @@ fn refuse(error: &clap::Error, arguments: &[OsString]) -> ExitCode {
             ExitCode::from(EXIT_USAGE)
         }
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            Failure::usage("a subcommand is missing").hint(see_help(arguments)).report(format)
+            Failure::usage("a subcommand is missing").hint(help_hint(arguments)).report(format)
         }
         _ => usage_failure(error, arguments).report(format),
     }
@@ -95,18 +95,18 @@ fn usage_failure(error: &clap::Error, arguments: &[OsString]) -> Failure {
     let message = text.trim_start_matches("error: ").split("\n\n").next().unwrap_or_default();
     let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
     let verb = match error.get(ContextKind::InvalidSubcommand) {
-        Some(ContextValue::String(verb)) => command_with(verb),
+        Some(ContextValue::String(verb)) => suggest_command(verb),
         _ => None,
     };
     let tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
     // A mistyped option is rarely meant as a file or topic name.
     let tip = tips.into_iter().find(|tip| !tip.starts_with("to pass "));
-    let hint = verb.or_else(|| tip.map(str::to_owned)).unwrap_or_else(|| see_help(arguments));
+    let hint = verb.or_else(|| tip.map(str::to_owned)).unwrap_or_else(|| help_hint(arguments));
     Failure::usage(message).hint(hint)
 }
 
 /// Suggests the full command if the user omitted the noun, as other tools allow.
-fn command_with(verb: &str) -> Option<String> {
+fn suggest_command(verb: &str) -> Option<String> {
     let nouns = Arguments::command();
     let has_verb = |noun: &&clap::Command| noun.find_subcommand(verb).is_some_and(|verb| !verb.is_hide_set());
     let noun = nouns.get_subcommands().find(has_verb)?;
@@ -114,7 +114,7 @@ fn command_with(verb: &str) -> Option<String> {
 }
 
 /// Returns the fallback hint: the help of the intended command, as far as it was parsed.
-fn see_help(arguments: &[OsString]) -> String {
+fn help_hint(arguments: &[OsString]) -> String {
     let mut command = Arguments::command();
     let mut path = "ringmain".to_owned();
     let mut words = arguments.iter().skip(1).filter_map(|word| word.to_str());

@@ -31,8 +31,8 @@ use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 use self::cluster::ClusterArguments;
 use self::groups::GroupArguments;
 use self::logins::LoginArguments;
-use self::made_directories::MadeDirectories;
-use self::tls::{Guarded, TlsArguments};
+use self::made_directories::CreatedDirectories;
+use self::tls::{CertificateRequirements, TlsArguments};
 use super::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
 use super::config::keys::{
     find, parse_auto, parse_bool, parse_demand, parse_driver, parse_group_size, parse_groups_in_flight,
@@ -45,7 +45,7 @@ use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 pub(super) const NATIVE_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7092);
 pub(super) const NATIVE_SHARDS_DEFAULT: u16 = 7100;
 /// Maximum number of shards per core. More would only wait for each other.
-const SHARDS_A_CORE_MAX: usize = 2;
+const SHARDS_PER_CORE_MAX: usize = 2;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -171,12 +171,12 @@ const SCRUB_RATE_MIN: u64 = 64 << 10;
 /// Runs a broker until a stop is requested.
 pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Failure> {
     if let Some(parent) = arguments.ends_with {
-        end_with(parent)?;
+        exit_with_parent(parent)?;
     }
     let values = config::resolve(&arguments.flags(), arguments.config.as_deref())?;
     let options = options(&values, cores(), format)?;
     check_descriptors()?;
-    let made = MadeDirectories::expect(&options.data_dir);
+    let made = CreatedDirectories::expect(&options.data_dir);
     let mut setup = arguments.cluster.setup(options, &values)?;
     if let Some(http) = http(&values)? {
         let names = http_names(&values);
@@ -190,7 +190,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     if let Some(settings) = tls::of(&values)? {
         setup = setup.with_tls(settings);
     }
-    setup = setup.with_logins(demand(&values)?).with_user_rules(logins::user_rules(&values)?);
+    setup = setup.with_logins(auth_mode(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
@@ -206,21 +206,21 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
 }
 
 /// Returns the authentication mode.
-fn demand(values: &Values) -> Result<Demand, Failure> {
-    let demand = values.get("listen.auth", parse_demand)?;
+fn auth_mode(values: &Values) -> Result<Demand, Failure> {
+    let auth_mode = values.get("listen.auth", parse_demand)?;
     let has_others = ["node.peers", "node.join"].iter().any(|name| values.text(name).is_some());
-    if demand == Demand::Required && has_others && !Guarded::of(values)?.nodes {
+    if auth_mode == Demand::Required && has_others && !CertificateRequirements::of(values)?.nodes {
         let message = format!(
             "{} required: other nodes could connect without saying who they are",
             values.spoken("listen.auth")
         );
         return Err(Failure::usage(message).hint("let them prove it, with --tls required and --tls-node-ca"));
     }
-    Ok(demand)
+    Ok(auth_mode)
 }
 
 /// Arranges for this process to be killed when its parent exits for any reason.
-fn end_with(parent: i32) -> Result<(), Failure> {
+fn exit_with_parent(parent: i32) -> Result<(), Failure> {
     let failed = |reason: String| {
         Failure::failed("environment", format!("cannot be bound to process {parent}: {reason}"))
     };
@@ -243,7 +243,7 @@ pub(super) fn check(values: &Values) -> Result<(), Failure> {
     cluster::of(values, options.node)?;
     tls::check(values, options.node)?;
     groups::of(values)?;
-    demand(values)?;
+    auth_mode(values)?;
     logins::user_rules(values)?;
     logins::lifetime(values)?;
     traces::of(values)?;
@@ -259,9 +259,9 @@ pub(super) fn failure_of(error: &ServeError) -> Failure {
     let (exit, code, message) = (error.exit_code(), "serve_failed", error.to_string());
     match error.hint() {
         // The error's own message already says how to enable io_uring.
-        Some(hint) if error.is_without_uring() => Failure::passed_on(exit, code, &message).hint(hint),
+        Some(hint) if error.is_without_uring() => Failure::from_message(exit, code, &message).hint(hint),
         Some(hint) => Failure::with_exit(exit, code, message).hint(hint),
-        None => Failure::passed_on(exit, code, &message),
+        None => Failure::from_message(exit, code, &message),
     }
 }
 
@@ -313,10 +313,10 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     let shards = requested.unwrap_or_else(|| {
         u16::try_from(cores).unwrap_or(u16::MAX).clamp(1, 1024).min(shards_fitting_memory())
     });
-    if usize::from(shards) > SHARDS_A_CORE_MAX * cores {
+    if usize::from(shards) > SHARDS_PER_CORE_MAX * cores {
         let spoken = values.spoken("node.shards");
         return Err(Failure::usage(format!("{spoken} {shards}: this host has {}", counted(cores, "core")))
-            .hint(format!("use at most {}, or leave --shards out", SHARDS_A_CORE_MAX * cores)));
+            .hint(format!("use at most {}, or leave --shards out", SHARDS_PER_CORE_MAX * cores)));
     }
     let native = values.get("listen.native", parse_address)?;
     let native_shards = match values.get("listen.native_shards", |text| parse_auto(text, parse_number))? {
@@ -334,7 +334,7 @@ fn options(values: &Values, cores: usize, format: Format) -> Result<ServeOptions
     listeners::check(values, node, shards, native, native_shards)?;
     // Several nodes on one host would all pin their first shard to the first core and compete for it.
     let has_cores = usize::from(shards) <= cores && !cluster::shares_host(values, node)?;
-    let mut warnings = warnings(values, Guarded::of(values)?, native, shards, cores);
+    let mut warnings = warnings(values, CertificateRequirements::of(values)?, native, shards, cores);
     warnings.extend(cluster::warnings(values, node)?);
     warnings.extend(tls::warning(values)?);
     warnings.extend(tls::password_warning(values)?);
@@ -440,7 +440,13 @@ fn check_sizes(values: &Values, memory: Option<u64>, log_size: u64, scrub_rate: 
     Ok(())
 }
 
-fn warnings(values: &Values, guarded: Guarded, native: SocketAddr, shards: u16, cores: usize) -> Vec<String> {
+fn warnings(
+    values: &Values,
+    guarded: CertificateRequirements,
+    native: SocketAddr,
+    shards: u16,
+    cores: usize,
+) -> Vec<String> {
     let address = |name| values.get(name, parse_address_or_off).ok().flatten();
     let listening = [
         ("listen.native", Some(native).filter(|_| !guarded.clients)),
@@ -448,7 +454,8 @@ fn warnings(values: &Values, guarded: Guarded, native: SocketAddr, shards: u16, 
         ("listen.kafka_tls", address("listen.kafka_tls").filter(|_| !guarded.kafka_tls)),
         ("listen.http", address("listen.http").filter(|_| !guarded.clients)),
     ];
-    let needs_login = values.get("listen.auth", parse_demand).is_ok_and(|demand| demand == Demand::Required);
+    let needs_login =
+        values.get("listen.auth", parse_demand).is_ok_and(|auth_mode| auth_mode == Demand::Required);
     let wide = listening.into_iter().filter(|_| !needs_login).filter_map(|(name, address)| {
         let (spoken, address) = (values.spoken(name), address.filter(|address| !address.ip().is_loopback())?);
         Some(format!(

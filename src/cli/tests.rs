@@ -140,17 +140,17 @@ fn an_option_that_does_not_exist_is_not_offered_as_a_value() {
 
 #[test]
 fn a_verb_without_its_noun_is_found() {
-    assert_eq!(command_with("produce").as_deref(), Some("did you mean `ringmain topic produce`?"));
-    assert_eq!(command_with("health").as_deref(), Some("did you mean `ringmain cluster health`?"));
+    assert_eq!(suggest_command("produce").as_deref(), Some("did you mean `ringmain topic produce`?"));
+    assert_eq!(suggest_command("health").as_deref(), Some("did you mean `ringmain cluster health`?"));
     // Commands that this version lacks are not suggested.
-    assert_eq!(command_with("undelete"), None);
+    assert_eq!(suggest_command("undelete"), None);
 }
 
 #[test]
 fn error_refers_to_the_help_of_the_intended_command() {
     let help = |line: &str| {
         let arguments: Vec<OsString> = line.split_whitespace().map(OsString::from).collect();
-        see_help(&arguments)
+        help_hint(&arguments)
     };
     assert_eq!(help("ringmain topic create orders --partitions two"), "see `ringmain topic create --help`");
     assert_eq!(help("ringmain --log debug topic list x"), "see `ringmain topic list --help`");

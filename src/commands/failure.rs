@@ -51,7 +51,7 @@ impl Failure {
     }
 
     /// Creates a failure from a message of another component or of the broker, in which the remedy follows a semicolon.
-    pub fn passed_on(exit: u8, code: &str, words: &str) -> Self {
+    pub fn from_message(exit: u8, code: &str, words: &str) -> Self {
         let (message, hint) = split_remedy(words);
         let failure = Self::with_exit(exit, code, message);
         let hint = if is_out_of_descriptors(words) { Some(RAISE_DESCRIPTORS) } else { hint };
@@ -235,7 +235,7 @@ impl From<ClientError> for Failure {
             }
             ClientError::Connect { reason, .. } if is_out_of_descriptors(reason) => {
                 let words = format!("no connection can be opened: {reason}");
-                Self::passed_on(EXIT_FAILED, "environment", &words)
+                Self::from_message(EXIT_FAILED, "environment", &words)
             }
             ClientError::Connect { endpoint, reason } => no_broker(endpoint, reason),
             ClientError::Tls { endpoint, problem } => encryption::failure(&endpoint.to_string(), problem),
@@ -243,17 +243,17 @@ impl From<ClientError> for Failure {
                 .hint("see whether it was before you repeat it"),
             ClientError::OrderBroken => Self::failed("order_broken", error.to_string()),
             ClientError::Environment { .. } => {
-                Self::passed_on(EXIT_FAILED, "environment", &error.to_string())
+                Self::from_message(EXIT_FAILED, "environment", &error.to_string())
             }
             ClientError::Refused { code: code @ ErrorCode::InvalidConfig, message } => {
                 // The setting came from the command line, so this is a usage error.
-                Self::passed_on(EXIT_USAGE, code.name(), message)
+                Self::from_message(EXIT_USAGE, code.name(), message)
             }
             _ if error.is_not_permitted() => {
-                Self::passed_on(EXIT_FAILED, "not_permitted", &error.to_string())
+                Self::from_message(EXIT_FAILED, "not_permitted", &error.to_string())
             }
             ClientError::CommitUnknown { .. } => {
-                Self::passed_on(EXIT_FAILED, "commit_unknown", &error.to_string())
+                Self::from_message(EXIT_FAILED, "commit_unknown", &error.to_string())
             }
             ClientError::Transaction { code: TransactionErrorCode::UnknownId, .. } => {
                 Self::failed("unknown_transactional_id", error.to_string())
@@ -261,8 +261,10 @@ impl From<ClientError> for Failure {
             ClientError::Transaction { code: TransactionErrorCode::InvalidTimeout, .. } => {
                 Self::usage(error.to_string())
             }
-            ClientError::Group { code, .. } => Self::passed_on(EXIT_FAILED, code.name(), &error.to_string()),
-            _ => Self::passed_on(EXIT_FAILED, error.code().name(), &error.to_string()),
+            ClientError::Group { code, .. } => {
+                Self::from_message(EXIT_FAILED, code.name(), &error.to_string())
+            }
+            _ => Self::from_message(EXIT_FAILED, error.code().name(), &error.to_string()),
         }
     }
 }

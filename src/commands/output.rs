@@ -84,7 +84,7 @@ impl Table {
 }
 
 /// How often a progress line is updated.
-pub(crate) const PROGRESS_EVERY: Duration = Duration::from_millis(500);
+pub(crate) const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// The width of a progress bar.
 const BAR_COLUMNS: u64 = 30;
 

@@ -92,7 +92,7 @@ impl RuntimeThread {
 ///
 /// # Errors
 /// Returns any other error.
-pub fn if_known<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
+pub fn if_supported<T>(response: Result<T, ClientError>) -> Result<Option<T>, ClientError> {
     match response {
         Ok(response) => Ok(Some(response)),
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => Ok(None),
@@ -111,7 +111,7 @@ pub fn check_descriptors() -> Result<(), Failure> {
     match copies.collect::<io::Result<Vec<OwnedFd>>>() {
         Err(error) if error.raw_os_error() == Some(Errno::MFILE.raw_os_error()) => {
             let message = format!("this process may not open enough files and sockets: {error}");
-            Err(Failure::passed_on(EXIT_FAILED, "environment", &message))
+            Err(Failure::from_message(EXIT_FAILED, "environment", &message))
         }
         // Without a stderr to duplicate, the check is inconclusive.
         _ => Ok(()),
@@ -137,9 +137,9 @@ pub async fn connect_to(brokers: &str, security: Security, timeout: Duration) ->
 }
 
 /// The interval between checks that the broker responds, while a command may be waiting for it.
-const POLLED_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A broker that does not respond within this time is reported.
-pub(crate) const ANSWERS_WITHIN: Duration = Duration::from_secs(3);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs `work`, which continues regardless of the broker, and meanwhile reports when the broker stops and resumes responding, so that the
 /// user knows the reason for a wait.
@@ -168,8 +168,8 @@ pub(crate) async fn answers(client: &Client, within: Duration) -> bool {
 async fn report_silence(client: &Client, format: Format) -> Infallible {
     let mut was_silent = false;
     loop {
-        tokio::time::sleep(POLLED_EVERY).await;
-        let is_silent = !answers(client, ANSWERS_WITHIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+        let is_silent = !answers(client, RESPONSE_TIMEOUT).await;
         match (was_silent, is_silent) {
             (false, true) => note(format, "broker_silent", "the broker does not answer: waiting for it"),
             (true, false) => note(format, "broker_back", "the broker answers again"),
@@ -230,7 +230,7 @@ impl Interrupts {
             let is_over = runtime.block_on(async {
                 tokio::select! {
                     _ = is_over => true,
-                    () = watcher.insist() => false,
+                    () = watcher.wait_for_forced_exit() => false,
                 }
             });
             if !is_over {
@@ -247,7 +247,7 @@ impl Interrupts {
     }
 
     /// Waits for two signals, or for one signal and the grace period.
-    async fn insist(&mut self) {
+    async fn wait_for_forced_exit(&mut self) {
         self.next().await;
         // The end of the grace period counts as a second signal.
         let _ = tokio::time::timeout(INTERRUPT_GRACE, self.next()).await;
@@ -257,7 +257,7 @@ impl Interrupts {
     ///
     /// # Errors
     /// As [`listen`](Self::listen).
-    pub(crate) fn end_in_time() -> Result<(), Failure> {
+    pub(crate) fn exit_after_grace() -> Result<(), Failure> {
         let mut interrupts = Self::listen()?;
         #[expect(
             clippy::disallowed_methods,

@@ -29,7 +29,7 @@ pub(crate) struct Amount<'a> {
 
 impl<'a> Amount<'a> {
     /// Parses a size.
-    pub(crate) fn of_size(text: &'a str) -> Option<Self> {
+    pub(crate) fn from_size(text: &'a str) -> Option<Self> {
         let (number, suffix) = text.split_at(text.trim_end_matches(char::is_alphabetic).len());
         let &(_, unit) = UNITS.iter().find(|(name, _)| *name == suffix)?;
         let number = number.strip_prefix('+').unwrap_or(number).trim_end();
@@ -39,8 +39,8 @@ impl<'a> Amount<'a> {
     }
 
     /// Parses a rate: a size with an optional `/s`.
-    pub(crate) fn of_rate(text: &'a str) -> Option<Self> {
-        Self::of_size(text.strip_suffix("/s").unwrap_or(text))
+    pub(crate) fn from_rate(text: &'a str) -> Option<Self> {
+        Self::from_size(text.strip_suffix("/s").unwrap_or(text))
     }
 
     /// The number of bytes as a float, for estimates.
@@ -67,7 +67,7 @@ impl<'a> Amount<'a> {
 /// # Errors
 /// Returns an error that describes the expected format.
 pub fn parse_size(text: &str) -> Result<u64, String> {
-    let bytes = Amount::of_size(text).and_then(Amount::bytes);
+    let bytes = Amount::from_size(text).and_then(Amount::bytes);
     bytes.ok_or_else(|| format!("a size is {EXPECTED}, as in 256MiB or 1.5GB"))
 }
 
@@ -76,7 +76,7 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
 /// # Errors
 /// A description of the expected format.
 pub fn parse_byte_rate(text: &str) -> Result<u64, String> {
-    let bytes = Amount::of_rate(text).and_then(Amount::bytes);
+    let bytes = Amount::from_rate(text).and_then(Amount::bytes);
     bytes.ok_or_else(|| format!("a rate is {EXPECTED}, with an optional /s, as in 10MB/s"))
 }
 

@@ -7,10 +7,10 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 /// The expected formats, for the error about an invalid time.
-const WANTED: &str = "expected milliseconds since 1970, seconds followed by s, RFC 3339 such as 2026-01-31T12:00:00Z, or an \
+const EXPECTED_FORMATS: &str = "expected milliseconds since 1970, seconds followed by s, RFC 3339 such as 2026-01-31T12:00:00Z, or an \
                       age such as -1h";
 /// Millisecond values in this range are all before 1973, so the user must have meant seconds.
-const MEANT_SECONDS: core::ops::Range<i64> = 100_000_000..100_000_000_000;
+const LIKELY_SECONDS_RANGE: core::ops::Range<i64> = 100_000_000..100_000_000_000;
 const SECOND_MS: i64 = 1000;
 
 /// Parses milliseconds since 1970, or seconds with an `s`, RFC 3339, or an age (`-90s`, `-30m`, `-1h`, `-2d`, `-1w`) before `now`.
@@ -28,14 +28,14 @@ pub(crate) fn parse_time(text: &str, now: TimestampMs) -> Result<TimestampMs, St
         seconds.parse::<i64>().ok().and_then(|seconds| seconds.checked_mul(SECOND_MS))
     } else if is_number(text) {
         let number = text.parse().ok();
-        if number.is_some_and(|number| MEANT_SECONDS.contains(&number)) {
+        if number.is_some_and(|number| LIKELY_SECONDS_RANGE.contains(&number)) {
             return Err(format!("{text} ms after 1970 are before 1973: for seconds write {text}s"));
         }
         number
     } else {
         parse_rfc3339(text)
     };
-    read.map(TimestampMs).ok_or_else(|| format!("{text:?} is not a time: {WANTED}"))
+    read.map(TimestampMs).ok_or_else(|| format!("{text:?} is not a time: {EXPECTED_FORMATS}"))
 }
 
 /// Parses a duration: a number with `ms`, `s` (the default unit), `m`, `h`, `d` or `w`.

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
-use super::coding::Coding;
+use super::coding::ContentEncoding;
 use super::problem::Problem;
 
 /// The timeout for receiving a body.
@@ -33,7 +33,7 @@ pub(super) struct BodyBudget {
 
 /// A body and its part of the budget, which is released on drop.
 #[derive(Debug)]
-pub(super) struct Held<'a> {
+pub(super) struct ReservedBody<'a> {
     pub(super) bytes: Bytes,
     place: SemaphorePermit<'a>,
 }
@@ -49,31 +49,35 @@ impl BodyBudget {
     ///
     /// # Errors
     /// Returns an error if the body is too large, too slow or truncated, or if the budget is exhausted.
-    pub(super) async fn read(&self, request: Request, bytes_max: usize) -> Result<Held<'_>, Problem> {
+    pub(super) async fn read(&self, request: Request, bytes_max: usize) -> Result<ReservedBody<'_>, Problem> {
         // Charge only the bytes received, so that a slow client or one without a content length cannot starve others.
-        let mut permit = self.hold(0)?;
+        let mut permit = self.reserve(0)?;
         let bytes = read(request, bytes_max, |arrived| {
             let held = permit.num_permits() * UNIT_BYTES;
-            permit.merge(self.hold(arrived.saturating_sub(held))?);
+            permit.merge(self.reserve(arrived.saturating_sub(held))?);
             Ok(())
         })
         .await?;
-        Ok(Held { bytes, place: permit })
+        Ok(ReservedBody { bytes, place: permit })
     }
 
     /// Reserves `bytes` in addition to what a body holds.
     ///
     /// # Errors
     /// Returns an error if the budget is exhausted or could never hold this much.
-    pub(super) fn hold_beside(&self, body: &Held<'_>, bytes: usize) -> Result<SemaphorePermit<'_>, Problem> {
+    pub(super) fn reserve_extra(
+        &self,
+        body: &ReservedBody<'_>,
+        bytes: usize,
+    ) -> Result<SemaphorePermit<'_>, Problem> {
         if bytes.div_ceil(UNIT_BYTES) > self.units_max - body.place.num_permits() {
             let detail = "the records have too many headers for one request: send fewer records at once";
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "message_too_large", detail));
         }
-        self.hold(bytes)
+        self.reserve(bytes)
     }
 
-    fn hold(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Problem> {
+    fn reserve(&self, bytes: usize) -> Result<SemaphorePermit<'_>, Problem> {
         let units = u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX);
         self.units.try_acquire_many(units).map_err(|_| {
             let detail = "other requests take all the memory for request bodies; send it again";
@@ -101,11 +105,11 @@ pub(super) fn object<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, Proble
         let detail = "the body is not as expected: JSON in braces, as in {\"value\": \"text\"}";
         return Err(Problem::new(StatusCode::BAD_REQUEST, "malformed_request", detail));
     }
-    serde_json::from_slice(text).map_err(|error| not_understood(&error))
+    serde_json::from_slice(text).map_err(|error| json_problem(&error))
 }
 
 /// Converts a JSON error to a problem response.
-pub(super) fn not_understood(error: &serde_json::Error) -> Problem {
+pub(super) fn json_problem(error: &serde_json::Error) -> Problem {
     Problem::new(
         StatusCode::BAD_REQUEST,
         "malformed_request",
@@ -126,7 +130,7 @@ async fn read(
     if length(&request).is_some_and(|length| length > bytes_max) {
         return Err(too_large());
     }
-    let coding = Coding::of(request.headers())?;
+    let coding = ContentEncoding::of(request.headers())?;
     let mut chunks = request.into_body().into_data_stream();
     let whole = async {
         let mut body = BytesMut::new();
@@ -144,8 +148,8 @@ async fn read(
     };
     let slow = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "timed_out", "the body did not arrive in time");
     let body = timeout(BODY_TIMEOUT, whole).await.map_err(slow)??;
-    let packed_bytes = if coding == Coding::Plain { 0 } else { body.len() };
-    let unpacked = coding.unpack(body, bytes_max)?;
+    let packed_bytes = if coding == ContentEncoding::Plain { 0 } else { body.len() };
+    let unpacked = coding.decode(body, bytes_max)?;
     arrived(packed_bytes + unpacked.len())?;
     Ok(unpacked)
 }
@@ -171,7 +175,7 @@ mod tests {
         let second = read(UNIT_BYTES + 1).await.unwrap();
         assert_eq!((first.bytes.len(), second.bytes.len()), (1, UNIT_BYTES + 1));
         assert!(read(UNIT_BYTES + 1).await.unwrap_err().text().contains("over_budget"));
-        let beside = |units: usize| room.hold_beside(&first, units * UNIT_BYTES).unwrap_err().text();
+        let beside = |units: usize| room.reserve_extra(&first, units * UNIT_BYTES).unwrap_err().text();
         assert!(beside(3).contains("over_budget"), "others hold it now");
         assert!(beside(4).contains("message_too_large"), "there is never as much");
         drop(second);

@@ -8,7 +8,7 @@ use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use tokio::sync::OnceCell;
 
 /// The timeout of a request to the broker.
-pub(super) const RESPOND_WITHIN: Duration = Duration::from_secs(10);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a group may lack a coordinator before the caller gets an error. Longer than an election.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -28,7 +28,7 @@ impl Broker {
     }
 
     /// Returns a handle to this broker with separate connections.
-    pub(super) fn another(&self) -> Self {
+    pub(super) fn with_new_connections(&self) -> Self {
         Self::at(self.address, self.security.clone())
     }
 
@@ -40,7 +40,7 @@ impl Broker {
         let connect = async || {
             let config = ClientConfig {
                 client_name: GATEWAY_NAME.to_owned(),
-                request_timeout: RESPOND_WITHIN,
+                request_timeout: REQUEST_TIMEOUT,
                 ..ClientConfig::default()
             };
             let client =

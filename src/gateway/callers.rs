@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::broker::Broker;
-use super::connections::Party;
+use super::connections::ConnectionOwner;
 use super::messages::{DedicatedConnections, Producers};
 use super::problem::Problem;
 use super::traffic::now;
@@ -23,13 +23,13 @@ use super::traffic::now;
 /// Maximum number of idle callers whose connections are kept. Active callers are bounded by the number of requests.
 const IDLE_MAX: usize = 64;
 /// How long an idle caller is kept.
-const IDLE_FOR: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often idle callers are checked.
-const POLLED_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The identity of a request's sender.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Who {
+pub(super) struct CallerIdentity {
     /// The authenticated user.
     pub(super) user: Option<Arc<str>>,
     /// Identifies the password used; `None` with a certificate. The shards reject the caller once the password has changed.
@@ -41,14 +41,14 @@ pub(super) struct Who {
 #[derive(Debug)]
 pub(super) struct Caller {
     pub(super) user: Option<Arc<str>>,
-    pub(super) party: Party,
+    pub(super) party: ConnectionOwner,
     pub(super) broker: Broker,
     /// Separate connections for requests that the node serves locally. Responses arrive in request order, and requests that involve other
     /// nodes take longer.
     pub(super) here: Broker,
     pub(super) producers: Producers,
-    pub(super) ways: DedicatedConnections,
-    is_turned_away: watch::Sender<bool>,
+    pub(super) dedicated: DedicatedConnections,
+    is_rejected: watch::Sender<bool>,
 }
 
 /// The address and credentials for connecting to the shards.
@@ -63,10 +63,13 @@ pub(super) struct ShardConnector {
 impl ShardConnector {
     /// Creates the caller for the node's own health checks and journals. It never executes a client's request.
     pub(super) fn open_for_node(&self) -> Caller {
-        self.open(None, &Who { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() })
+        self.open(
+            None,
+            &CallerIdentity { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() },
+        )
     }
 
-    fn open_for(&self, who: &Who) -> Caller {
+    fn open_for(&self, who: &CallerIdentity) -> Caller {
         let caller = VouchedCaller {
             address: octets(who.address),
             user: who.user.as_deref().map(str::to_owned),
@@ -75,33 +78,37 @@ impl ShardConnector {
         self.open(Some(caller), who)
     }
 
-    fn open(&self, caller: Option<VouchedCaller>, Who { user, password_stamp, address }: &Who) -> Caller {
-        let is_turned_away = watch::Sender::new(false);
+    fn open(
+        &self,
+        caller: Option<VouchedCaller>,
+        CallerIdentity { user, password_stamp, address }: &CallerIdentity,
+    ) -> Caller {
+        let is_rejected = watch::Sender::new(false);
         let request = VouchRequest { secret: Hidden(self.voucher.proof(password_stamp.as_deref())), caller };
         let security = self.tls.clone().map(Security::from).unwrap_or_default();
-        let security = security.speaking_for(request, is_turned_away.clone());
+        let security = security.speaking_for(request, is_rejected.clone());
         Caller {
             user: user.clone(),
-            party: Party::of(user.as_ref(), *address),
+            party: ConnectionOwner::of(user.as_ref(), *address),
             broker: Broker::at(self.native, security.clone()),
             here: Broker::at(self.native, security),
             producers: Producers::default(),
-            ways: DedicatedConnections::default(),
-            is_turned_away,
+            dedicated: DedicatedConnections::default(),
+            is_rejected,
         }
     }
 }
 
 impl Caller {
     /// Returns whether the broker has rejected this caller.
-    pub(super) fn is_turned_away(&self) -> bool {
-        *self.is_turned_away.borrow()
+    pub(super) fn is_rejected(&self) -> bool {
+        *self.is_rejected.borrow()
     }
 
     /// Waits until the broker rejects this caller.
-    pub(super) async fn turned_away(&self) {
+    pub(super) async fn rejected(&self) {
         // Cannot fail: `self` holds the sender.
-        drop(self.is_turned_away.subscribe().wait_for(|is_turned_away| *is_turned_away).await);
+        drop(self.is_rejected.subscribe().wait_for(|is_rejected| *is_rejected).await);
     }
 }
 
@@ -116,17 +123,17 @@ pub(super) fn octets(address: IpAddr) -> [u8; 16] {
 /// All current and recent callers.
 #[derive(Debug)]
 pub(super) struct Callers {
-    door: ShardConnector,
-    known: Mutex<BTreeMap<Who, Known>>,
+    shard_connector: ShardConnector,
+    known: Mutex<BTreeMap<CallerIdentity, CachedCaller>>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct CachedCaller {
     caller: Arc<Caller>,
     used: Instant,
 }
 
-impl Known {
+impl CachedCaller {
     fn is_idle(&self) -> bool {
         Arc::strong_count(&self.caller) == 1
     }
@@ -134,18 +141,18 @@ impl Known {
 
 impl Callers {
     pub(super) fn new(connector: ShardConnector) -> Self {
-        Self { door: connector, known: Mutex::default() }
+        Self { shard_connector: connector, known: Mutex::default() }
     }
 
     /// Returns the caller for an identity, creating it if needed.
-    pub(super) fn find(&self, who: Who) -> Arc<Caller> {
+    pub(super) fn find(&self, who: CallerIdentity) -> Arc<Caller> {
         let mut known = self.lock();
-        if let Some(found) = known.get_mut(&who).filter(|found| !found.caller.is_turned_away()) {
+        if let Some(found) = known.get_mut(&who).filter(|found| !found.caller.is_rejected()) {
             found.used = now();
             return Arc::clone(&found.caller);
         }
-        let caller = Arc::new(self.door.open_for(&who));
-        known.insert(who, Known { caller: Arc::clone(&caller), used: now() });
+        let caller = Arc::new(self.shard_connector.open_for(&who));
+        known.insert(who, CachedCaller { caller: Arc::clone(&caller), used: now() });
         let idle = known.iter().filter(|(_, known)| known.is_idle());
         if idle.clone().count() > IDLE_MAX
             && let Some(oldest) = idle.min_by_key(|(_, known)| known.used).map(|(who, _)| who.clone())
@@ -158,27 +165,27 @@ impl Callers {
     /// Periodically closes the connections of idle callers. Never returns.
     pub(super) async fn close_idle(&self) -> Infallible {
         loop {
-            sleep(POLLED_EVERY).await;
-            self.forget_idle(now());
+            sleep(POLL_INTERVAL).await;
+            self.remove_idle(now());
         }
     }
 
-    fn forget_idle(&self, now: Instant) {
+    fn remove_idle(&self, now: Instant) {
         let mut all = self.lock();
-        all.retain(|_, known| !known.is_idle() || now < known.used + IDLE_FOR);
-        all.values().for_each(|known| known.caller.ways.close_idle(now));
+        all.retain(|_, known| !known.is_idle() || now < known.used + IDLE_TIMEOUT);
+        all.values().for_each(|known| known.caller.dedicated.close_idle(now));
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Who, Known>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<CallerIdentity, CachedCaller>> {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Extracts the caller of a request.
 #[derive(Clone, Debug)]
-pub(super) struct By(pub(super) Arc<Caller>);
+pub(super) struct RequestCaller(pub(super) Arc<Caller>);
 
-impl<S: Sync> FromRequestParts<S> for By {
+impl<S: Sync> FromRequestParts<S> for RequestCaller {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -195,8 +202,12 @@ mod tests {
         Callers::new(ShardConnector { native, tls: None, voucher: ImpersonationAuth::new([7; 32]) })
     }
 
-    fn who(user: Option<&str>, number: u32) -> Who {
-        Who { user: user.map(Arc::from), password_stamp: None, address: Ipv4Addr::from(number).into() }
+    fn who(user: Option<&str>, number: u32) -> CallerIdentity {
+        CallerIdentity {
+            user: user.map(Arc::from),
+            password_stamp: None,
+            address: Ipv4Addr::from(number).into(),
+        }
     }
 
     #[test]
@@ -207,7 +218,7 @@ mod tests {
         for other in [who(Some("ann"), 2), who(Some("bob"), 1), who(None, 1)] {
             assert!(!Arc::ptr_eq(&ann, &callers.find(other)));
         }
-        ann.is_turned_away.send_replace(true);
+        ann.is_rejected.send_replace(true);
         assert!(!Arc::ptr_eq(&ann, &callers.find(who(Some("ann"), 1))), "somebody may have made him anew");
     }
 
@@ -229,9 +240,9 @@ mod tests {
         let callers = callers();
         let waiting = callers.find(who(None, 1));
         callers.find(who(None, 2));
-        callers.forget_idle(now());
+        callers.remove_idle(now());
         assert_eq!(callers.lock().len(), 2);
-        callers.forget_idle(now() + IDLE_FOR);
+        callers.remove_idle(now() + IDLE_TIMEOUT);
         assert_eq!(callers.lock().keys().collect::<Vec<_>>(), [&who(None, 1)]);
         drop(waiting);
     }

@@ -14,13 +14,13 @@ use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::messages::StageLatency;
 use tokio::time::{Instant, sleep};
 
-use super::callers::By;
-use super::live::{self, Watching};
+use super::callers::RequestCaller;
+use super::live::{self, WantsStream};
 use super::problem::Problem;
 use super::{App, traffic};
 
 /// The minimum interval over which rates are measured.
-const MEASURED_OVER: Duration = Duration::from_secs(1);
+const RATE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Above this many partitions, they are not sampled every second.
 const PARTITIONS_MAX: usize = 10_000;
 
@@ -63,8 +63,8 @@ struct Sample {
 /// `GET /v1/cluster`.
 pub(super) async fn info(
     State(app): State<Arc<App>>,
-    by: By,
-    watching: Watching,
+    by: RequestCaller,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::answer(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
@@ -78,8 +78,8 @@ pub(super) async fn info(
 /// `GET /v1/cluster/health`.
 pub(super) async fn health(
     State(app): State<Arc<App>>,
-    by: By,
-    watching: Watching,
+    by: RequestCaller,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::answer(app, by, watching, |caller| async move {
         let client = caller.here.client().await?;
@@ -94,8 +94,8 @@ pub(super) async fn health(
 /// `GET /v1/cluster/hot`.
 pub(super) async fn hot(
     State(app): State<Arc<App>>,
-    by: By,
-    watching: Watching,
+    by: RequestCaller,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::answer(app, by, watching, |caller| async move {
         Ok(HotDocument::new(caller.here.client().await?.hot_partitions(HotRequest::default()).await?))
@@ -106,8 +106,8 @@ pub(super) async fn hot(
 /// `GET /v1/cluster/rates`: takes two samples and returns the difference.
 pub(super) async fn rates(
     State(app): State<Arc<App>>,
-    by: By,
-    watching: Watching,
+    by: RequestCaller,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     let last = Arc::new(Mutex::new(None));
     live::answer(app, by, watching, move |caller| {
@@ -119,7 +119,7 @@ pub(super) async fn rates(
                 Some(before) => before,
                 None => {
                     let first = Sample::take(client).await?;
-                    sleep(MEASURED_OVER).await;
+                    sleep(RATE_INTERVAL_MIN).await;
                     first
                 }
             };

@@ -9,19 +9,19 @@ use super::problem::Problem;
 
 /// The content encoding of a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Coding {
+pub(super) enum ContentEncoding {
     Plain,
     Gzip,
 }
 
-impl Coding {
+impl ContentEncoding {
     /// Returns the encoding named in the request's headers.
     ///
     /// # Errors
     /// Returns an error if the encoding is unsupported.
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, Problem> {
         let codings: Vec<String> =
-            listed(headers, &CONTENT_ENCODING).filter(|coding| coding != "identity").collect();
+            list_elements(headers, &CONTENT_ENCODING).filter(|coding| coding != "identity").collect();
         match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {
             [] => Ok(Self::Plain),
             ["gzip" | "x-gzip"] => Ok(Self::Gzip),
@@ -37,7 +37,7 @@ impl Coding {
     ///
     /// # Errors
     /// Returns an error if the result is larger or the body is not in this encoding.
-    pub(super) fn unpack(self, body: Bytes, bytes_max: usize) -> Result<Bytes, Problem> {
+    pub(super) fn decode(self, body: Bytes, bytes_max: usize) -> Result<Bytes, Problem> {
         if self == Self::Plain {
             return Ok(body);
         }
@@ -57,7 +57,7 @@ impl Coding {
 /// accept everything else too.
 pub(super) fn prefers(headers: &HeaderMap, wanted: &str, other: &str) -> bool {
     let weight = |name: &str| {
-        let weights = listed(headers, &ACCEPT).filter_map(|accepted| {
+        let weights = list_elements(headers, &ACCEPT).filter_map(|accepted| {
             let (essence, parameters) = accepted.split_once(';').unwrap_or((&accepted, ""));
             let weight = parameters.split(';').find_map(|parameter| parameter.trim().strip_prefix("q="));
             (essence.trim() == name)
@@ -70,12 +70,12 @@ pub(super) fn prefers(headers: &HeaderMap, wanted: &str, other: &str) -> bool {
 }
 
 /// Returns whether the client has cached the version `tag`. A compressing proxy makes tags weak.
-pub(super) fn has(headers: &HeaderMap, tag: &str) -> bool {
-    listed(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("w/") == tag)
+pub(super) fn is_cached(headers: &HeaderMap, tag: &str) -> bool {
+    list_elements(headers, &IF_NONE_MATCH).any(|known| known == "*" || known.trim_start_matches("w/") == tag)
 }
 
 /// Returns the elements of a list header, which may be repeated, in lower case.
-fn listed(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
+fn list_elements(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
     let values = headers.get_all(name).iter().map(|value| value.to_str().unwrap_or("?"));
     let elements = values.flat_map(|value| value.split(',')).map(|element| element.trim().to_lowercase());
     elements.filter(|element| !element.is_empty()).collect::<Vec<_>>().into_iter()
@@ -95,27 +95,32 @@ mod tests {
 
     #[test]
     fn a_packed_body_is_unpacked_within_its_bound() {
-        let coding = |values: &[&'static str]| Coding::of(&headers(&CONTENT_ENCODING, values));
-        assert_eq!(coding(&[]), Ok(Coding::Plain));
-        assert_eq!(coding(&["identity"]), Ok(Coding::Plain));
-        assert_eq!(coding(&["GZip"]), Ok(Coding::Gzip));
+        let coding = |values: &[&'static str]| ContentEncoding::of(&headers(&CONTENT_ENCODING, values));
+        assert_eq!(coding(&[]), Ok(ContentEncoding::Plain));
+        assert_eq!(coding(&["identity"]), Ok(ContentEncoding::Plain));
+        assert_eq!(coding(&["GZip"]), Ok(ContentEncoding::Gzip));
         for refused in [&["br"][..], &["gzip, gzip"], &["gzip", "zstd"]] {
             assert!(coding(refused).unwrap_err().text().contains("\"status\":415"), "{refused:?}");
         }
         let mut packed = Vec::new();
         Codec::Gzip.compress(&[b'x'; 1_000], &mut packed);
-        let unpack = |body: &[u8], bytes_max| Coding::Gzip.unpack(body.to_vec().into(), bytes_max);
-        assert_eq!(unpack(&packed, 1_000).unwrap(), [b'x'; 1_000][..]);
-        assert!(unpack(&packed, 999).unwrap_err().text().contains("message_too_large"));
-        assert!(unpack(&packed[..packed.len() - 1], 1_000).unwrap_err().text().contains("not gzip"));
-        assert!(unpack(b"tea", 1_000).is_err());
+        let decode = |body: &[u8], bytes_max| ContentEncoding::Gzip.decode(body.to_vec().into(), bytes_max);
+        assert_eq!(decode(&packed, 1_000).unwrap(), [b'x'; 1_000][..]);
+        assert!(decode(&packed, 999).unwrap_err().text().contains("message_too_large"));
+        assert!(decode(&packed[..packed.len() - 1], 1_000).unwrap_err().text().contains("not gzip"));
+        assert!(decode(b"tea", 1_000).is_err());
     }
 
     #[test]
     fn what_a_client_has_is_known_by_its_tag_also_behind_proxies() {
-        let has = |values: &[&'static str]| has(&headers(&IF_NONE_MATCH, values), "\"0a1b\"");
-        assert!(has(&["\"0a1b\""]) && has(&["W/\"0a1b\""]) && has(&["\"x\", W/\"0a1b\""]) && has(&["*"]));
-        assert!(!has(&[]) && !has(&["\"0a1c\""]) && !has(&["0a1b"]));
+        let is_cached = |values: &[&'static str]| is_cached(&headers(&IF_NONE_MATCH, values), "\"0a1b\"");
+        assert!(
+            is_cached(&["\"0a1b\""])
+                && is_cached(&["W/\"0a1b\""])
+                && is_cached(&["\"x\", W/\"0a1b\""])
+                && is_cached(&["*"])
+        );
+        assert!(!is_cached(&[]) && !is_cached(&["\"0a1c\""]) && !is_cached(&["0a1b"]));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Decides which HTTP connection is closed when there are too many, so that silent and slow clients cannot keep others out.
 //!
 //! A connection is *admitted* with its first request that passes the login; probes and the console's files need no admission. Admitted
-//! connections have a limit, and [`SPARE`] more are accepted. So a new connection always finds one to replace that is not admitted, and
+//! connections have a limit, and [`SPARE_CONNECTIONS`] more are accepted. So a new connection always finds one to replace that is not admitted, and
 //! connections without a login never displace those with one.
 
 use core::cmp::Reverse;
@@ -18,18 +18,18 @@ use tokio::time::Instant;
 use super::problem::Problem;
 
 /// Connections that are accepted beyond the limit of admitted ones.
-pub(super) const SPARE: usize = 16;
+pub(super) const SPARE_CONNECTIONS: usize = 16;
 /// A request that has run for this long is slow.
 const SLOW_AFTER: Duration = Duration::from_secs(1);
 
 /// The owner against which connections and event streams are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Party {
+pub(super) enum ConnectionOwner {
     User(Arc<str>),
     Address(IpAddr),
 }
 
-impl Party {
+impl ConnectionOwner {
     /// Returns the user, or the address for a client without one.
     pub(super) fn of(user: Option<&Arc<str>>, address: IpAddr) -> Self {
         user.map_or_else(|| Self::Address(network_of(address)), |user| Self::User(Arc::clone(user)))
@@ -52,7 +52,7 @@ struct Table {
 
 #[derive(Debug)]
 struct Entry {
-    party: Party,
+    party: ConnectionOwner,
     is_admitted: bool,
     activity: Activity,
     /// When the activity began.
@@ -101,12 +101,12 @@ impl Connections {
         address: IpAddr,
     ) -> (Connection, oneshot::Receiver<()>) {
         let mut table = self.lock();
-        if table.entries.len() >= self.admitted_max + SPARE {
+        if table.entries.len() >= self.admitted_max + SPARE_CONNECTIONS {
             table.evict_unadmitted();
         }
         let (keep_open, evicted) = oneshot::channel();
         table.opened += 1;
-        let (number, party) = (table.opened, Party::of(None, address));
+        let (number, party) = (table.opened, ConnectionOwner::of(None, address));
         let entry =
             Entry { party, is_admitted: false, activity: Activity::Idle, since: now, _keep_open: keep_open };
         table.entries.insert(number, entry);
@@ -121,7 +121,7 @@ impl Connections {
 impl Table {
     /// Closes the oldest connection that is not admitted, of the address that has most of them.
     fn evict_unadmitted(&mut self) {
-        let counts = self.count_by_party(false);
+        let counts = self.count_by_owner(false);
         let candidates = self.entries.iter().filter(|(_, entry)| !entry.is_admitted);
         let victim = candidates.max_by_key(|&(&number, entry)| (counts[&entry.party], Reverse(number)));
         let (&number, _) = victim.expect("the table has room for more than the admitted connections");
@@ -130,8 +130,8 @@ impl Table {
 
     /// Closes an admitted connection in favour of `party`: an idle one if possible, and one of the party that has most. Returns false if
     /// none can be closed.
-    fn evict_admitted(&mut self, now: Instant, party: &Party) -> bool {
-        let counts = self.count_by_party(true);
+    fn evict_admitted(&mut self, now: Instant, party: &ConnectionOwner) -> bool {
+        let counts = self.count_by_owner(true);
         let own = counts.get(party).copied().unwrap_or_default();
         let may_close = |entry: &Entry| {
             let has_more = counts[&entry.party] > own + 1;
@@ -156,7 +156,7 @@ impl Table {
         victim.map(|(&number, _)| number).is_some_and(|number| self.entries.remove(&number).is_some())
     }
 
-    fn count_by_party(&self, is_admitted: bool) -> BTreeMap<&Party, usize> {
+    fn count_by_owner(&self, is_admitted: bool) -> BTreeMap<&ConnectionOwner, usize> {
         let mut counts = BTreeMap::new();
         for entry in self.entries.values().filter(|entry| entry.is_admitted == is_admitted) {
             *counts.entry(&entry.party).or_default() += 1;
@@ -175,7 +175,7 @@ impl Connection {
     ///
     /// # Errors
     /// Returns an error if the limit is reached and no other connection can be closed.
-    pub(super) fn admit(&self, now: Instant, party: Party) -> Result<(), Problem> {
+    pub(super) fn admit(&self, now: Instant, party: ConnectionOwner) -> Result<(), Problem> {
         let full = || Problem::unavailable("all HTTP connections of this node are busy; try again");
         let mut table = self.connections.lock();
         if !table.entries.get(&self.number).ok_or_else(full)?.is_admitted {
@@ -231,7 +231,7 @@ mod tests {
         fn post(connections: &Arc<Connections>, now: Instant, user: &str, is_whole: bool) -> Option<Self> {
             let client = Self::connect(connections, now, 1);
             client.0.begin_request(now, Request { is_safe: false, is_whole: Arc::new(is_whole.into()) });
-            client.0.admit(now, Party::User(user.into())).ok().map(|()| client)
+            client.0.admit(now, ConnectionOwner::User(user.into())).ok().map(|()| client)
         }
 
         fn is_open(&mut self) -> bool {
@@ -248,7 +248,10 @@ mod tests {
         let mut silent: Vec<_> = (0..100).map(|_| Client::connect(&connections, now, 1)).collect();
         assert!(user.is_open() && probe.is_open());
         let open: Vec<bool> = silent.iter_mut().map(Client::is_open).collect();
-        assert_eq!(open.iter().position(|&is_open| is_open), Some(100 + 2 - ADMITTED_MAX - SPARE));
+        assert_eq!(
+            open.iter().position(|&is_open| is_open),
+            Some(100 + 2 - ADMITTED_MAX - SPARE_CONNECTIONS)
+        );
         assert!(open.is_sorted());
     }
 

@@ -56,8 +56,8 @@ pub(super) async fn answer(
     if !is_stream {
         return response;
     }
-    let is_over = Box::pin(async move { link.wait_for_eof().await });
-    response.map(|body| Body::new(Events { body, is_over }))
+    let client_eof = Box::pin(async move { link.wait_for_eof().await });
+    response.map(|body| Body::new(Events { body, client_eof }))
 }
 
 fn waits_in_vain() -> Problem {
@@ -100,7 +100,7 @@ impl HttpBody for RequestBody {
 /// A streaming response, which ends when its client stops sending.
 struct Events {
     body: Body,
-    is_over: Pin<Box<dyn Future<Output = ()> + Send>>,
+    client_eof: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
 impl HttpBody for Events {
@@ -111,7 +111,7 @@ impl HttpBody for Events {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        if self.is_over.as_mut().poll(context).is_ready() {
+        if self.client_eof.as_mut().poll(context).is_ready() {
             return Poll::Ready(None);
         }
         Pin::new(&mut self.body).poll_frame(context)
@@ -133,7 +133,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::protocol_detection::Entrance;
+    use crate::protocol_detection::Acceptor;
     use crate::server::serve;
 
     const CONNECTIONS_MAX: usize = 4;
@@ -145,7 +145,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let (_closing, is_closing) = watch::channel(false);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let entrance = Entrance::new(WrongPorts::default(), None);
+        let entrance = Acceptor::new(WrongPorts::default(), None);
         runtime.block_on(async {
             tokio::select! {
                 () = serve(listener, router, is_closing, CONNECTIONS_MAX, entrance) => panic!("it serves"),

@@ -16,20 +16,20 @@ use super::problem::Problem;
 /// The header that the console sends with each request. A cross-site page could send it only with permission, which is never granted.
 const CONSOLE_HEADER: &str = "ringmain-console";
 /// Suffixes that cannot be registered: three for private networks, and the one for Kubernetes services.
-const PRIVATE_ENDINGS: [&str; 4] = [".local", ".internal", ".home.arpa", ".svc"];
+const PRIVATE_SUFFIXES: [&str; 4] = [".local", ".internal", ".home.arpa", ".svc"];
 
 /// The gateway's known host names.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct HostNames {
     names: Vec<String>,
 }
 
-impl Names {
+impl HostNames {
     /// Collects this host's names and the `further` ones.
-    pub(super) fn of_this_host(further: Vec<String>) -> Self {
+    pub(super) fn for_local_host(further: Vec<String>) -> Self {
         let read = |path| read_to_string(path).unwrap_or_default();
         let this = read("/proc/sys/kernel/hostname").trim().to_owned();
-        let full = full_names(&this, &read("/etc/hosts"), &read("/etc/resolv.conf"));
+        let full = qualified_names(&this, &read("/etc/hosts"), &read("/etc/resolv.conf"));
         Self::new(further.into_iter().chain(full).chain([this]))
     }
 
@@ -94,14 +94,14 @@ impl Names {
         bare.parse::<IpAddr>().is_ok()
             || is_of_own_network
             || name.ends_with(".localhost")
-            || PRIVATE_ENDINGS.iter().any(|ending| name.ends_with(ending))
+            || PRIVATE_SUFFIXES.iter().any(|ending| name.ends_with(ending))
             || self.names.contains(&name)
     }
 }
 
 /// Returns whether a page of this gateway sent the request. Such pages set a header, except on event streams. If another page opens a
-/// stream, the browser names its origin and [`Names::check`] has rejected it.
-pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
+/// stream, the browser names its origin and [`HostNames::check`] has rejected it.
+pub(super) fn is_from_console(method: &Method, headers: &HeaderMap) -> bool {
     let is_browser = headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"));
     let is_same_origin = headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
     let is_stream = method == Method::GET && prefers(headers, EVENT_STREAM, "application/json");
@@ -112,7 +112,7 @@ pub(super) fn is_of_console(method: &Method, headers: &HeaderMap) -> bool {
 ///
 /// # Errors
 /// Returns an error for any other sender.
-pub(super) fn check_is_of_console(headers: &HeaderMap) -> Result<(), Problem> {
+pub(super) fn check_from_console(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.contains_key(CONSOLE_HEADER) {
         return Ok(());
     }
@@ -122,7 +122,7 @@ pub(super) fn check_is_of_console(headers: &HeaderMap) -> Result<(), Problem> {
 }
 
 /// Returns the fully qualified names of the host `this`: its aliases in `hosts`, and its name in each domain of `resolver`.
-fn full_names(this: &str, hosts: &str, resolver: &str) -> Vec<String> {
+fn qualified_names(this: &str, hosts: &str, resolver: &str) -> Vec<String> {
     let lines = hosts.lines().map(|line| line.split('#').next().unwrap_or_default());
     let names = lines.map(|line| line.split_whitespace().skip(1).collect::<Vec<_>>());
     let aliases = names.filter(|names| names.contains(&this)).flatten().map(str::to_owned);
@@ -146,7 +146,7 @@ mod tests {
         let headers = headers
             .iter()
             .map(|&(name, value)| (axum::http::HeaderName::from_static(name), value.parse().unwrap()));
-        let names = Names::new(["Broker-1.example".to_owned()]);
+        let names = HostNames::new(["Broker-1.example".to_owned()]);
         names.check(Version::HTTP_10, &headers.collect(), is_encrypted).is_ok()
     }
 
@@ -157,7 +157,7 @@ mod tests {
             for host in hosts {
                 headers.append(HOST, host.parse().unwrap());
             }
-            Names::new([]).check(version, &headers, false).is_ok()
+            HostNames::new([]).check(version, &headers, false).is_ok()
         };
         assert!(check(Version::HTTP_11, &["localhost"]) && check(Version::HTTP_10, &[]));
         assert!(!check(Version::HTTP_11, &[]));
@@ -169,10 +169,10 @@ mod tests {
     fn a_host_knows_its_full_names() {
         let hosts = "127.0.0.1 localhost\n127.0.1.1\tbroker-1.shop.example broker-1 # ours\n10.0.0.2 broker-2.shop.example broker-2\n";
         let resolver = "# broker\nnameserver 10.0.0.1\nsearch corp.example. example\n";
-        let names = full_names("broker-1", hosts, resolver);
+        let names = qualified_names("broker-1", hosts, resolver);
         let expected = ["broker-1.shop.example", "broker-1", "broker-1.corp.example", "broker-1.example"];
         assert_eq!(names, expected);
-        assert!(full_names("", "1.2.3.4 a b", resolver).is_empty());
+        assert!(qualified_names("", "1.2.3.4 a b", resolver).is_empty());
     }
 
     #[test]
@@ -234,7 +234,7 @@ mod tests {
             let headers = headers
                 .iter()
                 .map(|&(name, value)| (axum::http::HeaderName::from_static(name), value.parse().unwrap()));
-            is_of_console(&method, &headers.collect())
+            is_from_console(&method, &headers.collect())
         };
         assert!(of_console(Method::POST, &[("ringmain-console", "1")]));
         let stream = [("accept", "text/event-stream"), ("user-agent", "Mozilla/5.0")];

@@ -34,11 +34,11 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
     let probe = async {
         let client = app.node.here.client().await?;
         loop {
-            obstacle = match find_obstacle(client).await? {
+            obstacle = match not_ready_reason(client).await? {
                 Some(obstacle) => Some(format!(
                     "this node {obstacle}; `ringmain cluster health` says why, and other nodes may serve"
                 )),
-                None if wants_in_sync => find_rollout_obstacle(&client.stats().await?),
+                None if wants_in_sync => rollout_blocker(&client.stats().await?),
                 None => None,
             };
             if obstacle.is_none() {
@@ -61,7 +61,7 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
 
 /// Returns what keeps the node from serving. A node that is waiting for its peers to found a cluster serves its records, which no other
 /// node has. If it has none, or has learned of other nodes' data, it cannot serve until it has joined.
-async fn find_obstacle(client: &Client) -> Result<Option<&'static str>, ClientError> {
+async fn not_ready_reason(client: &Client) -> Result<Option<&'static str>, ClientError> {
     // A node in contact with too few others knows no controller; a single node is its own.
     let cluster = client.describe_cluster().await?;
     let has_controller = cluster.controller != NO_NODE;
@@ -95,7 +95,7 @@ fn wants_in_sync(uri: &Uri) -> Result<bool, Problem> {
 }
 
 /// Returns why no node may be stopped now, if so.
-fn find_rollout_obstacle(stats: &StatsResponse) -> Option<String> {
+fn rollout_blocker(stats: &StatsResponse) -> Option<String> {
     let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
     let nodes: BTreeSet<_> = counters.filter_map(rollout_waits_for).collect();
     let nodes: Vec<String> = nodes.iter().map(|node| format!("node {node}")).collect();

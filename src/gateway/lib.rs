@@ -51,12 +51,12 @@ use tokio::sync::{mpsc, watch};
 
 use self::body::BodyBudget;
 use self::callers::{Caller, Callers, ShardConnector};
-use self::guard::Names;
+use self::guard::HostNames;
 use self::logins::Logins;
-use self::messages::Once;
+use self::messages::IdempotencyKeys;
 use self::metrics::Scrapes;
 pub use self::port::Port;
-use self::protocol_detection::Entrance;
+use self::protocol_detection::Acceptor;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
@@ -120,9 +120,9 @@ struct App {
     sizes: Sizes,
     body_budget: BodyBudget,
     response_budget: ResponseBudget,
-    once: Once,
+    once: IdempotencyKeys,
     streams: Arc<Streams>,
-    names: Names,
+    names: HostNames,
     rate: Option<Mutex<Rate>>,
     data_dir: PathBuf,
     /// Becomes true when the node stops, which ends all waits for records.
@@ -147,9 +147,9 @@ impl App {
             sizes: Sizes::default(),
             body_budget: BodyBudget::of(BODY_BYTES_MAX),
             response_budget: ResponseBudget::of(RESPONSE_BYTES_MAX),
-            once: Once::default(),
+            once: IdempotencyKeys::default(),
             streams: Streams::new(connections_max),
-            names: Names::of_this_host(names),
+            names: HostNames::for_local_host(names),
             rate: rate.map(|rate| Mutex::new(Rate::of(rate))),
             data_dir,
             closing,
@@ -164,7 +164,7 @@ impl Gateway {
     /// Returns an error if the operating system refuses the port, a thread or descriptors.
     pub fn start(port: Port, options: GatewayOptions) -> io::Result<(Self, SocketAddr)> {
         let connections_max = options.connections_max;
-        let entrance = Entrance::new(WrongPorts::new(options.ports), options.tls.clone())
+        let entrance = Acceptor::new(WrongPorts::new(options.ports), options.tls.clone())
             .with_user_rules(options.user_rules.clone());
         let listener = port.listen()?;
         let address = listener.local_addr()?;

@@ -36,7 +36,7 @@ impl Link {
     pub(super) async fn wait_for_eof(&self) {
         match self {
             Self::Plain(stream) => socket::wait_for_eof(stream).await,
-            Self::Encrypted(encrypted) => poll_fn(|context| lock(encrypted).poll_end(context)).await,
+            Self::Encrypted(encrypted) => poll_fn(|context| lock(encrypted).poll_eof(context)).await,
         }
     }
 }
@@ -47,7 +47,7 @@ fn lock(encrypted: &Mutex<Encrypted>) -> MutexGuard<'_, Encrypted> {
 
 impl Encrypted {
     /// Returns ready at the client's EOF. Stays pending once the client sends data, which is its next request.
-    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<()> {
+    fn poll_eof(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.ahead.is_some() {
             return Poll::Pending;
         }

@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::App;
-use super::callers::{By, Caller};
+use super::callers::{Caller, RequestCaller};
 use super::coding::prefers;
 use super::problem::Problem;
 use super::response::json;
@@ -28,9 +28,9 @@ use super::streams::StreamPermit;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 /// How often a document is checked for changes.
-const POLLED_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// After this long without an event, a comment is sent so that proxies keep the connection open.
-pub(super) const SILENT_AT_MOST: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// The reconnect delay for a client that cannot be served now.
 const RECONNECT_DELAY: Duration = Duration::from_secs(3);
 /// Maximum number of events queued for a slow reader. A large event waits until the queue is empty.
@@ -38,9 +38,9 @@ const EVENTS_MAX: usize = 16;
 
 /// Whether the client requests an event stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Watching(pub(super) bool);
+pub(super) struct WantsStream(pub(super) bool);
 
-impl<S: Sync> FromRequestParts<S> for Watching {
+impl<S: Sync> FromRequestParts<S> for WantsStream {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
@@ -51,8 +51,8 @@ impl<S: Sync> FromRequestParts<S> for Watching {
 /// Responds with a document. A client that requests a stream also gets each changed version.
 pub(super) async fn answer<D, F>(
     app: Arc<App>,
-    By(caller): By,
-    Watching(watching): Watching,
+    RequestCaller(caller): RequestCaller,
+    WantsStream(watching): WantsStream,
     look: impl Fn(Arc<Caller>) -> F + Send + 'static,
 ) -> Result<Response, Problem>
 where
@@ -67,14 +67,14 @@ where
         let fetching = look(caller);
         Box::pin(async move { fetching.await.map(|document| text_of(&document)) })
     };
-    follow(&app, caller, text_of(&first), Box::new(look))
+    stream_changes(&app, caller, text_of(&first), Box::new(look))
 }
 
 /// A future that fetches a document's text.
 type DocumentFuture = Pin<Box<dyn Future<Output = Result<String, Problem>> + Send>>;
 
 /// Streams a document and each changed version. Not generic, so that it is compiled once for all routes.
-fn follow(
+fn stream_changes(
     app: &App,
     caller: Arc<Caller>,
     text: String,
@@ -85,8 +85,8 @@ fn follow(
         let mut shown = Some(digest(&text));
         let mut is_connected = events.send(None, text).await;
         let mut silent = Duration::ZERO;
-        while is_connected && !events.ended_within(POLLED_EVERY).await {
-            silent += POLLED_EVERY;
+        while is_connected && !events.ended_within(POLL_INTERVAL).await {
+            silent += POLL_INTERVAL;
             let fetched = tokio::select! {
                 fetched = look(Arc::clone(&caller)) => fetched,
                 () = events.ended() => return,
@@ -97,13 +97,13 @@ fn follow(
                     if seen != shown {
                         is_connected = events.send(None, text).await;
                         (shown, silent) = (seen, Duration::ZERO);
-                    } else if silent >= SILENT_AT_MOST {
+                    } else if silent >= KEEP_ALIVE_INTERVAL {
                         is_connected = events.keep_alive().await;
                         silent = Duration::ZERO;
                     }
                 }
                 Err(problem) => {
-                    is_connected = events.fail(&problem).await && problem.is_passing();
+                    is_connected = events.fail(&problem).await && problem.is_transient();
                     // Resend the document after the failure, so that the client sees the recovery.
                     shown = None;
                 }
@@ -128,11 +128,11 @@ fn digest(text: &str) -> u64 {
 #[derive(Debug)]
 pub(super) struct Events {
     sender: mpsc::Sender<Bytes>,
-    room: ResponseBudget,
+    budget: ResponseBudget,
     closing: watch::Receiver<bool>,
     /// The stream's caller. The stream ends when the broker rejects it.
     caller: Arc<Caller>,
-    _place: StreamPermit,
+    _permit: StreamPermit,
 }
 
 impl Events {
@@ -146,8 +146,8 @@ impl Events {
         let headers =
             [("content-type", EVENT_STREAM), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
         let response = (headers, Body::from_stream(Chunks(receiver))).into_response();
-        let (room, closing) = (app.response_budget.clone(), app.closing.clone());
-        Ok((Self { sender, room, closing, caller, _place: permit }, response))
+        let (budget, closing) = (app.response_budget.clone(), app.closing.clone());
+        Ok((Self { sender, budget, closing, caller, _permit: permit }, response))
     }
 
     /// Sends one line of data. The client presents `id` when it reconnects. Returns false if the client is gone.
@@ -165,7 +165,7 @@ impl Events {
     }
 
     /// Sends a comment with the client's position, which it presents when it reconnects, even if it has received no event.
-    pub(super) async fn stand_at(&mut self, id: &str) -> bool {
+    pub(super) async fn send_position(&mut self, id: &str) -> bool {
         self.put(format!(":\nid: {id}\n\n")).await
     }
 
@@ -175,11 +175,11 @@ impl Events {
     }
 
     /// Waits until the client has read everything sent. Returns false if the client is gone or the node stops.
-    pub(super) async fn taken(&mut self) -> bool {
+    pub(super) async fn drained(&mut self) -> bool {
         tokio::select! {
-            room = self.sender.reserve_many(EVENTS_MAX) => room.is_ok(),
+            budget = self.sender.reserve_many(EVENTS_MAX) => budget.is_ok(),
             () = closed(&mut self.closing) => false,
-            () = self.caller.turned_away() => false,
+            () = self.caller.rejected() => false,
         }
     }
 
@@ -193,25 +193,25 @@ impl Events {
         tokio::select! {
             () = self.sender.closed() => {}
             () = closed(&mut self.closing) => {}
-            () = self.caller.turned_away() => {}
+            () = self.caller.rejected() => {}
         }
     }
 
     async fn put(&mut self, event: String) -> bool {
         let slots = if event.len() > SMALL_BYTES_MAX { EVENTS_MAX } else { 1 };
-        let (event, continues) = match self.room.hold(event.into()) {
+        let (event, continues) = match self.budget.hold(event.into()) {
             Ok(event) => (event, true),
             // End the stream. A client that reconnects resumes at its position.
             Err(problem) => (event_of(&problem).into(), false),
         };
         tokio::select! {
-            room = self.sender.reserve_many(slots) => {
-                let Some(permit) = room.ok().and_then(|mut room| room.next()) else { return false };
+            budget = self.sender.reserve_many(slots) => {
+                let Some(permit) = budget.ok().and_then(|mut budget| budget.next()) else { return false };
                 permit.send(event);
                 continues
             }
             () = closed(&mut self.closing) => false,
-            () = self.caller.turned_away() => false,
+            () = self.caller.rejected() => false,
         }
     }
 }

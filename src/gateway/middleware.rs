@@ -22,12 +22,12 @@ const OTHER_METHOD: &str = "OTHER";
 pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: Next) -> Response {
     let began = now();
     let route = request.extensions().get::<MatchedPath>().map_or(UNMATCHED, MatchedPath::as_str).to_owned();
-    let method = name_of(request.method());
+    let method = method_label(request.method());
     let response = match check(&app, &request) {
         Ok(()) => logins::answer(&app, request, next).await,
         Err(problem) => problem.into_response(),
     };
-    let mut response = app.response_budget.keep(response).await;
+    let mut response = app.response_budget.charge_response(response).await;
     // Keep browsers from sniffing another content type from a record's contents.
     response.headers_mut().insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     app.traffic.count(Kind { route, method, status: response.status().as_u16() }, now() - began);
@@ -38,8 +38,7 @@ pub(super) async fn watch(State(app): State<Arc<App>>, request: Request, next: N
 fn check(app: &App, request: &Request) -> Result<(), Problem> {
     let sender: Option<&Sender> = request.extensions().get();
     // If authentication is enabled, the client may log in instead.
-    let lacks_certificate =
-        sender.is_some_and(|sender| sender.lacks_certificate) && !app.logins.are_possible();
+    let lacks_certificate = sender.is_some_and(|sender| sender.lacks_certificate) && !app.logins.is_enabled();
     if lacks_certificate && !is_probe(request) {
         let detail = "clients of this node need a certificate, and none was shown";
         return Err(Problem::forbidden(detail));
@@ -63,7 +62,7 @@ fn check_rate(app: &App, request: &Request) -> Result<(), Problem> {
 }
 
 /// Returns the label for a method. A client can send any method, so only known ones get their own label.
-fn name_of(method: &Method) -> &'static str {
+fn method_label(method: &Method) -> &'static str {
     let known = [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
     let names = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"];
     known.iter().position(|known| known == method).map_or(OTHER_METHOD, |place| names[place])
@@ -75,7 +74,7 @@ mod tests {
 
     #[test]
     fn unknown_methods_share_one_label() {
-        assert_eq!(name_of(&Method::from_bytes(b"BREW").unwrap()), "OTHER");
-        assert_eq!(name_of(&Method::PATCH), "PATCH");
+        assert_eq!(method_label(&Method::from_bytes(b"BREW").unwrap()), "OTHER");
+        assert_eq!(method_label(&Method::PATCH), "PATCH");
     }
 }

@@ -10,9 +10,9 @@ use super::response::json as answer;
 use super::routes::{JSON, ROUTES, Route};
 
 /// The statuses that any request may get.
-const ALWAYS: &[u16] = &[401, 403, 429, 500, 503];
+const COMMON_STATUSES: &[u16] = &[401, 403, 429, 500, 503];
 /// Further statuses for a request with a body, which may be malformed, too slow or too large.
-const WITH_BODY: &[u16] = &[400, 408, 413, 415];
+const BODY_STATUSES: &[u16] = &[400, 408, 413, 415];
 
 /// Responds with the OpenAPI document.
 pub(super) async fn document() -> Response {
@@ -56,23 +56,23 @@ fn operation(route: &Route) -> Value {
         let schema = (header.schema)();
         json!({ "name": header.name, "in": "header", "description": header.what, "schema": schema })
     });
-    let (good, gives) = route.gives;
+    let (good, success) = route.success;
     let mut responses = Map::new();
     for &status in good {
-        let mut content = json!({ JSON: { "schema": gives() } });
+        let mut content = json!({ JSON: { "schema": success() } });
         if route.method == "get" {
             content[EVENT_STREAM] = json!({ "schema": { "type": "string" } });
         }
         responses.insert(status.to_string(), json!({ "description": reason(status), "content": content }));
     }
-    let with_body = if route.takes.is_empty() { &[] } else { WITH_BODY };
-    for &status in route.refuses.iter().chain(with_body).chain(ALWAYS) {
+    let with_body = if route.takes.is_empty() { &[] } else { BODY_STATUSES };
+    for &status in route.error_statuses.iter().chain(with_body).chain(COMMON_STATUSES) {
         let problem = json!({ "schema": { "$ref": "#/components/schemas/Problem" } });
         let content = json!({ "application/problem+json": problem });
         responses.insert(status.to_string(), json!({ "description": reason(status), "content": content }));
     }
     let mut operation = json!({
-        "summary": route.does,
+        "summary": route.summary,
         "parameters": in_path.chain(in_query).chain(in_headers).collect::<Vec<_>>(),
         "responses": responses,
     });
@@ -102,12 +102,12 @@ mod tests {
         let route = Route {
             method: "post",
             path: "/v1/shelves/{shelf}/books/{book}",
-            does: "Lends a book.",
+            summary: "Lends a book.",
             query: DAYS,
             headers: DAYS,
             takes: &[(JSON, String::schema), ("text/plain", u32::schema)],
-            gives: (&[200, 201], bool::schema),
-            refuses: &[404],
+            success: (&[200, 201], bool::schema),
+            error_statuses: &[404],
             by: || unreachable!("nobody asks for it"),
         };
         let told = operation(&route);

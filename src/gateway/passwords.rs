@@ -33,12 +33,12 @@ const BYTES_MAX: usize = 8 * 1024;
 /// A client's Basic credentials (RFC 7617).
 #[derive(Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Basic {
+pub(super) struct BasicCredentials {
     pub(super) user: String,
     pub(super) password: String,
 }
 
-impl Basic {
+impl BasicCredentials {
     /// Returns the credentials in a request's headers, if any.
     ///
     /// # Errors
@@ -61,7 +61,7 @@ impl Basic {
     }
 }
 
-impl fmt::Debug for Basic {
+impl fmt::Debug for BasicCredentials {
     /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.debug_struct("Basic").field("user", &self.user).finish_non_exhaustive()
@@ -76,16 +76,16 @@ pub(super) fn refusal(detail: impl Into<String>) -> Problem {
 /// The cache of verified passwords, keyed by a digest of user and password.
 #[derive(Debug)]
 pub(super) struct Passwords {
-    voucher: ImpersonationAuth,
-    right: Mutex<BTreeMap<Vec<u8>, Slot>>,
+    impersonation: ImpersonationAuth,
+    right: Mutex<BTreeMap<Vec<u8>, CacheSlot>>,
 }
 
 /// A cache entry. Concurrent requests with the same password wait for one check.
-pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Right>>>;
+pub(super) type CacheSlot = Arc<tokio::sync::Mutex<Option<VerifiedPassword>>>;
 
 /// A verified password.
 #[derive(Clone, Debug)]
-pub(super) struct Right {
+pub(super) struct VerifiedPassword {
     /// The password is not checked again before this time.
     until: Instant,
     /// [`ImpersonationAuth::password_changes`] before the check.
@@ -95,8 +95,8 @@ pub(super) struct Right {
 }
 
 impl Passwords {
-    pub(super) fn new(voucher: ImpersonationAuth) -> Self {
-        Self { voucher, right: Mutex::default() }
+    pub(super) fn new(impersonation: ImpersonationAuth) -> Self {
+        Self { impersonation, right: Mutex::default() }
     }
 
     /// Checks a user's password with the broker through `node`; the broker counts failures. The result can be [confirmed](Self::confirm)
@@ -111,13 +111,13 @@ impl Passwords {
         &self,
         node: &Client,
         sender: &Sender,
-        login: &Basic,
-    ) -> Result<Right, Problem> {
-        let Basic { user, password } = login;
+        login: &BasicCredentials,
+    ) -> Result<VerifiedPassword, Problem> {
+        let BasicCredentials { user, password } = login;
         if user.len() + password.len() > BYTES_MAX {
             return Err(refusal("the name or the password is too long"));
         }
-        let digest = self.voucher.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec();
+        let digest = self.impersonation.digest(&[user.as_bytes(), password.as_bytes()]).as_ref().to_vec();
         let last_login = || sender.connection.last_login.lock().unwrap_or_else(PoisonError::into_inner);
         let is_repeat = last_login().take().is_some_and(|last| last == digest);
         let slot = self.find(&digest);
@@ -145,9 +145,9 @@ impl Passwords {
         &self,
         address: IpAddr,
         user: &str,
-        check: impl Future<Output = Result<Right, Problem>>,
-    ) -> (Result<Right, Problem>, Duration) {
-        let Some(attempt) = self.voucher.throttle.admit(monotonic(), user, Some(address)) else {
+        check: impl Future<Output = Result<VerifiedPassword, Problem>>,
+    ) -> (Result<VerifiedPassword, Problem>, Duration) {
+        let Some(attempt) = self.impersonation.throttle.admit(monotonic(), user, Some(address)) else {
             let detail = "too many logins have failed, so the password was not checked; try again";
             let problem = Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail);
             return (Err(problem.retry_after(REJECTION_DELAY)), REJECTION_DELAY);
@@ -159,7 +159,7 @@ impl Passwords {
                 Duration::ZERO
             }
             // The attempt stays charged: a node with stale metadata may return this for a wrong password.
-            Err(problem) if problem.is_passing() => Duration::ZERO,
+            Err(problem) if problem.is_transient() => Duration::ZERO,
             Err(_) => attempt.fail(),
         };
         (checked, delay)
@@ -174,9 +174,9 @@ impl Passwords {
         node: &Client,
         address: IpAddr,
         (user, password): (&str, &str),
-        cached: &mut Option<Right>,
-    ) -> Result<Right, Problem> {
-        let changes = self.voucher.password_changes();
+        cached: &mut Option<VerifiedPassword>,
+    ) -> Result<VerifiedPassword, Problem> {
+        let changes = self.impersonation.password_changes();
         if let Some(right) = cached.as_ref().filter(|right| now() < right.until && right.changes == changes) {
             return Ok(right.clone());
         }
@@ -192,7 +192,7 @@ impl Passwords {
             .await
         {
             Ok(CheckPasswordResponse { stamp }) => {
-                Ok(cached.insert(Right { until: now() + CACHE_TTL, changes, stamp }).clone())
+                Ok(cached.insert(VerifiedPassword { until: now() + CACHE_TTL, changes, stamp }).clone())
             }
             Err(error) if error.code() == ErrorCode::InvalidRequest => {
                 *cached = None;
@@ -202,7 +202,7 @@ impl Passwords {
         }
     }
 
-    fn find(&self, digest: &[u8]) -> Slot {
+    fn find(&self, digest: &[u8]) -> CacheSlot {
         let mut right = self.lock();
         if right.len() >= CACHED_MAX && !right.contains_key(digest) {
             // Keep only the entries that a request is using.
@@ -211,7 +211,7 @@ impl Passwords {
         Arc::clone(right.entry(digest.to_vec()).or_default())
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, Slot>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<Vec<u8>, CacheSlot>> {
         self.right.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -220,14 +220,14 @@ impl Passwords {
 mod tests {
     use super::*;
 
-    fn said(values: &[&str]) -> Result<Option<Basic>, Problem> {
+    fn said(values: &[&str]) -> Result<Option<BasicCredentials>, Problem> {
         let headers = values.iter().map(|value| (AUTHORIZATION, value.parse().unwrap()));
-        Basic::of(&headers.collect())
+        BasicCredentials::of(&headers.collect())
     }
 
     #[test]
     fn a_name_ends_at_the_first_colon_and_a_password_may_have_more() {
-        let ann = Basic { user: "ann".to_owned(), password: "pen:cil ä".to_owned() };
+        let ann = BasicCredentials { user: "ann".to_owned(), password: "pen:cil ä".to_owned() };
         let coded = STANDARD.encode("ann:pen:cil ä");
         for scheme in ["Basic ", "basic ", "BASIC  "] {
             assert_eq!(said(&[&format!("{scheme}{coded}")]), Ok(Some(ann.clone())));

@@ -20,20 +20,20 @@ pub struct Port {
     socket: OwnedFd,
     address: SocketAddr,
     /// Whether any other port may be used.
-    or_any: bool,
+    allows_fallback: bool,
 }
 
 impl Port {
-    /// Binds `address`, or, with `or_any`, a free port of the same host if that one is taken.
+    /// Binds `address`, or, with `allows_fallback`, a free port of the same host if that one is taken.
     ///
     /// # Errors
     /// Returns the operating system's error.
-    pub fn bind(address: SocketAddr, or_any: bool) -> io::Result<Self> {
+    pub fn bind(address: SocketAddr, allows_fallback: bool) -> io::Result<Self> {
         match Self::bind_exactly(address) {
-            Ok((socket, address)) => Ok(Self { socket, address, or_any }),
-            Err(error) if or_any && error.kind() == io::ErrorKind::AddrInUse => {
+            Ok((socket, address)) => Ok(Self { socket, address, allows_fallback }),
+            Err(error) if allows_fallback && error.kind() == io::ErrorKind::AddrInUse => {
                 let (socket, address) = Self::bind_exactly(SocketAddr::new(address.ip(), 0))?;
-                Ok(Self { socket, address, or_any })
+                Ok(Self { socket, address, allows_fallback })
             }
             Err(error) => Err(error),
         }
@@ -62,11 +62,11 @@ impl Port {
     /// # Errors
     /// Returns the operating system's error.
     pub(crate) fn listen(self) -> io::Result<TcpListener> {
-        let Self { mut socket, address, or_any } = self;
+        let Self { mut socket, address, allows_fallback } = self;
         match listen(&socket, BACKLOG) {
             Ok(()) => {}
             // Two sockets can bind a port while neither listens; the first to listen gets it.
-            Err(error) if or_any && error == rustix::io::Errno::ADDRINUSE => {
+            Err(error) if allows_fallback && error == rustix::io::Errno::ADDRINUSE => {
                 (socket, _) = Self::bind_exactly(SocketAddr::new(address.ip(), 0))?;
                 listen(&socket, BACKLOG)?;
             }

@@ -25,12 +25,12 @@ pub(super) struct Problem {
     detail: String,
     retry_after: Option<Duration>,
     /// An additional field, with its name.
-    further: Option<(&'static str, Value)>,
+    extra_field: Option<(&'static str, Value)>,
 }
 
 impl Problem {
     pub(super) fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
-        Self { status, code, detail: detail.into(), retry_after: None, further: None }
+        Self { status, code, detail: detail.into(), retry_after: None, extra_field: None }
     }
 
     /// Creates the error for an invalid request, which fails again if it is resent unchanged.
@@ -61,14 +61,14 @@ impl Problem {
 
     /// Prefixes the detail with the location of the error.
     #[must_use]
-    pub(super) fn within(self, location: &str) -> Self {
+    pub(super) fn with_location(self, location: &str) -> Self {
         Self { detail: format!("{location}: {}", self.detail), ..self }
     }
 
     /// Adds a field to the document.
     #[must_use]
     pub(super) fn with(self, name: &'static str, value: Value) -> Self {
-        Self { further: Some((name, value)), ..self }
+        Self { extra_field: Some((name, value)), ..self }
     }
 
     /// Returns whether the problem has this error code.
@@ -77,7 +77,7 @@ impl Problem {
     }
 
     /// Returns whether the problem may resolve on its own.
-    pub(super) const fn is_passing(&self) -> bool {
+    pub(super) const fn is_transient(&self) -> bool {
         self.retry_after.is_some()
     }
 
@@ -90,7 +90,7 @@ impl Problem {
     pub(super) fn text(&self) -> String {
         let title = self.status.canonical_reason().unwrap_or("Error");
         let mut document = json!({ "title": title, "status": self.status.as_u16(), "detail": self.detail, "code": self.code });
-        if let Some((name, value)) = &self.further {
+        if let Some((name, value)) = &self.extra_field {
             document[name] = value.clone();
         }
         document.to_string()
@@ -130,9 +130,15 @@ impl From<ClientError> for Problem {
                 // The group still has consumers, which must leave first.
                 _ => StatusCode::CONFLICT,
             };
-            let is_passing = status == StatusCode::SERVICE_UNAVAILABLE || *code == GroupErrorCode::Full;
-            let retry_after = is_passing.then_some(RETRY_SOON);
-            return Self { status, code: code.name(), detail: error.to_string(), retry_after, further: None };
+            let is_transient = status == StatusCode::SERVICE_UNAVAILABLE || *code == GroupErrorCode::Full;
+            let retry_after = is_transient.then_some(RETRY_SOON);
+            return Self {
+                status,
+                code: code.name(),
+                detail: error.to_string(),
+                retry_after,
+                extra_field: None,
+            };
         }
         let code = error.code();
         let (status, retry_after) = match code {
@@ -157,7 +163,7 @@ impl From<ClientError> for Problem {
             // Mistakes of the gateway itself, and unrecoverable broker errors.
             _ => (StatusCode::INTERNAL_SERVER_ERROR, None),
         };
-        Self { status, code: code.name(), detail: error.to_string(), retry_after, further: None }
+        Self { status, code: code.name(), detail: error.to_string(), retry_after, extra_field: None }
     }
 }
 
@@ -212,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_problem_says_where_it_was_and_what_else_is_known() {
-        let problem = Problem::invalid("no").within("value").with("messages", json!([1]));
+        let problem = Problem::invalid("no").with_location("value").with("messages", json!([1]));
         let text = r#"{"code":"invalid_request","detail":"value: no","messages":[1],"status":400,"title":"Bad Request"}"#;
         assert_eq!(problem.text(), text);
     }

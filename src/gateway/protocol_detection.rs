@@ -21,18 +21,18 @@ const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first byte of a TLS connection in any version.
 const TLS_FIRST_BYTE: u8 = 0x16;
 /// The response to a plaintext client if TLS is required.
-const ONLY_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 59\r\nconnection: close\r\n\r\n\
+const TLS_REQUIRED_RESPONSE: &[u8] = b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\ncontent-length: 59\r\nconnection: close\r\n\r\n\
     this port takes TLS only: ask for https:// and not http://\n";
 
 /// Accepts new connections.
-pub(super) struct Entrance {
+pub(super) struct Acceptor {
     began: Instant,
     wrong_ports: Mutex<WrongPorts>,
     tls: Option<Arc<Tls>>,
     user_rules: Option<UserRules>,
 }
 
-impl Entrance {
+impl Acceptor {
     pub(super) fn new(wrong_ports: WrongPorts, tls: Option<Arc<Tls>>) -> Self {
         let wrong_ports = Mutex::new(wrong_ports);
         Self { began: traffic::now(), wrong_ports, tls, user_rules: None }
@@ -60,7 +60,7 @@ impl Entrance {
         let first = &first[..read.unwrap_or(0)];
         if let Some(tls) = self.tls.as_ref().filter(|_| first.first() == Some(&TLS_FIRST_BYTE)) {
             return tokio::select! {
-                result = timeout(HANDSHAKE_TIMEOUT, agree(stream, sender, tls, self.user_rules.as_ref())) => result.ok()?,
+                result = timeout(HANDSHAKE_TIMEOUT, tls_handshake(stream, sender, tls, self.user_rules.as_ref())) => result.ok()?,
                 () = closed(closing) => None,
             };
         }
@@ -75,7 +75,7 @@ impl Entrance {
         }
         if self.tls.as_ref().is_some_and(|tls| tls.is_required()) {
             // A response this short is written immediately or not at all.
-            let _ = stream.try_write(ONLY_TLS);
+            let _ = stream.try_write(TLS_REQUIRED_RESPONSE);
             socket::close(stream).await;
             return None;
         }
@@ -83,7 +83,7 @@ impl Entrance {
     }
 }
 
-async fn agree(
+async fn tls_handshake(
     stream: &Arc<TcpStream>,
     sender: Sender,
     tls: &Tls,
@@ -131,7 +131,7 @@ mod tests {
     /// Runs `client` against a server that responds with what it knows about the client.
     fn converse<F: Future<Output = ()>>(settings: &TlsSettings, client: impl FnOnce(SocketAddr) -> F) {
         let tls = Tls::load(settings, NodeId(1), now()).unwrap();
-        let entrance = Entrance::new(WrongPorts::default(), Some(Arc::new(tls)));
+        let entrance = Acceptor::new(WrongPorts::default(), Some(Arc::new(tls)));
         let entrance = entrance.with_user_rules(Some(UserRules::default()));
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();

@@ -75,7 +75,7 @@ impl Query {
     ///
     /// # Errors
     /// Returns an error if the value is neither `true` nor `false`.
-    pub(super) fn truth(&self, name: &str) -> Result<bool, Problem> {
+    pub(super) fn boolean(&self, name: &str) -> Result<bool, Problem> {
         match self.text(name) {
             None | Some("false") => Ok(false),
             Some("true" | "") => Ok(true),
@@ -130,7 +130,7 @@ mod tests {
         assert!(query.number("b", 0..=6).is_err() && query.number::<u32>("a", 0..=6).is_err());
         assert_eq!(parse("").unwrap().number::<u32>("b", 0..=6), Ok(None));
         assert_eq!(
-            (parse("a").unwrap().truth("a"), parse("a=false").unwrap().truth("a")),
+            (parse("a").unwrap().boolean("a"), parse("a=false").unwrap().boolean("a")),
             (Ok(true), Ok(false))
         );
     }

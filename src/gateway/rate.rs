@@ -22,15 +22,15 @@ pub(super) struct Rate {
     interval: Duration,
     /// Each client's theoretical arrival time: when its requests would be done if evenly spaced. The key `None` covers all untracked
     /// clients.
-    through: BTreeMap<Option<IpAddr>, Instant>,
+    arrival_times: BTreeMap<Option<IpAddr>, Instant>,
     /// When expired entries were last swept. Sweeping on every request would benefit a flooding client.
-    sought: Option<Instant>,
+    last_sweep: Option<Instant>,
 }
 
 impl Rate {
     /// Creates a limit of `per_second` requests per second.
     pub(super) fn of(per_second: NonZeroU32) -> Self {
-        Self { interval: BURST / per_second.get(), through: BTreeMap::new(), sought: None }
+        Self { interval: BURST / per_second.get(), arrival_times: BTreeMap::new(), last_sweep: None }
     }
 
     /// Charges one request to a client.
@@ -39,15 +39,15 @@ impl Rate {
     /// Returns an error with a retry delay if the request exceeds the rate.
     pub(super) fn take(&mut self, now: Instant, client: IpAddr) -> Result<(), Problem> {
         let client = Some(client);
-        let is_due = self.sought.is_none_or(|swept_at| now - swept_at >= BURST);
-        if is_due && self.through.len() >= CLIENTS_MAX && !self.through.contains_key(&client) {
+        let is_due = self.last_sweep.is_none_or(|swept_at| now - swept_at >= BURST);
+        if is_due && self.arrival_times.len() >= CLIENTS_MAX && !self.arrival_times.contains_key(&client) {
             // A client that has been idle long enough is equivalent to a new one.
-            self.through.retain(|_, through| *through > now);
-            self.sought = Some(now);
+            self.arrival_times.retain(|_, arrival_times| *arrival_times > now);
+            self.last_sweep = Some(now);
         }
-        let is_tracked = self.through.len() < CLIENTS_MAX || self.through.contains_key(&client);
-        let through = self.through.entry(client.filter(|_| is_tracked)).or_insert(now);
-        let next = (*through).max(now) + self.interval;
+        let is_tracked = self.arrival_times.len() < CLIENTS_MAX || self.arrival_times.contains_key(&client);
+        let arrival_times = self.arrival_times.entry(client.filter(|_| is_tracked)).or_insert(now);
+        let next = (*arrival_times).max(now) + self.interval;
         let early = next.saturating_duration_since(now + BURST);
         if early > Duration::ZERO {
             let detail =
@@ -55,7 +55,7 @@ impl Rate {
             return Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail)
                 .retry_after(Duration::from_secs(early.as_secs() + 1)));
         }
-        *through = next;
+        *arrival_times = next;
         Ok(())
     }
 }
@@ -76,12 +76,12 @@ mod tests {
         let mut rate = Rate::of(NonZeroU32::new(10).unwrap());
         let began = traffic::now();
         let at = |millis| began + Duration::from_millis(millis);
-        let taken =
+        let drained =
             |rate: &mut Rate, now, number| (0..20).filter(|_| rate.take(now, client(number)).is_ok()).count();
-        assert_eq!((taken(&mut rate, at(0), 1), taken(&mut rate, at(0), 2)), (10, 10));
-        assert_eq!(taken(&mut rate, at(99), 1), 0, "it is too early");
-        assert_eq!(taken(&mut rate, at(300), 1), 3);
-        assert_eq!(taken(&mut rate, at(9_000), 1), 10, "no more than a second is saved up");
+        assert_eq!((drained(&mut rate, at(0), 1), drained(&mut rate, at(0), 2)), (10, 10));
+        assert_eq!(drained(&mut rate, at(99), 1), 0, "it is too early");
+        assert_eq!(drained(&mut rate, at(300), 1), 3);
+        assert_eq!(drained(&mut rate, at(9_000), 1), 10, "no more than a second is saved up");
     }
 
     #[test]
@@ -93,9 +93,9 @@ mod tests {
         }
         assert!(rate.take(began, client(CLIENTS_MAX)).is_ok());
         assert!(rate.take(began, client(CLIENTS_MAX + 1)).is_err());
-        assert_eq!(rate.through.len(), CLIENTS_MAX + 1, "what clients send must not make it grow");
+        assert_eq!(rate.arrival_times.len(), CLIENTS_MAX + 1, "what clients send must not make it grow");
         let later = began + Duration::from_secs(2);
         assert!(rate.take(later, client(CLIENTS_MAX + 1)).is_ok());
-        assert_eq!(rate.through.len(), 1);
+        assert_eq!(rate.arrival_times.len(), 1);
     }
 }

@@ -22,9 +22,9 @@ pub(super) fn json_with(status: StatusCode, document: &impl Serialize) -> Respon
 }
 
 /// Extracts the path parameters.
-pub(super) struct At<T>(pub(super) T);
+pub(super) struct PathParameters<T>(pub(super) T);
 
-impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for At<T> {
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for PathParameters<T> {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {

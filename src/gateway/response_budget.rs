@@ -25,14 +25,14 @@ pub(super) struct ResponseBudget {
 /// A reservation in the budget, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
-    room: ResponseBudget,
+    budget: ResponseBudget,
     held: Option<OwnedSemaphorePermit>,
 }
 
 /// Text that holds its reservation until the client has read it.
-struct Waiting {
+struct ReservedText {
     text: Bytes,
-    _place: Place,
+    _reservation: Place,
 }
 
 impl ResponseBudget {
@@ -44,7 +44,7 @@ impl ResponseBudget {
 
     /// Returns an empty reservation.
     pub(super) fn place(&self) -> Place {
-        Place { room: self.clone(), held: None }
+        Place { budget: self.clone(), held: None }
     }
 
     /// Charges `text` to the budget until it is dropped.
@@ -57,12 +57,12 @@ impl ResponseBudget {
         }
         let mut place = self.place();
         place.extend(text.len())?;
-        Ok(Bytes::from_owner(Waiting { text, _place: place }))
+        Ok(Bytes::from_owner(ReservedText { text, _reservation: place }))
     }
 
     /// Charges a whole response to the budget, or returns a problem instead. Streams pass through, because their events are charged
     /// individually.
-    pub(super) async fn keep(&self, response: Response) -> Response {
+    pub(super) async fn charge_response(&self, response: Response) -> Response {
         let length = response.body().size_hint().exact();
         if length.is_none_or(|length| length <= SMALL_BYTES_MAX as u64) {
             return response;
@@ -86,7 +86,7 @@ impl Place {
             return Ok(());
         }
         let units = bytes.div_ceil(UNIT_BYTES);
-        if units > self.room.units_max {
+        if units > self.budget.units_max {
             // This can happen with a highly compressed record.
             let detail = format!(
                 "the answer would have {bytes} bytes, too many for HTTP: use the command line or a Kafka client"
@@ -95,7 +95,7 @@ impl Place {
         }
         let held = self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits);
         let more = u32::try_from(units.saturating_sub(held)).unwrap_or(u32::MAX);
-        let more = Arc::clone(&self.room.units).try_acquire_many_owned(more).map_err(|_| {
+        let more = Arc::clone(&self.budget.units).try_acquire_many_owned(more).map_err(|_| {
             Problem::unavailable("answers that their clients have not taken yet hold all the memory for them")
         })?;
         match &mut self.held {
@@ -106,7 +106,7 @@ impl Place {
     }
 }
 
-impl AsRef<[u8]> for Waiting {
+impl AsRef<[u8]> for ReservedText {
     fn as_ref(&self) -> &[u8] {
         &self.text
     }
@@ -118,11 +118,11 @@ mod tests {
 
     #[test]
     fn a_place_grows_until_others_hold_the_room() {
-        let room = ResponseBudget::of(4 * SMALL_BYTES_MAX);
-        let (mut one, mut other) = (room.place(), room.place());
+        let budget = ResponseBudget::of(4 * SMALL_BYTES_MAX);
+        let (mut one, mut other) = (budget.place(), budget.place());
         assert!(one.extend(2 * SMALL_BYTES_MAX).is_ok() && one.extend(4 * SMALL_BYTES_MAX).is_ok());
         assert!(other.extend(SMALL_BYTES_MAX).is_ok() && other.extend(SMALL_BYTES_MAX + 1).is_err());
-        let passes = |bytes| room.place().extend(bytes).unwrap_err().is_passing();
+        let passes = |bytes| budget.place().extend(bytes).unwrap_err().is_transient();
         assert!(passes(4 * SMALL_BYTES_MAX) && !passes(4 * SMALL_BYTES_MAX + 1));
         drop(one);
         assert!(other.extend(4 * SMALL_BYTES_MAX).is_ok());
@@ -130,8 +130,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_large_answer_has_its_place_until_it_is_taken() {
-        let room = ResponseBudget::of(3 * SMALL_BYTES_MAX);
-        let answer = |bytes| room.keep(vec![b'x'; bytes].into_response());
+        let budget = ResponseBudget::of(3 * SMALL_BYTES_MAX);
+        let answer = |bytes| budget.charge_response(vec![b'x'; bytes].into_response());
         let first = answer(2 * SMALL_BYTES_MAX).await;
         assert_eq!(first.body().size_hint().exact(), Some(2 * SMALL_BYTES_MAX as u64));
         assert_eq!(answer(2 * SMALL_BYTES_MAX).await.status(), StatusCode::SERVICE_UNAVAILABLE);

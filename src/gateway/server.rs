@@ -17,10 +17,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{sleep, timeout};
 
-use super::connections::{Connection, Connections, SPARE};
+use super::connections::{Connection, Connections, SPARE_CONNECTIONS};
 use super::exchange::answer;
 use super::link::Link;
-use super::protocol_detection::Entrance;
+use super::protocol_detection::Acceptor;
 use super::socket;
 use super::traffic::now;
 
@@ -51,14 +51,14 @@ pub(super) async fn serve(
     router: Router,
     mut closing: watch::Receiver<bool>,
     connections_max: usize,
-    entrance: Entrance,
+    entrance: Acceptor,
 ) {
     let listener = match TcpListener::from_std(listener) {
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "HTTP cannot be served"),
     };
     let connections = Connections::new(connections_max);
-    let sockets_max = connections_max + SPARE;
+    let sockets_max = connections_max + SPARE_CONNECTIONS;
     let sockets = Arc::new(Semaphore::new(sockets_max));
     let entrance = Arc::new(entrance);
     loop {
@@ -86,7 +86,7 @@ pub(super) async fn serve(
                     let _ = stream.set_nodelay(true);
                     let stream = Arc::new(stream);
                     if let Some((link, sender)) = entrance.admit(&stream, sender, &mut closing).await {
-                        attend(&stream, link, sender, router, closing).await;
+                        handle_connection(&stream, link, sender, router, closing).await;
                     }
                 };
                 tokio::spawn(async move {
@@ -110,7 +110,7 @@ pub(super) async fn serve(
     let _ = timeout(SHUTDOWN_GRACE, sockets.acquire_many(all)).await;
 }
 
-async fn attend(
+async fn handle_connection(
     stream: &TcpStream,
     link: Link,
     sender: Sender,
@@ -185,7 +185,7 @@ mod tests {
             let mut stalled = Vec::new();
             let slow_body = "POST / HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n";
             for sent in ["", "GET / HT", slow_body, "GET / HTTP/1.1\r\nhost: a\r\n\r\n"] {
-                for _ in 0..2 * SPARE {
+                for _ in 0..2 * SPARE_CONNECTIONS {
                     let mut client = TcpStream::connect(address).await.unwrap();
                     client.write_all(sent.as_bytes()).await.unwrap();
                     stalled.push(client);
@@ -195,7 +195,7 @@ mod tests {
             }
         };
         tokio::select! {
-            () = serve(listener, router, is_closing, 4, Entrance::new(WrongPorts::default(), None)) => panic!("it serves"),
+            () = serve(listener, router, is_closing, 4, Acceptor::new(WrongPorts::default(), None)) => panic!("it serves"),
             asked = timeout(Duration::from_secs(20), asking) => asked.expect("the probe is answered"),
         }
     }
@@ -215,7 +215,7 @@ mod tests {
                 assert!(answer.is_empty(), "{}", answer.escape_ascii());
             };
             tokio::select! {
-                () = serve(listener, Router::new(), is_closing, 4, Entrance::new(WrongPorts::default(), None)) => panic!("it serves"),
+                () = serve(listener, Router::new(), is_closing, 4, Acceptor::new(WrongPorts::default(), None)) => panic!("it serves"),
                 () = asking => {}
             }
         });

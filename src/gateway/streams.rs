@@ -3,21 +3,21 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::connections::Party;
+use super::connections::ConnectionOwner;
 use super::problem::Problem;
 
 /// The streams of all clients.
 #[derive(Debug)]
 pub(super) struct Streams {
     capacity: usize,
-    open: Mutex<BTreeMap<Party, usize>>,
+    open: Mutex<BTreeMap<ConnectionOwner, usize>>,
 }
 
 /// Counts one stream until it is dropped.
 #[derive(Debug)]
 pub(super) struct StreamPermit {
     streams: Arc<Streams>,
-    party: Party,
+    party: ConnectionOwner,
 }
 
 impl Streams {
@@ -30,7 +30,7 @@ impl Streams {
     ///
     /// # Errors
     /// Returns an error if the party has reached its limit or no stream is free.
-    pub(super) fn acquire(self: &Arc<Self>, party: &Party) -> Result<StreamPermit, Problem> {
+    pub(super) fn acquire(self: &Arc<Self>, party: &ConnectionOwner) -> Result<StreamPermit, Problem> {
         let mut open = self.lock();
         let free = self.capacity - open.values().sum::<usize>();
         let own = open.get(party).copied().unwrap_or_default();
@@ -42,7 +42,7 @@ impl Streams {
         Ok(StreamPermit { streams: Arc::clone(self), party: party.clone() })
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Party, usize>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ConnectionOwner, usize>> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -64,7 +64,7 @@ mod tests {
     fn users_who_take_all_that_they_can_leave_streams_to_the_next() {
         let streams = Streams::new(1_024);
         let take_all = |user: &str| {
-            let party = Party::User(user.into());
+            let party = ConnectionOwner::User(user.into());
             core::iter::from_fn(|| streams.acquire(&party).ok()).collect::<Vec<_>>()
         };
         let taken = ["eve", "mallory", "trudy", "ann"].map(take_all);

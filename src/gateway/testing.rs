@@ -8,7 +8,7 @@ use ringmain_server::serve::{Beside, ServeOptions};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 
-use super::callers::{Caller, Who};
+use super::callers::{Caller, CallerIdentity};
 use super::{App, GatewayOptions};
 
 /// The test topic, which has one partition.
@@ -44,7 +44,11 @@ impl Stand {
             voucher: node.voucher.clone(),
         };
         let app = Arc::new(App::new(options, is_closing));
-        let caller = app.callers.find(Who { user: None, password_stamp: None, address: node.native().ip() });
+        let caller = app.callers.find(CallerIdentity {
+            user: None,
+            password_stamp: None,
+            address: node.native().ip(),
+        });
         let runtime = Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let client = caller.broker.client().await.unwrap();

@@ -15,11 +15,11 @@ use ringmain_wire::native::messages::TopicMetadata;
 
 use super::App;
 use super::body::command;
-use super::callers::By;
-use super::live::{self, Watching};
+use super::callers::RequestCaller;
+use super::live::{self, WantsStream};
 use super::problem::Problem;
 use super::query::{Parameter, Query};
-use super::response::{At, json, json_with};
+use super::response::{PathParameters, json, json_with};
 
 /// The query parameters of `GET /v1/topics`.
 pub(super) const LIST: &[Parameter] =
@@ -58,11 +58,11 @@ requests! {
 /// `GET /v1/topics`.
 pub(super) async fn list(
     State(app): State<Arc<App>>,
-    by: By,
+    by: RequestCaller,
     uri: Uri,
-    watching: Watching,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
-    let internal = Query::parse(&uri, LIST)?.truth("internal")?;
+    let internal = Query::parse(&uri, LIST)?.boolean("internal")?;
     let this = Arc::clone(&app);
     live::answer(app, by, watching, move |caller| {
         let this = Arc::clone(&this);
@@ -75,7 +75,10 @@ pub(super) async fn list(
 }
 
 /// `POST /v1/topics`.
-pub(super) async fn create(By(caller): By, request: Request) -> Result<Response, Problem> {
+pub(super) async fn create(
+    RequestCaller(caller): RequestCaller,
+    request: Request,
+) -> Result<Response, Problem> {
     let NewTopic { name, partitions, replication_factor, configs, validate_only } = command(request).await?;
     let request = CreateTopicRequest {
         replication_factor: replication_factor.unwrap_or(0),
@@ -100,9 +103,9 @@ pub(super) async fn create(By(caller): By, request: Request) -> Result<Response,
 /// `GET /v1/topics/{topic}`.
 pub(super) async fn describe(
     State(app): State<Arc<App>>,
-    by: By,
-    At(name): At<String>,
-    watching: Watching,
+    by: RequestCaller,
+    PathParameters(name): PathParameters<String>,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     let this = Arc::clone(&app);
     live::answer(app, by, watching, move |caller| {
@@ -121,8 +124,8 @@ pub(super) async fn describe(
 
 /// `PATCH /v1/topics/{topic}`.
 pub(super) async fn alter(
-    By(caller): By,
-    At(name): At<String>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters(name): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
     let TopicChange { set, unset } = command(request).await?;
@@ -138,8 +141,8 @@ pub(super) async fn alter(
 
 /// `POST /v1/topics/{topic}/partitions`.
 pub(super) async fn add_partitions(
-    By(caller): By,
-    At(name): At<String>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters(name): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
     let MorePartitions { partitions } = command(request).await?;
@@ -151,7 +154,10 @@ pub(super) async fn add_partitions(
 }
 
 /// `DELETE /v1/topics/{topic}`.
-pub(super) async fn delete(By(caller): By, At(name): At<String>) -> Result<Response, Problem> {
+pub(super) async fn delete(
+    RequestCaller(caller): RequestCaller,
+    PathParameters(name): PathParameters<String>,
+) -> Result<Response, Problem> {
     let id = caller.broker.client().await?.delete_topic(&name).await?.to_string();
     Ok(json(&DeletedDocument { name, id }))
 }

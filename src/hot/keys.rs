@@ -5,11 +5,11 @@ use ringmain_wire::native::hot::FrequentKey;
 use super::{BATCH_WORK, thousandths};
 
 /// Longer keys are truncated to this prefix.
-const HEAD_BYTES: usize = 64;
+const PREFIX_BYTES: usize = 64;
 /// Maximum number of records sampled per batch.
 const SAMPLES_MAX: u32 = 4;
-/// The number of keys tracked per partition. Every key with more than `1 / COUNTED_MAX` of the work is among them.
-const COUNTED_MAX: usize = 12;
+/// The number of keys tracked per partition. Every key with more than `1 / TRACKED_KEYS_MAX` of the work is among them.
+const TRACKED_KEYS_MAX: usize = 12;
 /// Maximum number of keys reported.
 const REPORTED_KEYS_MAX: usize = 5;
 /// Keys with a smaller fraction of the work are not reported, because they may be tracked by chance.
@@ -21,18 +21,18 @@ const SAMPLES_MIN: f64 = 20.0;
 #[derive(Clone, Copy, Debug)]
 struct Key {
     /// The length and checksum that identify the key.
-    mark: Option<(u32, u32)>,
-    head: [u8; HEAD_BYTES],
+    fingerprint: Option<(u32, u32)>,
+    head: [u8; PREFIX_BYTES],
 }
 
 impl Key {
-    const NONE: Self = Self { mark: None, head: [0; HEAD_BYTES] };
+    const NONE: Self = Self { fingerprint: None, head: [0; PREFIX_BYTES] };
 
     fn of(bytes: &[u8]) -> Self {
-        let (mut head, kept) = ([0; HEAD_BYTES], bytes.len().min(HEAD_BYTES));
+        let (mut head, kept) = ([0; PREFIX_BYTES], bytes.len().min(PREFIX_BYTES));
         head[..kept].copy_from_slice(&bytes[..kept]);
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        Self { mark: Some((length, crc32c::crc32c(bytes))), head }
+        Self { fingerprint: Some((length, crc32c::crc32c(bytes))), head }
     }
 }
 
@@ -77,7 +77,7 @@ impl Sample {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Counted {
+struct KeyCounter {
     key: Key,
     /// The key's work plus that of the keys it has evicted.
     rank: f64,
@@ -87,7 +87,7 @@ struct Counted {
 /// Counts keys in constant space: a new key evicts the rarest (Space-Saving, by Metwally, Agrawal and El Abbadi).
 #[derive(Clone, Debug)]
 pub struct FrequentKeys {
-    counted: [Counted; COUNTED_MAX],
+    counted: [KeyCounter; TRACKED_KEYS_MAX],
     used: usize,
     work: f64,
     samples: f64,
@@ -95,7 +95,7 @@ pub struct FrequentKeys {
 
 impl FrequentKeys {
     pub(super) const NONE: Self = Self {
-        counted: [Counted { key: Key::NONE, rank: 0.0, work: 0.0 }; COUNTED_MAX],
+        counted: [KeyCounter { key: Key::NONE, rank: 0.0, work: 0.0 }; TRACKED_KEYS_MAX],
         used: 0,
         work: 0.0,
         samples: 0.0,
@@ -109,7 +109,7 @@ impl FrequentKeys {
         for (key, bytes) in &sample.keys[..sample.taken] {
             // Each sample represents the skipped records, and bears its part of the batch's fixed cost.
             let work = f64::from(sample.stride) * *bytes as f64 + BATCH_WORK as f64 / sample.taken as f64;
-            let counted = self.place_of(key);
+            let counted = self.index_of(key);
             counted.rank += work;
             counted.work += work;
             self.work += work;
@@ -117,11 +117,13 @@ impl FrequentKeys {
         }
     }
 
-    fn place_of(&mut self, key: &Key) -> &mut Counted {
-        if let Some(known) = self.counted[..self.used].iter().position(|known| known.key.mark == key.mark) {
+    fn index_of(&mut self, key: &Key) -> &mut KeyCounter {
+        if let Some(known) =
+            self.counted[..self.used].iter().position(|known| known.key.fingerprint == key.fingerprint)
+        {
             return &mut self.counted[known];
         }
-        if self.used < COUNTED_MAX {
+        if self.used < TRACKED_KEYS_MAX {
             self.counted[self.used].rank = 0.0;
             self.used += 1;
         }
@@ -147,11 +149,11 @@ impl FrequentKeys {
         if self.samples < SAMPLES_MIN {
             return Vec::new();
         }
-        let is_reported = |counted: &&Counted| counted.work >= REPORTED_KEY_FRACTION_MIN * self.work;
+        let is_reported = |counted: &&KeyCounter| counted.work >= REPORTED_KEY_FRACTION_MIN * self.work;
         let told =
-            self.counted[..self.used].iter().filter(is_reported).map(|Counted { key, work, .. }| {
-                let length = key.mark.map_or(0, |(length, _)| length);
-                let head = key.mark.map(|_| key.head[..HEAD_BYTES.min(length as usize)].to_vec());
+            self.counted[..self.used].iter().filter(is_reported).map(|KeyCounter { key, work, .. }| {
+                let length = key.fingerprint.map_or(0, |(length, _)| length);
+                let head = key.fingerprint.map(|_| key.head[..PREFIX_BYTES.min(length as usize)].to_vec());
                 FrequentKey { head, length, share: thousandths(*work, self.work) }
             });
         let mut told: Vec<FrequentKey> = told.collect();

@@ -18,7 +18,7 @@ const USUAL_HALF_LIFE: f64 = 60.0;
 /// A rate observed for fewer seconds than this counts only partially as the usual rate.
 const USUAL_AFTER: f64 = 10.0;
 /// A partition that has not been written for this long is no longer tracked.
-const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The properties of a batch that are counted.
 #[derive(Clone, Copy, Debug)]
@@ -67,14 +67,14 @@ pub struct Load {
     /// The work of the whole shard in those seconds.
     pub all_work: f64,
     /// The partition's work while it was not suspected, and the seconds covered. Both decay slowly.
-    calm: (f64, f64),
+    baseline: (f64, f64),
     /// Its most frequent keys.
     pub keys: FrequentKeys,
     pub(super) written: Mono,
     /// Rises with each sample in which this partition is why its shard falls behind, and falls with every other sample.
     pub(super) suspicion: u8,
     /// The partition was not suspected when it was last written.
-    pub(super) is_bystander: bool,
+    pub(super) was_unsuspected: bool,
     /// Its last batch was forwarded to another node, which leads it.
     pub is_sent_on: bool,
     /// If the partition is hot: since when, and which resource is saturated.
@@ -83,8 +83,8 @@ pub struct Load {
 
 impl Load {
     /// Returns the partition's usual work per second, with which its shard kept up.
-    pub(super) fn usual(&self) -> f64 {
-        self.calm.0 / self.calm.1.max(USUAL_AFTER)
+    pub(super) fn usual_rate(&self) -> f64 {
+        self.baseline.0 / self.baseline.1.max(USUAL_AFTER)
     }
 }
 
@@ -108,7 +108,7 @@ impl Loads {
         sample: &Sample,
         is_behind: bool,
     ) {
-        let load = self.place_of(now, partition);
+        let load = self.index_of(now, partition);
         load.rank += work_of(bytes) as f64;
         load.fresh.records += f64::from(records);
         load.fresh.batches += 1.0;
@@ -122,7 +122,7 @@ impl Loads {
         }
     }
 
-    fn place_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {
+    fn index_of(&mut self, now: Mono, partition: PartitionId) -> &mut Load {
         if let Some(known) = self.0.iter().position(|load| load.partition == partition) {
             return &mut self.0[known];
         }
@@ -135,11 +135,11 @@ impl Loads {
                 past: Counts::default(),
                 seconds: 0.0,
                 all_work: 0.0,
-                calm: (0.0, 0.0),
+                baseline: (0.0, 0.0),
                 keys: FrequentKeys::NONE,
                 written: now,
                 suspicion: 0,
-                is_bystander: true,
+                was_unsuspected: true,
                 is_sent_on: false,
                 heat: None,
             });
@@ -147,8 +147,8 @@ impl Loads {
         let cool = self.0.iter_mut().filter(|load| load.heat.is_none());
         let least = cool.min_by(|one, other| one.rank.total_cmp(&other.rank)).expect("few are hot at a time");
         (least.partition, least.fresh, least.past) = (partition, Counts::default(), Counts::default());
-        (least.seconds, least.all_work, least.suspicion, least.is_bystander) = (0.0, 0.0, 0, true);
-        (least.behind, least.calm) = (0, (0.0, 0.0));
+        (least.seconds, least.all_work, least.suspicion, least.was_unsuspected) = (0.0, 0.0, 0, true);
+        (least.behind, least.baseline) = (0, (0.0, 0.0));
         least.keys.clear();
         least
     }
@@ -158,7 +158,7 @@ impl Loads {
         let kept = 0.5_f64.powf(seconds / RATES_HALF_LIFE);
         let keys_kept = 0.5_f64.powf(seconds / KEYS_HALF_LIFE);
         let calm_kept = 0.5_f64.powf(seconds / USUAL_HALF_LIFE);
-        self.0.retain(|load| load.heat.is_some() || now.since(load.written) < REMEMBERED_FOR);
+        self.0.retain(|load| load.heat.is_some() || now.since(load.written) < IDLE_TIMEOUT);
         for load in &mut self.0 {
             let (past, fresh) = (load.past, core::mem::take(&mut load.fresh));
             load.past = Counts {
@@ -169,7 +169,8 @@ impl Loads {
             load.seconds = load.seconds * kept + seconds;
             load.all_work = load.all_work * kept + work;
             if load.suspicion == 0 {
-                load.calm = (load.calm.0 * calm_kept + fresh.work(), load.calm.1 * calm_kept + seconds);
+                load.baseline =
+                    (load.baseline.0 * calm_kept + fresh.work(), load.baseline.1 * calm_kept + seconds);
             }
             load.behind = 0;
             load.rank *= kept;

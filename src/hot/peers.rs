@@ -56,7 +56,7 @@ impl Peers {
     }
 
     /// Removes the senders and rates that have expired.
-    pub fn forget_old(&mut self, now: Mono) {
+    pub fn remove_expired(&mut self, now: Mono) {
         self.senders.retain(|&(_, sent)| now.since(sent) < THROTTLE_RATE_TTL);
         self.paces.retain(|&(_, told)| now.since(told) < THROTTLE_RATE_TTL);
     }

@@ -261,7 +261,7 @@ fn leader_throttle_ends_when_withdrawn_or_not_renewed() {
     assert_eq!(peers.paces().count(), 0);
     peers.handle_told(Mono(0), leader, &peers::told(Some(throttle_rate_of(10.0, None))));
     let left = [4, 5].map(|seconds| {
-        peers.forget_old(Mono(0) + Duration::from_secs(seconds));
+        peers.remove_expired(Mono(0) + Duration::from_secs(seconds));
         peers.paces().count()
     });
     assert_eq!(left, [1, 0]);

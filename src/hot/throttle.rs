@@ -39,7 +39,7 @@ impl ThrottleRate {
 }
 
 #[derive(Debug)]
-struct Lane {
+struct RateLimiter {
     owner: ShardId,
     pace: ThrottleRate,
     told: Mono,
@@ -47,7 +47,7 @@ struct Lane {
     free_at: Mono,
 }
 
-impl Lane {
+impl RateLimiter {
     /// Charges `work` and returns the time until the debt is paid off.
     fn charge(&mut self, now: Mono, work: u64) -> Duration {
         let cost = Duration::try_from_secs_f64(work as f64 / self.pace.work_per_second).unwrap_or(WAIT_MAX);
@@ -61,34 +61,35 @@ impl Lane {
 #[derive(Debug, Default)]
 pub struct Pacing {
     /// One for each throttle rate.
-    lanes: Vec<Lane>,
+    limiters: Vec<RateLimiter>,
 }
 
 impl Pacing {
     /// Whether no partition is throttled.
     pub fn is_idle(&self) -> bool {
-        self.lanes.is_empty()
+        self.limiters.is_empty()
     }
 
     /// Replaces the throttle rates for the partitions of `owner`.
     pub fn set(&mut self, now: Mono, owner: ShardId, paces: &[ThrottleRate]) {
-        let goes_on = |lane: &Lane| paces.iter().any(|pace| pace.set_by == lane.pace.set_by);
-        self.lanes.retain(|lane| lane.owner != owner || goes_on(lane));
+        let goes_on = |lane: &RateLimiter| paces.iter().any(|pace| pace.set_by == lane.pace.set_by);
+        self.limiters.retain(|lane| lane.owner != owner || goes_on(lane));
         for &pace in paces {
-            match self.lanes.iter_mut().find(|lane| lane.owner == owner && lane.pace.set_by == pace.set_by) {
+            match self.limiters.iter_mut().find(|lane| lane.owner == owner && lane.pace.set_by == pace.set_by)
+            {
                 Some(lane) => (lane.pace, lane.told) = (pace, now),
-                None => self.lanes.push(Lane { owner, pace, told: now, free_at: now }),
+                None => self.limiters.push(RateLimiter { owner, pace, told: now, free_at: now }),
             }
         }
     }
 
     /// Charges an admitted batch to a connection that has sent `sent` work since its last wait. Returns how long it must wait now.
     pub fn charge(&mut self, now: Mono, partition: PartitionId, bytes: usize, sent: &mut u64) -> Duration {
-        self.lanes.retain(|lane| now.since(lane.told) < THROTTLE_RATE_TTL);
+        self.limiters.retain(|lane| now.since(lane.told) < THROTTLE_RATE_TTL);
         let work = work_of(bytes);
         // Both the leader and the forwarding shard may have set a rate.
-        let lanes = self.lanes.iter_mut().filter(|lane| lane.pace.holds(partition));
-        let Some(owed) = lanes.map(|lane| lane.charge(now, work)).max() else { return Duration::ZERO };
+        let limiters = self.limiters.iter_mut().filter(|lane| lane.pace.holds(partition));
+        let Some(owed) = limiters.map(|lane| lane.charge(now, work)).max() else { return Duration::ZERO };
         *sent += work;
         if *sent < WORK_PER_WAIT && owed < WAIT_MAX {
             return Duration::ZERO;

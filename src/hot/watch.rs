@@ -8,7 +8,7 @@ use core::time::Duration;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
 
-use super::control::{Control, Seen};
+use super::control::{Control, Measurement};
 use super::keys::Sample;
 use super::loads::{Batch, Load, Loads};
 use super::throttle::{HOT_MAX, ThrottleRate};
@@ -58,13 +58,13 @@ pub enum Limit {
 
 impl Limit {
     /// Whether the limit applies to forwarded batches too, which only use the processor.
-    const fn is_of_all(self) -> bool {
+    const fn includes_forwarded(self) -> bool {
         matches!(self, Self::Processor | Self::Forwarding)
     }
 
     /// Whether a partition contributes to this limit and is delayed by it.
-    const fn concerns(self, load: &Load) -> bool {
-        self.is_of_all() || !load.is_sent_on
+    const fn affects(self, load: &Load) -> bool {
+        self.includes_forwarded() || !load.is_sent_on
     }
 
     /// Returns the name used in metrics and responses.
@@ -90,7 +90,7 @@ pub struct Backlog {
 
 /// The measurements since the last sample.
 #[derive(Clone, Copy, Debug, Default)]
-struct Span {
+struct SampleInterval {
     busy: Duration,
     work: u64,
     /// The part of `work` that was not forwarded.
@@ -108,10 +108,10 @@ struct Span {
     ahead: Backlog,
 }
 
-impl Span {
+impl SampleInterval {
     /// Returns the work of the partitions that a limit applies to.
     const fn work_at(&self, limit: Limit) -> f64 {
-        (if limit.is_of_all() { self.work } else { self.led }) as f64
+        (if limit.includes_forwarded() { self.work } else { self.led }) as f64
     }
 }
 
@@ -124,12 +124,12 @@ pub struct Watch {
     pub hot_share: Option<u8>,
     /// The recent utilization of the event loop while no partition was suspected.
     usual_busy: f64,
-    /// The recent value of [`Self::others_behind`] while no partition was suspected.
-    usual_behind: f64,
+    /// The recent value of [`Self::others_queued_fraction`] while no partition was suspected.
+    usual_queued_fraction: f64,
     /// The number of shards that a hot partition's producers may be connected to: those of this node and of the forwarding nodes.
     pub senders_max: u32,
-    looked: Mono,
-    span: Span,
+    sampled_at: Mono,
+    span: SampleInterval,
     /// The highest work per second that the suspected partitions reached.
     capacity: f64,
     control: Option<Control>,
@@ -138,14 +138,14 @@ pub struct Watch {
 impl Watch {
     /// Creates the detector for one of `shards` shards.
     pub fn new(shards: u16) -> Self {
-        let (loads, span) = (Loads::default(), Span::default());
+        let (loads, span) = (Loads::default(), SampleInterval::default());
         Self {
             loads,
             hot_share: None,
             usual_busy: 0.0,
-            usual_behind: 0.0,
+            usual_queued_fraction: 0.0,
             senders_max: u32::from(shards),
-            looked: Mono(0),
+            sampled_at: Mono(0),
             span,
             capacity: 0.0,
             control: None,
@@ -158,7 +158,7 @@ impl Watch {
     }
 
     /// Records that a producer had to wait for capacity.
-    pub fn handle_no_room(&mut self) {
+    pub fn handle_capacity_wait(&mut self) {
         self.span.lacked_capacity = true;
     }
 
@@ -193,17 +193,17 @@ impl Watch {
 
     /// Returns the work of locally led partitions since the last sample, and the seconds since then.
     pub fn led_work(&self, now: Mono) -> (f64, f64) {
-        (self.span.led as f64, now.since(self.looked).as_secs_f64())
+        (self.span.led as f64, now.since(self.sampled_at).as_secs_f64())
     }
 
     /// Whether the next sample is due.
     pub fn is_due(&self, now: Mono) -> bool {
-        now.since(self.looked) >= HOT_SAMPLE_INTERVAL
+        now.since(self.sampled_at) >= HOT_SAMPLE_INTERVAL
     }
 
     /// Takes a sample: evaluates the measurements since the last one.
     pub fn look(&mut self, now: Mono) {
-        let since = now.since(core::mem::replace(&mut self.looked, now));
+        let since = now.since(core::mem::replace(&mut self.sampled_at, now));
         let (span, seconds) = (core::mem::take(&mut self.span), since.as_secs_f64());
         let (work, busy) = (span.work as f64, span.busy.as_secs_f64() / seconds);
         let lacks_time = busy >= BUSY || (busy >= BUSY_IN_QUEUE && span.behind_any * 10 > span.work * 9);
@@ -216,7 +216,7 @@ impl Watch {
             (waited_for, span.lacked_capacity),
         ];
         let is_heavy = |load: &Load, limit: Limit| {
-            limit.concerns(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
+            limit.affects(load) && load.fresh.work() > (span.work_at(limit) / 3.0).max(WORK_MIN * seconds)
         };
         // The first limit that is reached because of one or two partitions, and their work.
         let reached = limits.into_iter().filter(|&(_, is_reached)| is_reached).find_map(|(limit, _)| {
@@ -245,37 +245,38 @@ impl Watch {
                 load.heat = load.heat.filter(|_| load.suspicion > 0);
             }
             if load.fresh.batches > 0.0 {
-                load.is_bystander = load.suspicion == 0;
+                load.was_unsuspected = load.suspicion == 0;
             }
         }
-        let behind = self.others_behind(&span);
+        let behind = self.others_queued_fraction(&span);
         if let Some((_, heavy)) = reached {
             self.capacity = self.capacity.max(heavy / seconds);
         } else if self.loads.0.iter().all(|load| load.suspicion == 0) {
             self.capacity = 0.0;
             let weight = (f64::from(samples) / 16.0).min(1.0);
             self.usual_busy += (busy - self.usual_busy) * weight;
-            self.usual_behind += behind.map_or(0.0, |behind| behind - self.usual_behind) * weight;
+            self.usual_queued_fraction +=
+                behind.map_or(0.0, |behind| behind - self.usual_queued_fraction) * weight;
         }
         let hot_work: f64 = self.hot().map(|load| load.fresh.work()).sum();
         let has_time = busy < (self.usual_busy + UNCONGESTED_BUSY_MARGIN).min(UNCONGESTED_BUSY_MAX);
-        let behind_max = UNCONGESTED_QUEUED_FRACTION + USUAL_QUEUED_FACTOR * self.usual_behind;
+        let behind_max = UNCONGESTED_QUEUED_FRACTION + USUAL_QUEUED_FACTOR * self.usual_queued_fraction;
         let has_no_queue = span.behind_any as f64 <= behind_max * work && behind.unwrap_or(0.0) <= behind_max;
         let is_uncongested = has_time && has_no_queue && !span.lacked_capacity;
         let all = self.limits().map(|limit| span.work_at(limit)).fold(0.0, f64::max);
-        let seen = Seen {
+        let seen = Measurement {
             hot: hot_work / seconds,
             all: all / seconds,
             is_uncongested,
             senders_max: self.senders_max,
         };
         self.loads.fade(now, seconds, work);
-        self.steer(seen, limit.is_some());
+        self.update_throttle(seen, limit.is_some());
     }
 
     /// Returns the fraction of batches that found a queue, among partitions that are neither hot nor make a third of the work; `None` if
     /// they had no batch. Large throttled batches never queue behind each other, so only this shows how much they delay others.
-    fn others_behind(&self, span: &Span) -> Option<f64> {
+    fn others_queued_fraction(&self, span: &SampleInterval) -> Option<f64> {
         let is_large = |load: &&Load| load.heat.is_some() || load.fresh.work() > span.work as f64 / 3.0;
         let large = || self.loads.0.iter().filter(is_large);
         let batches = span.batches as f64 - large().map(|load| load.fresh.batches).sum::<f64>();
@@ -284,17 +285,17 @@ impl Watch {
     }
 
     /// Starts, continues or ends throttling. A hot partition that is alone on its shard is not throttled.
-    fn steer(&mut self, seen: Seen, is_overloaded: bool) {
-        let suffers = |load: &Load| self.limits().any(|limit| limit.concerns(load));
+    fn update_throttle(&mut self, seen: Measurement, is_overloaded: bool) {
+        let suffers = |load: &Load| self.limits().any(|limit| limit.affects(load));
         let has_bystanders =
-            self.loads.0.iter().any(|load| load.is_bystander && load.suspicion == 0 && suffers(load));
+            self.loads.0.iter().any(|load| load.was_unsuspected && load.suspicion == 0 && suffers(load));
         let hot_share = self.hot_share.unwrap_or(100);
         self.control = match self.control {
             _ if hot_share >= 100 || !has_bystanders || self.hot().next().is_none() => None,
             Some(control) => control.next(seen),
             None => is_overloaded.then(|| {
-                let usual = self.hot().map(Load::usual).sum();
-                Control::new(self.capacity, usual, f64::from(hot_share) / 100.0)
+                let usual_rate = self.hot().map(Load::usual_rate).sum();
+                Control::new(self.capacity, usual_rate, f64::from(hot_share) / 100.0)
             }),
         };
     }
@@ -311,7 +312,7 @@ impl Watch {
 
     /// Returns the rate that each shard may admit for this shard's hot partitions, while they are throttled.
     pub fn pace(&self) -> Option<ThrottleRate> {
-        let work_per_second = self.control?.for_each_shard();
+        let work_per_second = self.control?.rate_per_shard();
         let mut hot = self.hot().map(|load| load.partition);
         Some(ThrottleRate { partitions: core::array::from_fn(|_| hot.next()), work_per_second, set_by: None })
     }

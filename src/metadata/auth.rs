@@ -40,7 +40,7 @@ impl AuthSettings {
     }
 
     /// Returns the nodes whose setting determines the cluster's authentication mode.
-    pub fn strictest(&self) -> impl Iterator<Item = NodeId> {
+    pub fn strictest_nodes(&self) -> impl Iterator<Item = NodeId> {
         let demand = self.demand();
         self.0.iter().filter(move |(_, own)| **own == demand).map(|(&node, _)| node)
     }
@@ -92,7 +92,7 @@ mod tests {
         let catalog = &mut Catalog::default();
         report(catalog, &[(1, Some(Required)), (2, Some(Off))]);
         assert_eq!(report(catalog, &[(2, Some(Optional))]), Required);
-        assert_eq!(catalog.auth().strictest().collect::<Vec<_>>(), [NodeId(1)]);
+        assert_eq!(catalog.auth().strictest_nodes().collect::<Vec<_>>(), [NodeId(1)]);
         report(catalog, &[(2, Some(Required))]);
         assert_eq!(report(catalog, &[(2, Some(Off))]), Off);
     }

@@ -285,7 +285,7 @@ impl Catalog {
                 if let Some(topic) = self.topics.remove(id) {
                     self.names.remove(&topic.name);
                     changes.removed = topic.partition_ids().collect();
-                    self.forget_moves(*id);
+                    self.drop_moves(*id);
                     self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));
                     self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
                 }

@@ -4,7 +4,7 @@ use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::scram::Credentials;
-use ringmain_access::users::{Secret, User, credentials_of, kept_of, mechanism_of, number_of};
+use ringmain_access::users::{Secret, User, credentials_from_wire, kept_of, mechanism_of, number_of};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
@@ -144,15 +144,15 @@ struct UserChange {
 }
 
 /// A reserved topic id: in format 1, its settings are those of consumer groups. Releases that do not know the id ignore the record.
-const OF_GROUPS: TopicId = TopicId([0xfe; 16]);
+const GROUP_SETTINGS_TOPIC_ID: TopicId = TopicId([0xfe; 16]);
 
 /// The first byte of a record in the metadata log is its format. Format 1 holds changes to topics and producer ids.
-const FORM_TOPICS: u8 = 1;
+const FORMAT_TOPICS: u8 = 1;
 /// Format 2 holds the members of the cluster.
-const FORM_MEMBERS: u8 = 2;
+const FORMAT_MEMBERS: u8 = 2;
 /// Format 3 holds all later changes: a kind byte, a version byte, then a struct specific to both. To extend a kind, add a new version with
 /// a new struct, both under a new [`Level`].
-const FORM_KINDS: u8 = 3;
+const FORMAT_KINDS: u8 = 3;
 
 const KIND_GROUPS: u8 = 1;
 const KIND_USER: u8 = 2;
@@ -232,34 +232,34 @@ impl Change {
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
             Self::AlterTopic { id, configs } if has_empty_policy(&configs) => record(
-                &[FORM_KINDS, KIND_EMPTY_POLICY, 1],
+                &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1],
                 rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }),
             ),
             Self::CreateTopic { id, name, partitions, replication_factor, configs } => {
                 let head: &[u8] = if has_empty_policy(&configs) {
-                    &[FORM_KINDS, KIND_EMPTY_POLICY, 1]
+                    &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1]
                 } else if name == TRANSACTIONS_TOPIC {
-                    &[FORM_KINDS, KIND_TRANSACTIONS, 1]
+                    &[FORMAT_KINDS, KIND_TRANSACTIONS, 1]
                 } else {
-                    &[FORM_TOPICS]
+                    &[FORMAT_TOPICS]
                 };
                 let create = TopicChange::CreateTopic { id, name, partitions, replication_factor, configs };
                 record(head, rkyv::to_bytes(&create))
             }
             Self::AlterTopic { id, configs } => {
                 let head: &[u8] = match id {
-                    AUTH_SETTINGS => &[FORM_KINDS, KIND_AUTH, 1],
-                    UNAVAILABLE => &[FORM_KINDS, KIND_UNAVAILABLE, 1],
-                    _ => &[FORM_TOPICS],
+                    AUTH_SETTINGS => &[FORMAT_KINDS, KIND_AUTH, 1],
+                    UNAVAILABLE => &[FORMAT_KINDS, KIND_UNAVAILABLE, 1],
+                    _ => &[FORMAT_TOPICS],
                 };
                 record(head, rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
             }
             Self::AlterGroups { configs, level: Level::FIRST } => {
-                let alter = TopicChange::AlterTopic { id: OF_GROUPS, configs };
-                record(&[FORM_TOPICS], rkyv::to_bytes(&alter))
+                let alter = TopicChange::AlterTopic { id: GROUP_SETTINGS_TOPIC_ID, configs };
+                record(&[FORMAT_TOPICS], rkyv::to_bytes(&alter))
             }
             Self::AlterGroups { configs, .. } => {
-                record(&[FORM_KINDS, KIND_GROUPS, 1], rkyv::to_bytes(&GroupsChange { configs }))
+                record(&[FORMAT_KINDS, KIND_GROUPS, 1], rkyv::to_bytes(&GroupsChange { configs }))
             }
             Self::SetUser { name, user: User { is_super, logins }, secret } => {
                 let login = |(mechanism, kept): (_, Credentials)| LoginChange {
@@ -268,28 +268,28 @@ impl Change {
                 };
                 let logins = logins.into_iter().map(login).collect();
                 let user = UserChange { name, is_super, logins, secret: secret.0 };
-                record(&[FORM_KINDS, KIND_USER, 1], rkyv::to_bytes(&user))
+                record(&[FORMAT_KINDS, KIND_USER, 1], rkyv::to_bytes(&user))
             }
-            Self::AlterAcls(alter) => record(&[FORM_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
-            Self::Layout(change) => record(&[FORM_KINDS, KIND_LAYOUT, 1], rkyv::to_bytes(&change)),
+            Self::AlterAcls(alter) => record(&[FORMAT_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
+            Self::Layout(change) => record(&[FORMAT_KINDS, KIND_LAYOUT, 1], rkyv::to_bytes(&change)),
             Self::AlterQuota(alter) => {
                 // Version 2 has the same layout, and may name `request_percentage`.
                 let version = if alter.names_percentage() { 2 } else { 1 };
-                record(&[FORM_KINDS, KIND_QUOTA, version], rkyv::to_bytes(&alter.request()))
+                record(&[FORMAT_KINDS, KIND_QUOTA, version], rkyv::to_bytes(&alter.request()))
             }
             Self::AddPartitions { id, partitions } => {
-                record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::AddPartitions { id, partitions }))
+                record(&[FORMAT_TOPICS], rkyv::to_bytes(&TopicChange::AddPartitions { id, partitions }))
             }
             Self::DeleteTopic { id } => {
-                record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::DeleteTopic { id }))
+                record(&[FORMAT_TOPICS], rkyv::to_bytes(&TopicChange::DeleteTopic { id }))
             }
             Self::ProducerIds { next } => {
-                record(&[FORM_TOPICS], rkyv::to_bytes(&TopicChange::ProducerIds { next }))
+                record(&[FORMAT_TOPICS], rkyv::to_bytes(&TopicChange::ProducerIds { next }))
             }
             Self::Members { cluster, founder, members } => {
                 let members = members.iter().map(|member| (member.node, member.copy)).collect();
                 let members = MembersChange { cluster, founder, members };
-                record(&[FORM_MEMBERS], rkyv::to_bytes(&members))
+                record(&[FORMAT_MEMBERS], rkyv::to_bytes(&members))
             }
         }
     }
@@ -301,36 +301,36 @@ impl Change {
     pub fn decode(value: &[u8]) -> Result<Self, UnreadableChange> {
         let malformed = |_: ArchiveError| UnreadableChange::Malformed;
         match value {
-            [FORM_TOPICS, body @ ..]
+            [FORMAT_TOPICS, body @ ..]
             | [
-                FORM_KINDS,
+                FORMAT_KINDS,
                 KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY,
                 1,
                 body @ ..,
             ] => rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed),
-            [FORM_MEMBERS, body @ ..] => {
+            [FORMAT_MEMBERS, body @ ..] => {
                 rkyv::from_bytes::<MembersChange, _>(body).map(Self::from).map_err(malformed)
             }
-            [FORM_KINDS, KIND_GROUPS, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_GROUPS, 1, body @ ..] => {
                 let GroupsChange { configs } = rkyv::from_bytes(body).map_err(malformed)?;
                 Ok(Self::AlterGroups { configs, level: Level::GROUPS })
             }
-            [FORM_KINDS, KIND_USER, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_USER, 1, body @ ..] => {
                 rkyv::from_bytes::<UserChange, _>(body).map_err(malformed)?.try_into()
             }
-            [FORM_KINDS, KIND_ACLS, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_ACLS, 1, body @ ..] => {
                 let request = rkyv::from_bytes::<AlterAclsRequest, _>(body).map_err(malformed)?;
                 AlterAcls::parse(request).map(Self::AlterAcls).map_err(|_| UnreadableChange::Malformed)
             }
-            [FORM_KINDS, KIND_LAYOUT, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_LAYOUT, 1, body @ ..] => {
                 rkyv::from_bytes(body).map(Self::Layout).map_err(malformed)
             }
-            [FORM_KINDS, KIND_QUOTA, 1 | 2, body @ ..] => {
+            [FORMAT_KINDS, KIND_QUOTA, 1 | 2, body @ ..] => {
                 let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;
                 AlterQuota::parse(&request).map(Self::AlterQuota).map_err(|_| UnreadableChange::Malformed)
             }
-            &[FORM_KINDS, kind, version, ..] => Err(UnreadableChange::Kind { kind, version }),
-            [] | [FORM_KINDS, ..] => Err(UnreadableChange::Malformed),
+            &[FORMAT_KINDS, kind, version, ..] => Err(UnreadableChange::Kind { kind, version }),
+            [] | [FORMAT_KINDS, ..] => Err(UnreadableChange::Malformed),
             &[form, ..] => Err(UnreadableChange::Form(form)),
         }
     }
@@ -348,7 +348,7 @@ impl From<TopicChange> for Change {
             TopicChange::CreateTopic { id, name, partitions, replication_factor, configs } => {
                 Self::CreateTopic { id, name, partitions, replication_factor, configs }
             }
-            TopicChange::AlterTopic { id, configs } if id == OF_GROUPS => {
+            TopicChange::AlterTopic { id, configs } if id == GROUP_SETTINGS_TOPIC_ID => {
                 Self::AlterGroups { configs, level: Level::FIRST }
             }
             TopicChange::AlterTopic { id, configs } => Self::AlterTopic { id, configs },
@@ -366,7 +366,7 @@ impl TryFrom<UserChange> for Change {
         let UserChange { name, is_super, logins, secret } = stored;
         let login = |LoginChange { mechanism, kept }| {
             let mechanism = mechanism_of(mechanism)?;
-            Some((mechanism, credentials_of(mechanism, kept?)?))
+            Some((mechanism, credentials_from_wire(mechanism, kept?)?))
         };
         let logins = logins.into_iter().map(login).collect::<Option<_>>();
         let logins = logins.ok_or(UnreadableChange::Malformed)?;
@@ -426,11 +426,11 @@ mod tests {
             assert_eq!(Change::decode(&value), Ok(change));
             assert_eq!(Change::decode(&value[..value.len() - 1]), Err(UnreadableChange::Malformed));
         }
-        assert_eq!(of_groups(Level::FIRST).encode()[0], FORM_TOPICS, "every release reads it");
+        assert_eq!(of_groups(Level::FIRST).encode()[0], FORMAT_TOPICS, "every release reads it");
         assert_eq!(Change::decode(&[9, 1]), Err(UnreadableChange::Form(9)));
         let newer = UnreadableChange::Kind { kind: KIND_GROUPS, version: 2 };
-        assert_eq!(Change::decode(&[FORM_KINDS, KIND_GROUPS, 2, 0]), Err(newer));
-        for cut_short in [&[][..], &[FORM_KINDS], &[FORM_KINDS, KIND_GROUPS]] {
+        assert_eq!(Change::decode(&[FORMAT_KINDS, KIND_GROUPS, 2, 0]), Err(newer));
+        for cut_short in [&[][..], &[FORMAT_KINDS], &[FORMAT_KINDS, KIND_GROUPS]] {
             assert_eq!(Change::decode(cut_short), Err(UnreadableChange::Malformed));
         }
     }

@@ -13,7 +13,7 @@ use ringmain_wire::batch::TimestampType;
 use ringmain_wire::native::messages::ConfigEntry;
 
 pub use differences::difference;
-use known_keys::{Expected, LONG_MAX, SETTINGS, Setting, WITHOUT_EFFECT};
+use known_keys::{Expected, IGNORED_SETTINGS, LONG_MAX, SETTINGS, Setting};
 use suggestions::nearest;
 
 /// The default of `max.message.bytes`, as in Kafka.
@@ -193,7 +193,7 @@ impl SettingsInForce {
     /// Describes for users what an acknowledgement guarantees, for replicated or unreplicated partitions.
     #[must_use]
     pub fn durability(&self, is_replicated: bool) -> String {
-        let Some(FlushBound { records, within_ns }) = self.limits().flush_of(is_replicated) else {
+        let Some(FlushBound { records, within_ns }) = self.limits().flush_bound(is_replicated) else {
             return "synced before acknowledged".to_owned();
         };
         let ms = within_ns / 1_000_000;
@@ -234,7 +234,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
     let (key, value) = (entry.key.as_str(), &*normalized(&entry.key, &entry.value));
     let checked = if let Some(setting) = find(key) {
         (setting.read)(&mut SettingsInForce::default(), value)
-    } else if let Some(setting) = WITHOUT_EFFECT.iter().find(|setting| setting.key == key) {
+    } else if let Some(setting) = IGNORED_SETTINGS.iter().find(|setting| setting.key == key) {
         (setting.check)(value)
     } else {
         return Err(unknown(key));
@@ -291,7 +291,7 @@ pub fn check_key(key: &str) -> Result<(), String> {
 
 /// Returns the keys of all of Kafka's topic settings.
 fn keys() -> impl Iterator<Item = &'static str> {
-    let without_effect = WITHOUT_EFFECT.iter().map(|setting| setting.key);
+    let without_effect = IGNORED_SETTINGS.iter().map(|setting| setting.key);
     SETTINGS.iter().map(|setting| setting.key).chain(without_effect)
 }
 

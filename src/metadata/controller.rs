@@ -41,7 +41,7 @@ pub(crate) fn nodes(catalog: &Catalog) -> u16 {
 }
 
 /// Returns the replication factor of a topic that is created now without specifying one.
-pub fn replicas_by_default(catalog: &Catalog) -> u16 {
+pub fn default_replication_factor(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
 }
 
@@ -87,10 +87,10 @@ impl Command {
     }
 
     /// Returns an error if clients must not issue this command because it changes an internal topic.
-    pub fn refuse_to_clients(&self) -> Option<Refusal> {
+    pub fn reject_if_internal(&self) -> Option<Refusal> {
         let name = match self {
             Self::Create(create) => &create.name,
-            Self::Alter(alter) if alter.is_of_groups() => return None,
+            Self::Alter(alter) if alter.changes_only_groups() => return None,
             Self::Alter(alter) => &alter.name,
             Self::AddPartitions(add) => &add.name,
             Self::Delete(delete) => &delete.name,
@@ -180,9 +180,9 @@ pub enum Step {
 #[derive(Debug)]
 pub struct Controller {
     queue: VecDeque<(Origin, Command)>,
-    current: Option<Current>,
+    current: Option<InFlightChange>,
     seed: u64,
-    ids_made: u64,
+    ids_generated: u64,
     /// The metadata log level that every node can read.
     level: Level,
     /// The nodes that may be unable to read layout changes.
@@ -191,12 +191,12 @@ pub struct Controller {
 }
 
 #[derive(Debug)]
-struct Current {
+struct InFlightChange {
     /// `None` once the requester has been told that the change is delayed.
     origin: Option<Origin>,
     decided: Decided,
     change: Change,
-    shards_waited_for: usize,
+    shards_pending: usize,
 }
 
 impl Controller {
@@ -206,7 +206,7 @@ impl Controller {
             queue: VecDeque::new(),
             current: None,
             seed,
-            ids_made: 0,
+            ids_generated: 0,
             level: Level::NEWEST,
             outdated: Vec::new(),
             paused_until: None,
@@ -253,7 +253,7 @@ impl Controller {
             Ok((decided, Some(change))) => {
                 let origin = Some(origin);
                 self.current =
-                    Some(Current { origin, decided, change: change.clone(), shards_waited_for: 0 });
+                    Some(InFlightChange { origin, decided, change: change.clone(), shards_pending: 0 });
                 Some(Step::Log(change))
             }
             Ok((decided, None)) => Some(Step::Answer(origin, Ok(decided))),
@@ -267,20 +267,20 @@ impl Controller {
     /// Panics if no change is in progress.
     pub fn handle_logged(&mut self, shards: usize) -> Change {
         let current = self.current.as_mut().expect("a logged change is in hand");
-        current.shards_waited_for = shards;
+        current.shards_pending = shards;
         current.change.clone()
     }
 
     /// Records that one shard has applied the current change.
     pub fn handle_applied(&mut self) {
         if let Some(current) = &mut self.current {
-            current.shards_waited_for -= 1;
+            current.shards_pending -= 1;
         }
     }
 
     /// Returns the decision for the current change once all shards have applied it.
     pub fn finish_change(&mut self) -> Option<(Origin, Decision)> {
-        let current = self.current.take_if(|current| current.shards_waited_for == 0)?;
+        let current = self.current.take_if(|current| current.shards_pending == 0)?;
         Some((current.origin?, Ok(current.decided)))
     }
 
@@ -373,7 +373,7 @@ impl Controller {
         check_partitions(partitions)?;
         let nodes = nodes(catalog);
         let replication_factor =
-            if replication_factor == 0 { replicas_by_default(catalog) } else { replication_factor };
+            if replication_factor == 0 { default_replication_factor(catalog) } else { replication_factor };
         if replication_factor > nodes {
             let are = if nodes == 1 { "is" } else { "are" };
             let message = format!(
@@ -402,9 +402,9 @@ impl Controller {
     fn make_topic_id(&mut self) -> TopicId {
         let mut id = [0; 16];
         for half in id.chunks_exact_mut(8) {
-            self.ids_made += 1;
+            self.ids_generated += 1;
             half.copy_from_slice(
-                &mix(self.seed.wrapping_add(self.ids_made.wrapping_mul(GOLDEN_GAMMA))).to_le_bytes(),
+                &mix(self.seed.wrapping_add(self.ids_generated.wrapping_mul(GOLDEN_GAMMA))).to_le_bytes(),
             );
         }
         id[6] = id[6] & 0x0f | 0x40;

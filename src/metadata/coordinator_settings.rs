@@ -39,7 +39,7 @@ pub struct OwnTimes {
 
 impl GroupSettings {
     /// Returns whether an offset may be committed with this metadata.
-    pub fn takes_metadata(&self, metadata: &str) -> bool {
+    pub fn accepts_metadata(&self, metadata: &str) -> bool {
         let is_short = metadata.len() <= self.offset_metadata_bytes_max;
         metadata.len() <= TEXT_BYTES_MAX
             && (is_short || metadata.encode_utf16().count() <= self.offset_metadata_bytes_max)

@@ -24,7 +24,7 @@ pub struct GroupSetting {
     /// The valid range in milliseconds, as in Kafka.
     range: RangeInclusive<i32>,
     /// Returns the value for groups that do not override it.
-    pub of_all: fn(&GroupSettings) -> Duration,
+    pub default_value: fn(&GroupSettings) -> Duration,
     /// A description for users.
     pub about: &'static str,
 }
@@ -32,13 +32,13 @@ pub struct GroupSetting {
 const HEARTBEAT_INTERVAL: GroupSetting = GroupSetting {
     key: "consumer.heartbeat.interval.ms",
     range: 5_000..=15_000,
-    of_all: |settings| settings.consumer_heartbeat_every,
+    default_value: |settings| settings.consumer_heartbeat_every,
     about: "How often members of the consumer protocol send heartbeats.",
 };
 const SESSION_TIMEOUT: GroupSetting = GroupSetting {
     key: "consumer.session.timeout.ms",
     range: 45_000..=60_000,
-    of_all: |settings| settings.consumer_session_timeout,
+    default_value: |settings| settings.consumer_session_timeout,
     about: "Time without heartbeats after which the partitions of a member of the consumer protocol are reassigned.",
 };
 
@@ -84,7 +84,7 @@ pub fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
 
 impl AlterTopic {
     /// Returns whether the request changes only group settings. The offsets topic's own settings cannot be changed.
-    pub(super) fn is_of_groups(&self) -> bool {
+    pub(super) fn changes_only_groups(&self) -> bool {
         let Self { name, set, unset, lists, replaces_all } = self;
         let mut keys = set.iter().map(|entry| &entry.key).chain(unset);
         let names_others = keys.any(|key| find_stored(name, key).is_none());
@@ -95,7 +95,7 @@ impl AlterTopic {
     /// Returns the change to log so that the settings of `topic` become `configs`. For group settings it holds only the differences,
     /// because there may be thousands.
     pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>, level: Level) -> Change {
-        if !self.is_of_groups() {
+        if !self.changes_only_groups() {
             return Change::AlterTopic { id: topic.id, configs };
         }
         let gone = self.unset.iter().filter(|key| topic.configs.contains_key(*key));
@@ -140,7 +140,7 @@ impl Catalog {
     }
 
     /// Returns the heartbeat interval and session timeout that a group overrides.
-    pub fn times_of_group(&self, group: &str) -> OwnTimes {
+    pub fn group_timing_overrides(&self, group: &str) -> OwnTimes {
         let time = |setting| self.group_setting(group, setting)?.parse().ok().map(Duration::from_millis);
         OwnTimes { heartbeat_every: time(&HEARTBEAT_INTERVAL), session_timeout: time(&SESSION_TIMEOUT) }
     }

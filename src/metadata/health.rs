@@ -3,43 +3,43 @@
 //! Only the leader of a partition knows which replicas lag, and `cluster health` receives only counters from shards. So each lagging node has
 //! a counter of its own, whose name holds the node id and the reason.
 
-use ringmain_shard::replica::status::{NodeBehind, WhyBehind};
+use ringmain_shard::replica::status::{LagReason, NodeBehind};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
 /// The prefix of these counter names; the node and the reason follow.
 const PREFIX: &str = "partitions_behind_on_node_";
-const REASONS: [(WhyBehind, &str); 4] = [
-    (WhyBehind::Gone, "gone"),
-    (WhyBehind::DiskFull, "disk_full"),
-    (WhyBehind::GivenUp, "given_up"),
-    (WhyBehind::Copying, "copying"),
+const REASONS: [(LagReason, &str); 4] = [
+    (LagReason::Gone, "gone"),
+    (LagReason::DiskFull, "disk_full"),
+    (LagReason::GivenUp, "given_up"),
+    (LagReason::Copying, "copying"),
 ];
 
 /// Encodes a lagging node as a counter.
-pub fn counter_of(behind: NodeBehind) -> Counter {
+pub fn encode_lag_counter(behind: NodeBehind) -> Counter {
     let reason = REASONS.iter().find(|(why, _)| *why == behind.why).map_or("copying", |&(_, name)| name);
     Counter { name: format!("{PREFIX}{}_{reason}", behind.node), value: behind.partitions }
 }
 
 /// Decodes the lagging node from a counter; `None` for any other counter.
-pub fn of_counter(counter: &Counter) -> Option<NodeBehind> {
+pub fn decode_lag_counter(counter: &Counter) -> Option<NodeBehind> {
     let (node, reason) = counter.name.strip_prefix(PREFIX)?.split_once('_')?;
     // A newer node may report reasons that are unknown here.
-    let why = REASONS.iter().find(|(_, name)| *name == reason).map_or(WhyBehind::Copying, |(why, _)| *why);
+    let why = REASONS.iter().find(|(_, name)| *name == reason).map_or(LagReason::Copying, |(why, _)| *why);
     Some(NodeBehind { node: NodeId(node.parse().ok()?), partitions: counter.value, why })
 }
 
 /// Describes why these nodes lag. The list is empty if it comes from an older release.
-fn words(behind: &[NodeBehind]) -> String {
+fn describe_lag(behind: &[NodeBehind]) -> String {
     if behind.is_empty() {
         return "a node is gone, or has not caught up yet".to_owned();
     }
     let each = behind.iter().map(|NodeBehind { node, why, .. }| match why {
-        WhyBehind::Gone => format!("node {node} is gone"),
-        WhyBehind::DiskFull => format!("the disk of node {node} is full"),
-        WhyBehind::GivenUp => format!("node {node} was started on a data directory that is out of date"),
-        WhyBehind::Copying => format!("node {node} has not caught up yet"),
+        LagReason::Gone => format!("node {node} is gone"),
+        LagReason::DiskFull => format!("the disk of node {node} is full"),
+        LagReason::GivenUp => format!("node {node} was started on a data directory that is out of date"),
+        LagReason::Copying => format!("node {node} has not caught up yet"),
     });
     each.collect::<Vec<_>>().join(", ")
 }
@@ -56,7 +56,7 @@ pub const fn full_disk_message(is_among_others: bool) -> &'static str {
 
 /// Returns the message for partitions without a leader.
 pub fn leaderless_message(count: u64) -> String {
-    let (partitions, have, take, their) = numbered(count);
+    let (partitions, have, take, their) = format_partition_count(count);
     format!(
         "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: start the nodes that \
          are missing"
@@ -65,23 +65,23 @@ pub fn leaderless_message(count: u64) -> String {
 
 /// Returns the message for partitions that are under-replicated because of these nodes.
 pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
-    let (partitions, have, _, their) = numbered(count);
+    let (partitions, have, _, their) = format_partition_count(count);
     format!(
         "{partitions} led here {have} fewer replicas in sync than there should be: {}; all of {their} nodes have to be up",
-        words(behind)
+        describe_lag(behind)
     )
 }
 
 /// Returns the message for partitions whose local replicas are catching up.
 pub fn catching_up_message(count: u64) -> String {
-    let (partitions, have, ..) = numbered(count);
+    let (partitions, have, ..) = format_partition_count(count);
     format!(
         "{partitions} {have} fewer records here than on other nodes: this node is catching up; stop no other node before it has them"
     )
 }
 
 /// Formats a partition count, and returns the words that must agree with it.
-fn numbered(count: u64) -> (String, &'static str, &'static str, &'static str) {
+fn format_partition_count(count: u64) -> (String, &'static str, &'static str, &'static str) {
     match count {
         1 => ("1 partition".to_owned(), "has", "takes", "its"),
         _ => (format!("{count} partitions"), "have", "take", "their"),
@@ -108,23 +108,23 @@ mod tests {
     fn numbers_tell_all_that_is_known_of_a_node() {
         for (node, (why, _)) in (1..).zip(REASONS) {
             let behind = NodeBehind { node: NodeId(node), partitions: 7, why };
-            assert_eq!(of_counter(&counter_of(behind)), Some(behind));
+            assert_eq!(decode_lag_counter(&encode_lag_counter(behind)), Some(behind));
         }
-        let other = |name: &str| of_counter(&Counter { name: name.to_owned(), value: 7 });
+        let other = |name: &str| decode_lag_counter(&Counter { name: name.to_owned(), value: 7 });
         assert_eq!(other("partitions_under_replicated"), None);
         let newer = other("partitions_behind_on_node_3_out_of_patience").unwrap();
-        assert_eq!((newer.node, newer.why), (NodeId(3), WhyBehind::Copying));
+        assert_eq!((newer.node, newer.why), (NodeId(3), LagReason::Copying));
     }
 
     #[test]
     fn each_node_is_named_with_what_keeps_it_back() {
         let behind = |node, why| NodeBehind { node: NodeId(node), partitions: 1, why };
-        let told = words(&[behind(1, WhyBehind::GivenUp), behind(2, WhyBehind::DiskFull)]);
+        let told = describe_lag(&[behind(1, LagReason::GivenUp), behind(2, LagReason::DiskFull)]);
         assert_eq!(
             told,
             "node 1 was started on a data directory that is out of date, the disk of node 2 is full"
         );
-        assert_eq!(words(&[behind(3, WhyBehind::Gone)]), "node 3 is gone");
-        assert!(words(&[]).starts_with("a node is gone"));
+        assert_eq!(describe_lag(&[behind(3, LagReason::Gone)]), "node 3 is gone");
+        assert!(describe_lag(&[]).starts_with("a node is gone"));
     }
 }

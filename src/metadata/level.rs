@@ -15,7 +15,7 @@ use ringmain_wire::peer::{
 pub struct Level(u8);
 
 /// For each level, the first version of the inter-node protocol that reads it.
-const SINCE: [u16; 7] = [
+const FIRST_PROTOCOL_VERSIONS: [u16; 7] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
     USERS_VERSION,
@@ -49,13 +49,14 @@ impl Level {
 
     /// Returns the highest level known to this release that a node with this protocol version reads.
     pub fn read_by(protocol: u16) -> Self {
-        let newest = SINCE.iter().zip(0..).take_while(|(since, _)| **since <= protocol).last();
+        let newest =
+            FIRST_PROTOCOL_VERSIONS.iter().zip(0..).take_while(|(since, _)| **since <= protocol).last();
         newest.map_or(Self::FIRST, |(_, level)| Self(level))
     }
 
     /// Returns the first protocol version that reads this level.
     pub fn protocol(self) -> u16 {
-        SINCE[usize::from(self.0)]
+        FIRST_PROTOCOL_VERSIONS[usize::from(self.0)]
     }
 
     /// Returns the level as a number, for messages and counters.
@@ -65,7 +66,7 @@ impl Level {
 }
 
 /// The name prefix of the counters for nodes that hold the level back. The node id follows.
-pub const HELD_BACK: &str = "metadata_level_held_back_by_node_";
+pub const HELD_BACK_PREFIX: &str = "metadata_level_held_back_by_node_";
 
 #[cfg(test)]
 mod tests {
@@ -81,6 +82,6 @@ mod tests {
         for level in [Level::FIRST, Level::GROUPS, Level::USERS, Level::QUOTAS, Level::LAYOUT] {
             assert_eq!(Level::read_by(level.protocol()), level);
         }
-        assert_eq!(SINCE.len(), usize::from(Level::NEWEST.get()) + 1);
+        assert_eq!(FIRST_PROTOCOL_VERSIONS.len(), usize::from(Level::NEWEST.get()) + 1);
     }
 }

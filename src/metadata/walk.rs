@@ -6,15 +6,15 @@ use super::catalog::{Catalog, Topic};
 
 /// A cursor over the topics, in name order.
 #[derive(Debug)]
-pub struct TopicWalk(Bound<String>);
+pub struct TopicCursor(Bound<String>);
 
-impl Default for TopicWalk {
+impl Default for TopicCursor {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl TopicWalk {
+impl TopicCursor {
     /// Starts at the first topic.
     pub const fn new() -> Self {
         Self(Bound::Unbounded)

@@ -12,7 +12,7 @@ pub(super) enum Source {
     Given,
     Metadata,
     /// The node has connected from there, or a seed has reported it there.
-    Seen,
+    Observed,
 }
 
 /// The known addresses of one node.
@@ -22,12 +22,12 @@ pub(super) struct Addresses {
     known: BTreeMap<Source, PeerAddress>,
     tried: Source,
     /// Sources whose node has rejected this process as a copy of another one. They are not dialled again.
-    barred: BTreeSet<Source>,
+    blocked: BTreeSet<Source>,
 }
 
 impl Addresses {
     pub(super) fn new(source: Source, address: PeerAddress) -> Self {
-        Self { known: BTreeMap::from([(source, address)]), tried: source, barred: BTreeSet::new() }
+        Self { known: BTreeMap::from([(source, address)]), tried: source, blocked: BTreeSet::new() }
     }
 
     pub(super) fn get(&self, source: Source) -> Option<&PeerAddress> {
@@ -49,22 +49,22 @@ impl Addresses {
 
     /// Returns the address to dial, or `None` if all are barred.
     pub(super) fn to_dial(&self) -> Option<(Source, &PeerAddress)> {
-        (!self.barred.contains(&self.tried)).then(|| (self.tried, self.tried()))
+        (!self.blocked.contains(&self.tried)).then(|| (self.tried, self.tried()))
     }
 
     /// Returns the address to show to operators and clients. A name, which certificates may contain, is preferred to an IP address that was
     /// only seen.
     pub(super) fn told(&self) -> &PeerAddress {
-        let mut configured = self.known.range(..Source::Seen).rev().map(|(_, address)| address);
+        let mut configured = self.known.range(..Source::Observed).rev().map(|(_, address)| address);
         let named = configured.find(|address| ip_of(&address.host).is_none());
-        named.filter(|_| self.tried == Source::Seen).unwrap_or_else(|| self.tried())
+        named.filter(|_| self.tried == Source::Observed).unwrap_or_else(|| self.tried())
     }
 
     /// The distinct addresses that may be dialled, beginning with the one in use.
     pub(super) fn candidates(&self) -> Vec<(Source, PeerAddress)> {
         let mut candidates: Vec<(Source, PeerAddress)> = Vec::new();
         for (&source, address) in self.known.range(self.tried..).chain(self.known.range(..self.tried)) {
-            if !self.barred.contains(&source) && candidates.iter().all(|(_, other)| other != address) {
+            if !self.blocked.contains(&source) && candidates.iter().all(|(_, other)| other != address) {
                 candidates.push((source, address.clone()));
             }
         }
@@ -79,7 +79,7 @@ impl Addresses {
 
     /// Uses the address of `source` from now on. Returns whether there is one that may be dialled.
     pub(super) fn select(&mut self, source: Source) -> bool {
-        let is_usable = self.known.contains_key(&source) && !self.barred.contains(&source);
+        let is_usable = self.known.contains_key(&source) && !self.blocked.contains(&source);
         if is_usable {
             self.tried = source;
         }
@@ -87,21 +87,21 @@ impl Addresses {
     }
 
     /// Stops dialling the address of `source` for as long as this process runs.
-    pub(super) fn bar(&mut self, source: Source) {
+    pub(super) fn block(&mut self, source: Source) {
         let refusing = self.known.get(&source);
         let same = self.known.iter().filter(|(_, address)| Some(*address) == refusing);
-        self.barred.extend(same.map(|(&source, _)| source));
-        if self.barred.contains(&self.tried) {
+        self.blocked.extend(same.map(|(&source, _)| source));
+        if self.blocked.contains(&self.tried) {
             self.try_next();
         }
     }
 
-    pub(super) fn is_any_barred(&self) -> bool {
-        !self.barred.is_empty()
+    pub(super) fn is_any_blocked(&self) -> bool {
+        !self.blocked.is_empty()
     }
 
-    pub(super) fn are_all_barred(&self) -> bool {
-        self.barred.len() == self.known.len()
+    pub(super) fn are_all_blocked(&self) -> bool {
+        self.blocked.len() == self.known.len()
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
         let at = |host: &str| PeerAddress { node: NodeId(2), host: host.to_owned(), port: 1 };
         let mut addresses = Addresses::new(Source::Given, at(given));
         addresses.insert(Source::Metadata, at(metadata));
-        addresses.insert(Source::Seen, at(seen));
+        addresses.insert(Source::Observed, at(seen));
         addresses
     }
 
@@ -144,13 +144,13 @@ mod tests {
     #[test]
     fn a_barred_address_is_never_dialled_again() {
         let mut addresses = addresses(["original", "original", "copy"]);
-        addresses.bar(Source::Given);
+        addresses.block(Source::Given);
         for _ in 0..3 {
-            assert_eq!(addresses.to_dial().map(|(source, _)| source), Some(Source::Seen));
+            assert_eq!(addresses.to_dial().map(|(source, _)| source), Some(Source::Observed));
             addresses.try_next();
         }
-        assert!(!addresses.select(Source::Metadata) && !addresses.are_all_barred());
-        addresses.bar(Source::Seen);
-        assert!(addresses.to_dial().is_none() && addresses.are_all_barred());
+        assert!(!addresses.select(Source::Metadata) && !addresses.are_all_blocked());
+        addresses.block(Source::Observed);
+        assert!(addresses.to_dial().is_none() && addresses.are_all_blocked());
     }
 }

@@ -32,13 +32,13 @@ pub fn host_of(address: IpAddr) -> String {
 
 impl Links {
     /// Handles a join request.
-    pub(super) fn handle_application<M>(
+    pub(super) fn handle_join_request<M>(
         &mut self,
         connection: ConnectionId,
         body: &[u8],
         effects: &mut Effects<M>,
     ) {
-        match self.read_application(connection, body) {
+        match self.read_join_request(connection, body) {
             Ok(applicant) => self.applicants.push_back(applicant),
             Err(words) => {
                 tracing::info!("a node that asks to join is refused: {words}");
@@ -47,10 +47,10 @@ impl Links {
         }
     }
 
-    fn read_application(&mut self, connection: ConnectionId, body: &[u8]) -> Result<Applicant, String> {
+    fn read_join_request(&mut self, connection: ConnectionId, body: &[u8]) -> Result<Applicant, String> {
         let mut application: Application = frame::decode(body).map_err(|error| error.to_string())?;
         let incoming = self.incoming.get_mut(&connection).ok_or("its connection has ended")?;
-        if core::mem::replace(&mut incoming.has_applied, true) || self.this.shard != ShardId(0) {
+        if core::mem::replace(&mut incoming.is_join_request, true) || self.this.shard != ShardId(0) {
             return Err("it has to ask once, at the address of --rpc".to_owned());
         }
         let (proof, ends) = (incoming.proof, incoming.ends.ok_or("its connection has ended")?);
@@ -82,7 +82,7 @@ impl Links {
 
     /// Notifies an applicant that it is admitted, unless it has disconnected.
     pub fn admit<M>(&mut self, connection: ConnectionId, admission: &Admission, effects: &mut Effects<M>) {
-        self.respond_to_applicant(connection, encode(Kind::Admitted, admission, []), effects);
+        self.respond_to_join(connection, encode(Kind::Admitted, admission, []), effects);
     }
 
     /// Notifies an applicant that it is rejected.
@@ -94,10 +94,10 @@ impl Links {
         effects: &mut Effects<M>,
     ) {
         let refusal = Refusal { reason: reason.number(), message };
-        self.respond_to_applicant(connection, encode(Kind::Refusal, &refusal, []), effects);
+        self.respond_to_join(connection, encode(Kind::Refusal, &refusal, []), effects);
     }
 
-    fn respond_to_applicant<M>(
+    fn respond_to_join<M>(
         &mut self,
         connection: ConnectionId,
         segments: Vec<bytes::Bytes>,
@@ -105,7 +105,7 @@ impl Links {
     ) {
         if self.incoming.contains_key(&connection) {
             effects.push(Effect::Send { connection, segments });
-            self.hang_up(connection, effects);
+            self.close_connection(connection, effects);
         }
     }
 }

@@ -16,11 +16,11 @@ use super::probes::{Outcome, Purpose};
 use super::{Links, PeerAddress};
 
 /// The first pause between two rounds of probes; each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
+const BACKOFF_MIN: Duration = Duration::from_millis(250);
 /// The longest pause while a node is missing.
-const SEED_PAUSE_MAX: Duration = Duration::from_secs(4);
+const SEED_BACKOFF_MAX: Duration = Duration::from_secs(4);
 /// The longest pause for a name that does not work, and may never work.
-const NAME_PAUSE_MAX: Duration = Duration::from_secs(60);
+const NAME_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// The state of both searches on one shard.
 #[derive(Debug, Default)]
@@ -30,12 +30,12 @@ pub(super) struct Discovery {
     seed_backoff: Backoff,
     /// Present while the names of some peers are not in the metadata.
     name_backoff: Option<Backoff>,
-    own_name: OwnName,
+    own_name: NameStatus,
 }
 
 /// Whether other nodes can reach this one by its name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum OwnName {
+enum NameStatus {
     #[default]
     Unconfirmed,
     Confirmed,
@@ -54,7 +54,7 @@ impl Backoff {
     fn poll(&mut self, now: Mono, pause_max: Duration) -> bool {
         let is_due = now >= self.next;
         if is_due {
-            self.pause = (2 * self.pause).clamp(PAUSE_MIN, pause_max);
+            self.pause = (2 * self.pause).clamp(BACKOFF_MIN, pause_max);
             self.next = now + self.pause;
         }
         is_due
@@ -85,16 +85,19 @@ impl Links {
 
     /// Returns the name of this node, once, when it is known that other nodes reach it there.
     pub fn poll_confirmed_name(&mut self) -> Option<String> {
-        (self.discovery.own_name == OwnName::Confirmed).then(|| {
-            self.discovery.own_name = OwnName::Reported;
+        (self.discovery.own_name == NameStatus::Confirmed).then(|| {
+            self.discovery.own_name = NameStatus::Reported;
             self.instance.name.clone()
         })
     }
 
     /// Notes that another node has reached this one at `host`, now or before the metadata recorded that.
     pub(super) fn confirm_name(&mut self, host: &str) {
-        if self.discovery.own_name == OwnName::Unconfirmed && !host.is_empty() && host == self.instance.name {
-            self.discovery.own_name = OwnName::Confirmed;
+        if self.discovery.own_name == NameStatus::Unconfirmed
+            && !host.is_empty()
+            && host == self.instance.name
+        {
+            self.discovery.own_name = NameStatus::Confirmed;
         }
     }
 
@@ -112,8 +115,8 @@ impl Links {
     pub(super) fn probe_seeds(&mut self, now: Mono) {
         if self.discovery.seeds_in_flight > 0
             || self.this.cluster.is_none()
-            || self.nodes.values().any(|known| known.addresses.is_any_barred())
-            || !self.discovery.seed_backoff.poll(now, SEED_PAUSE_MAX)
+            || self.nodes.values().any(|known| known.addresses.is_any_blocked())
+            || !self.discovery.seed_backoff.poll(now, SEED_BACKOFF_MAX)
         {
             return;
         }
@@ -133,15 +136,15 @@ impl Links {
             let address = PeerAddress { node, host, port };
             let is_new = self.nodes.get(&node).is_some_and(|known| !known.addresses.contains(&address));
             if is_new && !self.is_first_shard_up(node) {
-                self.note_address(now, Source::Seen, address);
-                self.prefer_address(now, node, Source::Seen);
+                self.record_address(now, Source::Observed, address);
+                self.prefer_address(now, node, Source::Observed);
             }
         }
     }
 
     /// Tests the names of peers that the metadata does not have yet.
     pub(super) fn poll_names(&mut self, now: Mono) {
-        if !self.discovery.name_backoff.as_mut().is_some_and(|backoff| backoff.poll(now, NAME_PAUSE_MAX)) {
+        if !self.discovery.name_backoff.as_mut().is_some_and(|backoff| backoff.poll(now, NAME_BACKOFF_MAX)) {
             return;
         }
         // Use the last shard's port: a proxy for clients may forward the first shard's port, but hardly all of them.

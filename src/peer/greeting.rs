@@ -7,7 +7,7 @@ use ringmain_wire::peer::{Hello, Introduction, Peer, Reason, Refusal, VERSION, V
 use uuid::Uuid;
 
 /// Returns the shard that an introduction describes.
-pub(super) const fn who(introduction: &Introduction) -> Peer {
+pub(super) const fn peer_of(introduction: &Introduction) -> Peer {
     Peer { node: introduction.node, shard: introduction.shard }
 }
 
@@ -18,7 +18,7 @@ pub(super) fn validate_hello(
     hello: &Hello,
     is_known: impl Fn(NodeId) -> bool,
 ) -> Result<u16, Refusal> {
-    let (here, from) = (who(this), who(&hello.from));
+    let (here, from) = (peer_of(this), peer_of(&hello.from));
     let wanted = Peer { node: hello.node, shard: hello.shard };
     // Nodes without a configured ID all have the same one, and look for their peers at each other's addresses.
     if from.node == here.node && (wanted == here || hello.from.disk != this.disk) {
@@ -48,7 +48,7 @@ pub(super) fn validate_hello(
 
 /// Checks that a welcome comes from the expected peer and is compatible.
 pub(super) fn validate_welcome(this: &Introduction, to: Peer, welcome: &Welcome) -> Result<(), Refusal> {
-    let found = who(&welcome.from);
+    let found = peer_of(&welcome.from);
     if found != to {
         return refuse(
             Reason::SomebodyElse,

@@ -7,8 +7,8 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Hello, Instance, Introduction, Kind, Peer, Reason, Refusal, Welcome, encode};
 
-use super::greeting::{remedy, validate_hello, validate_welcome, who};
-use super::incoming::GREETING_BYTES_MAX;
+use super::greeting::{peer_of, remedy, validate_hello, validate_welcome};
+use super::incoming::HANDSHAKE_BYTES_MAX;
 use super::instances::Greeting;
 use super::members::listening_host;
 use super::problems::{Party, ReportWhen};
@@ -28,14 +28,14 @@ impl Links {
         effects: &mut Effects<M>,
     ) {
         let Received::Lent(bytes @ [_, ..]) = data else {
-            self.hang_up(connection, effects);
+            self.close_connection(connection, effects);
             return self.lose(now, to, Loss::Closed);
         };
         let answer = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes));
-        let validated = match answer.map(|answer| frame::split(answer, GREETING_BYTES_MAX)) {
+        let validated = match answer.map(|answer| frame::split(answer, HANDSHAKE_BYTES_MAX)) {
             None | Some(Ok(None)) => Ok(None),
             Some(Ok(Some((frame, _)))) => read_response(&self.this, to, &frame).map(Some),
-            Some(Err(error)) => Err(not_a_node(&error)),
+            Some(Err(error)) => Err(not_a_node_refusal(&error)),
         };
         match validated {
             Ok(None) => effects.push(Effect::Receive { connection, into: None }),
@@ -44,19 +44,19 @@ impl Links {
                 self.handle_welcome(now, to, &greeting, effects);
             }
             Err(refusal) if refusal.reason == Reason::Dismissed.number() => {
-                self.hang_up(connection, effects);
+                self.close_connection(connection, effects);
                 self.roster.is_dismissed = true;
                 self.lose(now, to, Loss::Silent);
             }
             Err(refusal) => {
-                self.hang_up(connection, effects);
+                self.close_connection(connection, effects);
                 let words =
                     format!("does not work with this node: {}{}", refusal.message, remedy(refusal.reason));
-                self.note(now, to, &words, ReportWhen::AtOnce);
+                self.record_problem(now, to, &words, ReportWhen::Immediately);
                 if refusal.reason == Reason::Duplicate.number()
                     && let Some((known, link)) = self.nodes.get_mut(&to.node).zip(self.links.get(&to))
                 {
-                    known.addresses.bar(link.source);
+                    known.addresses.block(link.source);
                 }
                 self.lose(now, to, Loss::Silent);
             }
@@ -69,12 +69,12 @@ impl Links {
             link.handle_welcome(now, process, &mut self.events);
         }
         if !self.is_superseded(greeting) {
-            self.learn(now, greeting, effects);
+            self.record_peer_info(now, greeting, effects);
             // The peer was reached at a known address, which is all that a probe would show.
             self.accept_verified(now, to.node, process, effects);
         }
         let is_fully_connected = self.links.iter().all(|(other, link)| other.node != to.node || link.is_up());
-        if is_fully_connected && self.problems.handle_over(to.node) && self.speaks() {
+        if is_fully_connected && self.problems.handle_resolved(to.node) && self.logs_problems() {
             tracing::info!("node {} ({}) is connected", to.node, self.nodes[&to.node].addresses.told());
         }
     }
@@ -90,7 +90,7 @@ impl Links {
         let frame = arrived.greeting()?;
         let (mut party, hello) = match Kind::from_number(frame.header.api) {
             Some(Kind::Apply) => {
-                self.handle_application(connection, frame.body, effects);
+                self.handle_join_request(connection, frame.body, effects);
                 return None;
             }
             Some(Kind::Identify) => {
@@ -101,16 +101,17 @@ impl Links {
             _ => (Party::Client, Err(frame::FrameError::Malformed)),
         };
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
-        let validated = hello.map_err(|error| no_hello(&error)).and_then(|hello| {
-            let instance = Instance::from_payload(frame.payload).map_err(|error| no_hello(&error))?;
+        let validated = hello.map_err(|error| missing_hello_refusal(&error)).and_then(|hello| {
+            let instance =
+                Instance::from_payload(frame.payload).map_err(|error| missing_hello_refusal(&error))?;
             let host = listening_host(&instance, ends.map(|ends| ends.remote.ip()));
-            self.check_proof(hello.from.node, proof)?;
-            self.check_former(&hello.from)?;
-            self.check_not_barred(hello.from.node)?;
+            self.check_identity(hello.from.node, proof)?;
+            self.check_not_removed(&hello.from)?;
+            self.check_not_blocked(hello.from.node)?;
             self.check_claim(&hello, proof, host.as_deref())?;
             let version =
                 validate_hello(&self.this, self.version_min, &hello, |_| self.is_peer(&hello, proof))?;
-            self.note_proof(hello.from.node, proof, effects);
+            self.record_certified(hello.from.node, proof, effects);
             let greeting = Greeting { from: hello.from, instance, version };
             self.check_process(now, &greeting)?;
             Ok(greeting)
@@ -134,15 +135,15 @@ impl Links {
                 let words = format!("is refused: {}{}", refusal.message, remedy(refusal.reason));
                 if self.is_claimed() {
                     // Recorded for `cluster health` only. The code that handles the claim logs it.
-                    self.problems.handle(now, party, &words, ReportWhen::AtOnce);
+                    self.problems.handle(now, party, &words, ReportWhen::Immediately);
                 } else if !matches!(
                     Reason::from_number(refusal.reason),
                     Some(Reason::Outdated | Reason::Dismissed)
                 ) {
-                    self.tell(now, party, &words, ReportWhen::AtOnce);
+                    self.log_problem(now, party, &words, ReportWhen::Immediately);
                 }
                 effects.push(Effect::Send { connection, segments: encode(Kind::Refusal, &refusal, []) });
-                self.hang_up(connection, effects);
+                self.close_connection(connection, effects);
                 None
             }
         }
@@ -156,20 +157,20 @@ impl Links {
         greeting: &Greeting,
         effects: &mut Effects<M>,
     ) -> Option<Sender> {
-        let sender = Sender { peer: who(&greeting.from), generation: greeting.from.generation };
+        let sender = Sender { peer: peer_of(&greeting.from), generation: greeting.from.generation };
         let previous = self
             .incoming_of(sender.peer.node)
             .find(|(_, incoming)| incoming.from().is_some_and(|from| from.peer == sender.peer));
         if let Some((previous, _)) = previous {
-            self.hang_up(previous, effects);
+            self.close_connection(previous, effects);
         }
         let incoming = self.incoming.get_mut(&connection)?;
         incoming.greet(now, sender, greeting.process());
         let remote = incoming.ends.map(|ends| ends.remote.ip());
-        self.note_seen(now, greeting, remote);
+        self.record_observed_address(now, greeting, remote);
         // A verified process is the current one regardless of its generation: it may run on a restored directory.
         if self.needs_verification(greeting) || !self.is_superseded(greeting) {
-            self.learn(now, greeting, effects);
+            self.record_peer_info(now, greeting, effects);
         }
         Some(sender)
     }
@@ -180,7 +181,7 @@ impl Links {
     }
 
     /// Records what a peer reported about itself, and dials its shards at their ports.
-    fn learn<M>(&mut self, now: Mono, greeting: &Greeting, effects: &mut Effects<M>) {
+    fn record_peer_info<M>(&mut self, now: Mono, greeting: &Greeting, effects: &mut Effects<M>) {
         let from = &greeting.from;
         let Some(node) = self.nodes.get_mut(&from.node) else { return };
         node.version = greeting.version;
@@ -194,7 +195,7 @@ impl Links {
         let gone: Vec<Peer> = self.links.keys().filter(|to| is_gone(to)).copied().collect();
         for to in gone {
             if let Some(connection) = self.links.remove(&to).and_then(|link| link.connection()) {
-                self.hang_up(connection, effects);
+                self.close_connection(connection, effects);
             }
         }
         for to in (0..shards).map(|shard| Peer { node: from.node, shard: ShardId(shard) }) {
@@ -207,7 +208,7 @@ impl Links {
 
 /// Parses and validates a peer's response to hello.
 fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Result<Greeting, Refusal> {
-    let malformed = |error: frame::FrameError| not_a_node(&error);
+    let malformed = |error: frame::FrameError| not_a_node_refusal(&error);
     match Kind::from_number(frame.header.api) {
         Some(Kind::Welcome) => {
             let welcome = frame::decode::<Welcome>(frame.body).map_err(malformed)?;
@@ -216,18 +217,18 @@ fn read_response(this: &Introduction, to: Peer, frame: &frame::Frame<'_>) -> Res
             Ok(Greeting { from: welcome.from, instance, version: welcome.version })
         }
         Some(Kind::Refusal) => Err(frame::decode::<Refusal>(frame.body).map_err(malformed)?),
-        _ => Err(not_a_node(&frame::FrameError::Malformed)),
+        _ => Err(not_a_node_refusal(&frame::FrameError::Malformed)),
     }
 }
 
 /// Returns the refusal for an incoming connection that does not begin with a node's hello.
-fn no_hello(error: &frame::FrameError) -> Refusal {
+fn missing_hello_refusal(error: &frame::FrameError) -> Refusal {
     let message = format!("it does not speak the protocol between nodes ({error}){CLIENT_PORTS_HINT}");
     Refusal { reason: 0, message }
 }
 
 /// Returns the refusal for a dialled endpoint that does not respond like a node.
-fn not_a_node(error: &frame::FrameError) -> Refusal {
+fn not_a_node_refusal(error: &frame::FrameError) -> Refusal {
     let message = format!(
         "the other end does not speak the protocol between nodes ({error}); is it a port for clients?"
     );

@@ -13,7 +13,7 @@ use super::instances::{Greeting, Process};
 use super::proof::Proof;
 
 /// Maximum frame size during the handshake, so that unidentified peers get no large buffers.
-pub(super) const GREETING_BYTES_MAX: u32 = 16 * 1024;
+pub(super) const HANDSHAKE_BYTES_MAX: u32 = 16 * 1024;
 /// The time within which a new connection must send its hello.
 const PEER_HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Frames of at least this size are received directly into a dedicated buffer.
@@ -37,7 +37,7 @@ pub(super) struct Incoming {
     pub(super) proof: Proof,
     pub(super) ends: Option<Ends>,
     /// The other end sent a join request instead of a hello.
-    pub(super) has_applied: bool,
+    pub(super) is_join_request: bool,
     /// The process at the other end, once it is accepted.
     pub(super) process: Process,
     /// Its hello, while the process is being verified. Nothing is received meanwhile.
@@ -47,7 +47,7 @@ pub(super) struct Incoming {
     /// A partial frame. The event loop holds this buffer while a large frame is received.
     received: BytesMut,
     /// The number of bytes already in the buffer that the event loop holds.
-    lent_bytes: usize,
+    in_flight_buffer_bytes: usize,
 }
 
 impl Incoming {
@@ -56,12 +56,12 @@ impl Incoming {
             from: None,
             proof,
             ends,
-            has_applied: false,
+            is_join_request: false,
             process: Process::default(),
             unverified: None,
             heard: now,
             received: BytesMut::new(),
-            lent_bytes: 0,
+            in_flight_buffer_bytes: 0,
         }
     }
 
@@ -84,7 +84,7 @@ impl Incoming {
 
     /// Returns the bytes held for incomplete frames.
     pub(super) fn held_bytes(&self) -> usize {
-        self.received.len() + self.lent_bytes
+        self.received.len() + self.in_flight_buffer_bytes
     }
 
     /// Handles a completed receive. Returns `None` at end of stream.
@@ -94,25 +94,25 @@ impl Incoming {
         connection: ConnectionId,
         data: Received<'a>,
     ) -> Option<Arrived<'a>> {
-        let before = core::mem::take(&mut self.lent_bytes);
-        let kept = match data {
+        let before = core::mem::take(&mut self.in_flight_buffer_bytes);
+        let owned_buffer = match data {
             Received::Lent([]) => return None,
             Received::Lent(bytes) if self.received.is_empty() => Err(bytes),
             Received::Lent(bytes) => {
-                let mut kept = core::mem::take(&mut self.received);
-                kept.extend_from_slice(bytes);
-                Ok(kept)
+                let mut owned_buffer = core::mem::take(&mut self.received);
+                owned_buffer.extend_from_slice(bytes);
+                Ok(owned_buffer)
             }
             Received::Filled(buffer) if buffer.len() == before => return None,
             Received::Filled(buffer) => Ok(buffer),
         };
-        let data = match kept {
+        let data = match owned_buffer {
             Err(bytes) => Data::Lent(bytes),
-            Ok(kept) if is_partial_frame(&kept) => {
-                self.received = kept;
+            Ok(owned_buffer) if is_partial_frame(&owned_buffer) => {
+                self.received = owned_buffer;
                 Data::Lent(&[])
             }
-            Ok(kept) => Data::Kept(kept.freeze()),
+            Ok(owned_buffer) => Data::Owned(owned_buffer.freeze()),
         };
         if self.from.is_some() {
             self.heard = now;
@@ -121,7 +121,7 @@ impl Incoming {
     }
 
     /// Keeps the bytes that were not consumed as frames.
-    pub(super) fn put_back(&mut self, arrived: Arrived<'_>) {
+    pub(super) fn retain_unconsumed(&mut self, arrived: Arrived<'_>) {
         // This copy is small: a large frame is received exactly to its end.
         self.received.extend_from_slice(&arrived.data.bytes()[arrived.consumed..]);
     }
@@ -131,7 +131,7 @@ impl Incoming {
         let rest = self.large_frame_bytes().filter(|&frame_bytes| frame_bytes > self.received.len());
         let into = rest.map(|frame_bytes| {
             let mut into = core::mem::take(&mut self.received);
-            self.lent_bytes = into.len();
+            self.in_flight_buffer_bytes = into.len();
             into.reserve(frame_bytes - into.len());
             into
         });
@@ -158,7 +158,7 @@ fn is_partial_frame(bytes: &[u8]) -> bool {
 }
 
 const fn frame_bytes_max(from: Option<Sender>) -> u32 {
-    if from.is_some() { FRAME_BYTES_MAX_DEFAULT } else { GREETING_BYTES_MAX }
+    if from.is_some() { FRAME_BYTES_MAX_DEFAULT } else { HANDSHAKE_BYTES_MAX }
 }
 
 /// A frame from another node, borrowed from the receive buffer.
@@ -173,13 +173,14 @@ pub struct PeerFrame<'a> {
     /// The batches, unmodified.
     pub payload: &'a [u8],
     /// The buffer that contains the frame, if it outlives this borrow.
-    kept: Option<&'a Bytes>,
+    owned_buffer: Option<&'a Bytes>,
 }
 
 impl PeerFrame<'_> {
     /// Returns an owned slice of the payload. Only data from small frames is copied.
     pub fn keep(&self, part: &[u8]) -> Bytes {
-        self.kept.map_or_else(|| Bytes::copy_from_slice(part), |kept| kept.slice_ref(part))
+        self.owned_buffer
+            .map_or_else(|| Bytes::copy_from_slice(part), |owned_buffer| owned_buffer.slice_ref(part))
     }
 }
 
@@ -198,14 +199,14 @@ pub struct Arrived<'a> {
 #[derive(Debug)]
 enum Data<'a> {
     Lent(&'a [u8]),
-    Kept(Bytes),
+    Owned(Bytes),
 }
 
 impl Data<'_> {
     fn bytes(&self) -> &[u8] {
         match self {
             Self::Lent(bytes) => bytes,
-            Self::Kept(kept) => kept,
+            Self::Owned(owned_buffer) => owned_buffer,
         }
     }
 }
@@ -219,8 +220,9 @@ impl Arrived<'_> {
             let Frame { header, body, payload } = split(data, consumed, error, FRAME_BYTES_MAX_DEFAULT)?;
             match Kind::from_number(header.api) {
                 Some(kind) if !kind.is_greeting() => {
-                    let kept = if let Data::Kept(kept) = data { Some(kept) } else { None };
-                    return Some(PeerFrame { from, kind, body, payload, kept });
+                    let owned_buffer =
+                        if let Data::Owned(owned_buffer) = data { Some(owned_buffer) } else { None };
+                    return Some(PeerFrame { from, kind, body, payload, owned_buffer });
                 }
                 _ => {}
             }

@@ -22,9 +22,9 @@ use super::probes::{Outcome, Purpose};
 use super::{Links, Loss, PeerAddress};
 
 /// A process on another disk is refused without a probe if the current one sent anything within this time.
-const ALIVE_WITHIN: Duration = Duration::from_secs(5);
+const LIVENESS_WINDOW: Duration = Duration::from_secs(5);
 /// A process that cannot be dialled remains the current one if it sent anything within this time.
-const SENDING_WITHIN: Duration = Duration::from_millis(900);
+const ACTIVITY_WINDOW: Duration = Duration::from_millis(900);
 /// Maximum number of duplicate processes remembered per node. One that is forgotten is merely verified again.
 const DUPLICATES_MAX: usize = 8;
 
@@ -100,7 +100,7 @@ impl Links {
             return refuse(Reason::Duplicate, message);
         }
         for (_, incoming) in self.incoming_of(node) {
-            if incoming.process.disk != process.disk && now.since(incoming.heard) < ALIVE_WITHIN {
+            if incoming.process.disk != process.disk && now.since(incoming.heard) < LIVENESS_WINDOW {
                 return refuse(Reason::SameNode, format!("two nodes have the id {node}"));
             }
             if !self.needs_verification(greeting) && incoming.process.supersedes(&process) {
@@ -111,8 +111,8 @@ impl Links {
     }
 
     /// Refuses a node that has found this process to run on a copied data directory.
-    pub(super) fn check_not_barred(&self, node: NodeId) -> Result<(), Refusal> {
-        if self.nodes.get(&node).is_some_and(|known| known.addresses.are_all_barred()) {
+    pub(super) fn check_not_blocked(&self, node: NodeId) -> Result<(), Refusal> {
+        if self.nodes.get(&node).is_some_and(|known| known.addresses.are_all_blocked()) {
             let message = format!("a copy of node {} runs at this address", self.this.node);
             return Err(Refusal { reason: Reason::Outdated.number(), message });
         }
@@ -179,11 +179,11 @@ impl Links {
         }
         if let Some((source, address)) = verification.remaining.pop() {
             self.probe(now, Purpose::Verify(Verification { source, ..verification }), address.to_string());
-        } else if self.incoming_of(node).any(|(_, incoming)| now.since(incoming.heard) < SENDING_WITHIN) {
+        } else if self.incoming_of(node).any(|(_, incoming)| now.since(incoming.heard) < ACTIVITY_WINDOW) {
             self.close_unverified(node, candidate, effects);
         } else {
             self.accept_verified(now, node, candidate, effects);
-            self.prefer_address(now, node, Source::Seen);
+            self.prefer_address(now, node, Source::Observed);
         }
     }
 
@@ -200,13 +200,13 @@ impl Links {
         self.reset_discovery(now);
         let stale = self.incoming_of(node).filter(|(_, incoming)| incoming.process != process);
         for connection in stale.map(|(connection, _)| connection).collect::<Vec<_>>() {
-            self.hang_up(connection, effects);
+            self.close_connection(connection, effects);
         }
         // After a power failure, nothing else closes these until TCP times out.
         let stale = self.links.iter().filter(|(to, link)| to.node == node && link.is_up_with_other(process));
         let stale: Vec<_> = stale.filter_map(|(&to, link)| Some((to, link.connection()?))).collect();
         for (to, connection) in stale {
-            self.hang_up(connection, effects);
+            self.close_connection(connection, effects);
             self.lose(now, to, Loss::Closed);
         }
     }
@@ -222,8 +222,8 @@ impl Links {
         for connection in self.unverified(node, process) {
             let Some(incoming) = self.incoming.get_mut(&connection) else { continue };
             let (proof, Some(greeting)) = (incoming.proof, incoming.unverified.take()) else { continue };
-            if self.check_proof(node, proof).is_err() {
-                self.hang_up(connection, effects);
+            if self.check_identity(node, proof).is_err() {
+                self.close_connection(connection, effects);
                 continue;
             }
             self.accept(now, connection, &greeting, effects);
@@ -232,7 +232,9 @@ impl Links {
     }
 
     fn close_unverified<M>(&mut self, node: NodeId, process: Process, effects: &mut Effects<M>) {
-        self.unverified(node, process).into_iter().for_each(|connection| self.hang_up(connection, effects));
+        self.unverified(node, process)
+            .into_iter()
+            .for_each(|connection| self.close_connection(connection, effects));
     }
 
     /// The connections that wait for the verification of `process`.

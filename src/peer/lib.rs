@@ -42,9 +42,9 @@ use discovery::Discovery;
 use incoming::Incoming;
 pub use incoming::{Arrived, PeerFrame, Sender};
 pub use link::QUEUE_BYTES_MAX;
-use link::{Due, Link};
+use link::{DueAction, Link};
 pub use members::copy_of;
-use members::{PeerNode, Roster};
+use members::{MembershipState, PeerNode};
 use probes::{Outcome, Probes};
 use problems::{Party, Problems, ReportWhen};
 pub use proof::Proof;
@@ -138,13 +138,13 @@ pub struct Links {
     outgoing: BTreeMap<ConnectionId, Peer>,
     incoming: BTreeMap<ConnectionId, Incoming>,
     dials: BTreeMap<DialToken, Peer>,
-    dialled: u64,
+    dial_counter: u64,
     events: VecDeque<LinkEvent>,
     /// Peers whose connection to this shard has closed.
-    hung_up: Vec<Peer>,
+    disconnected: Vec<Peer>,
     problems: Problems,
     /// Links with frames that may be sent.
-    touched: Vec<Peer>,
+    ready_links: Vec<Peer>,
     /// No timer is due before this time.
     due: Option<Mono>,
     is_closed: bool,
@@ -154,7 +154,7 @@ pub struct Links {
     needs_tls: bool,
     /// Peers that have presented their certificate since this node started.
     certified: BTreeSet<NodeId>,
-    roster: Roster,
+    roster: MembershipState,
     applicants: VecDeque<Applicant>,
     probes: Probes,
     discovery: Discovery,
@@ -172,22 +172,22 @@ impl Links {
             outgoing: BTreeMap::new(),
             incoming: BTreeMap::new(),
             dials: BTreeMap::new(),
-            dialled: 0,
+            dial_counter: 0,
             events: VecDeque::new(),
-            hung_up: Vec::new(),
+            disconnected: Vec::new(),
             problems: Problems::default(),
-            touched: Vec::new(),
+            ready_links: Vec::new(),
             due: None,
             is_closed: false,
             version_min: VERSION_MIN,
             needs_tls: false,
             certified: BTreeSet::new(),
-            roster: Roster::default(),
+            roster: MembershipState::default(),
             applicants: VecDeque::new(),
             probes: Probes::default(),
             discovery: Discovery::default(),
         };
-        peers.into_iter().for_each(|address| links.note_address(Mono(0), Source::Given, address));
+        peers.into_iter().for_each(|address| links.record_address(Mono(0), Source::Given, address));
         links
     }
 
@@ -323,12 +323,17 @@ impl Links {
             effects.push(Effect::Close { connection });
             return;
         };
-        if let Err(refusal) = self.check_proof(to.node, proof) {
+        if let Err(refusal) = self.check_identity(to.node, proof) {
             effects.push(Effect::Close { connection });
-            self.note(now, to, &format!("is not talked to: {}", refusal.message), ReportWhen::AtOnce);
+            self.record_problem(
+                now,
+                to,
+                &format!("is not talked to: {}", refusal.message),
+                ReportWhen::Immediately,
+            );
             return self.lose(now, to, Loss::Silent);
         }
-        self.note_proof(to.node, proof, effects);
+        self.record_certified(to.node, proof, effects);
         let link = self.links.get_mut(&to).expect("checked above");
         link.handle_connected(now, connection);
         let deadline = link.deadline();
@@ -347,10 +352,10 @@ impl Links {
         let Some(to) = self.dials.remove(&dial) else { return self.handle_probe_failed(now, dial) };
         let loss = if *error == DialError::Refused { Loss::Refused } else { Loss::Silent };
         let report_when = match error {
-            DialError::Unresolved(_) => ReportWhen::AtOnce,
-            _ => ReportWhen::IfItLasts,
+            DialError::Unresolved(_) => ReportWhen::Immediately,
+            _ => ReportWhen::IfPersistent,
         };
-        self.note(now, to, &format!("cannot be reached: {error}"), report_when);
+        self.record_problem(now, to, &format!("cannot be reached: {error}"), report_when);
         self.lose(now, to, loss);
     }
 
@@ -372,7 +377,7 @@ impl Links {
             return None;
         };
         let Some(mut arrived) = incoming.handle_received(now, connection, data) else {
-            self.hang_up(connection, effects);
+            self.close_connection(connection, effects);
             return None;
         };
         if arrived.from.is_none() {
@@ -387,7 +392,7 @@ impl Links {
         let Some(incoming) = self.incoming.get_mut(&connection) else { return };
         match arrived.error {
             None => {
-                incoming.put_back(arrived);
+                incoming.retain_unconsumed(arrived);
                 if incoming.unverified.is_none() {
                     effects.push(incoming.receive(connection));
                 }
@@ -398,8 +403,8 @@ impl Links {
                     None => (Party::Client, hello::CLIENT_PORTS_HINT),
                 };
                 let words = format!("sends data that is not of the protocol between nodes: {error}{remedy}");
-                self.tell(now, party, &words, ReportWhen::AtOnce);
-                self.hang_up(connection, effects);
+                self.log_problem(now, party, &words, ReportWhen::Immediately);
+                self.close_connection(connection, effects);
             }
         }
     }
@@ -410,13 +415,13 @@ impl Links {
             && let Some(link) = self.links.get_mut(&to)
         {
             link.handle_sent();
-            self.touched.push(to);
+            self.ready_links.push(to);
         }
     }
 
     /// Handles a closed connection.
     pub fn handle_closed(&mut self, now: Mono, connection: ConnectionId) {
-        self.end_incoming(connection);
+        self.close_incoming(connection);
         self.finish_probe(now, connection, Outcome::Vacant);
         if let Some(to) = self.outgoing.remove(&connection) {
             self.lose(now, to, Loss::Closed);
@@ -429,7 +434,7 @@ impl Links {
     /// Returns an error, and drops the frame, if there is no connection or its queue is full.
     pub fn send(&mut self, to: Peer, frame: Vec<Bytes>) -> Result<(), Unsent> {
         self.links.get_mut(&to).ok_or(Unsent::Down)?.send(frame)?;
-        self.touched.push(to);
+        self.ready_links.push(to);
         Ok(())
     }
 
@@ -440,7 +445,7 @@ impl Links {
 
     /// Returns the next peer whose connection to this shard has closed. It has abandoned the requests that it sent on it.
     pub fn poll_hung_up(&mut self) -> Option<Peer> {
-        self.hung_up.pop()
+        self.disconnected.pop()
     }
 
     /// Starts the connects and sends that are due, and closes connections whose other end is silent.
@@ -448,10 +453,10 @@ impl Links {
         if self.due.is_some_and(|due| due <= now) {
             self.handle_due(now, effects);
         }
-        let mut touched = core::mem::take(&mut self.touched);
+        let mut ready_links = core::mem::take(&mut self.ready_links);
         // Sends run sequentially. Start with the smallest, so that a response does not wait behind old records for another node.
-        touched.sort_by_key(|to| self.links.get(to).map_or(0, Link::held_bytes));
-        for to in touched.drain(..) {
+        ready_links.sort_by_key(|to| self.links.get(to).map_or(0, Link::held_bytes));
+        for to in ready_links.drain(..) {
             let Some(link) = self.links.get_mut(&to) else { continue };
             if let Some((connection, segments)) = link.poll_send(now) {
                 let deadline = link.deadline();
@@ -460,7 +465,7 @@ impl Links {
             }
         }
         // Reuse the allocation in the next iteration.
-        self.touched = touched;
+        self.ready_links = ready_links;
     }
 
     /// Returns when to call [`poll`](Self::poll) next if no event occurs earlier.
@@ -497,7 +502,7 @@ impl Links {
         for (&to, link) in &mut self.links {
             match link.poll_due(now, &mut self.events) {
                 None => {}
-                Some(Due::Dial) => {
+                Some(DueAction::Dial) => {
                     let PeerNode { addresses, ports, .. } = &self.nodes[&to.node];
                     let Some((source, address)) = addresses.to_dial() else { continue };
                     link.source = source;
@@ -505,13 +510,13 @@ impl Links {
                         ShardId(0) => address.port,
                         shard => ports[usize::from(shard.get())],
                     };
-                    self.dialled += 1;
-                    let dial = DialToken(self.dialled);
+                    self.dial_counter += 1;
+                    let dial = DialToken(self.dial_counter);
                     self.dials.insert(dial, to);
                     let address = format!("{}:{port}", address.host);
                     effects.push(Effect::Connect { dial, address, within: PEER_CONNECT_TIMEOUT });
                 }
-                Some(Due::Close(connection)) => {
+                Some(DueAction::Close(connection)) => {
                     self.outgoing.remove(&connection);
                     effects.push(Effect::Close { connection });
                 }
@@ -541,31 +546,31 @@ impl Links {
     }
 
     /// Closes a connection from this side.
-    fn hang_up<M>(&mut self, connection: ConnectionId, effects: &mut Effects<M>) {
+    fn close_connection<M>(&mut self, connection: ConnectionId, effects: &mut Effects<M>) {
         self.outgoing.remove(&connection);
-        self.end_incoming(connection);
+        self.close_incoming(connection);
         effects.push(Effect::Close { connection });
     }
 
-    fn end_incoming(&mut self, connection: ConnectionId) {
+    fn close_incoming(&mut self, connection: ConnectionId) {
         let from = self.incoming.remove(&connection).and_then(|incoming| incoming.from());
-        self.hung_up.extend(from.map(|sender| sender.peer));
+        self.disconnected.extend(from.map(|sender| sender.peer));
     }
 
     /// Records a problem with the link to a peer.
-    fn note(&mut self, now: Mono, to: Peer, words: &str, report_when: ReportWhen) {
+    fn record_problem(&mut self, now: Mono, to: Peer, words: &str, report_when: ReportWhen) {
         let first = Peer { shard: ShardId(0), ..to };
         if to == first {
-            self.tell(now, Party::Node(to.node), words, report_when);
+            self.log_problem(now, Party::Node(to.node), words, report_when);
         } else if self.links.get(&first).is_some_and(Link::is_up) {
             // If the first shard's link is down too, the problem is the node's and has already been reported.
             let words = format!("(shard {}) {words}", to.shard);
-            self.tell(now, Party::Node(to.node), &words, ReportWhen::IfItLasts);
+            self.log_problem(now, Party::Node(to.node), &words, ReportWhen::IfPersistent);
         }
     }
 
-    fn tell(&mut self, now: Mono, party: Party, words: &str, report_when: ReportWhen) {
-        if !self.problems.handle(now, party, words, report_when) || !self.speaks() {
+    fn log_problem(&mut self, now: Mono, party: Party, words: &str, report_when: ReportWhen) {
+        if !self.problems.handle(now, party, words, report_when) || !self.logs_problems() {
             return;
         }
         let node = if let Party::Node(node) = party { self.nodes.get(&node) } else { None };
@@ -576,7 +581,7 @@ impl Links {
     }
 
     /// Whether this shard logs problems. All shards see the same ones, so only the first does.
-    fn speaks(&self) -> bool {
+    fn logs_problems(&self) -> bool {
         self.this.shard == ShardId(0)
     }
 }

@@ -16,17 +16,17 @@ pub const QUEUE_BYTES_MAX: usize = 18 << 20;
 /// How long a peer that has accepted a connection may take to respond to hello.
 const PEER_WELCOME_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a peer may take to read one send. After that, the connection is closed and its queue dropped.
-const TAKEN_WITHIN: Duration = Duration::from_secs(10);
+const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of segments per send.
 const SEND_SEGMENTS_MAX: usize = 512;
 /// Maximum bytes per send, unless a single frame is larger.
 const SEND_BYTES_MAX: usize = 1 << 20;
 /// The first pause between two attempts; each further one is twice as long.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// The longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A connection that lasted less than this does not reset the backoff.
-const STEADY_AFTER: Duration = Duration::from_secs(1);
+const STABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The link to one shard of another node.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(super) struct Link {
     queue_bytes: usize,
     /// The send in flight.
     sending: Option<Sending>,
-    told: Reported,
+    last_reported: Reported,
     /// The process that last responded to hello.
     process: Option<Process>,
     /// Which address of its node was dialled last.
@@ -50,7 +50,7 @@ pub(super) struct Link {
 #[derive(Debug)]
 enum State {
     /// Waiting to dial at this time.
-    Resting { until: Mono },
+    BackingOff { until: Mono },
     /// A connection attempt is in progress.
     Dialling,
     /// Waiting for the response to hello.
@@ -76,7 +76,7 @@ enum Reported {
 
 /// The action that a link needs at its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Due {
+pub(super) enum DueAction {
     /// Open a connection.
     Dial,
     /// Close a connection whose peer is silent.
@@ -88,12 +88,12 @@ impl Link {
     pub(super) fn new(to: Peer, now: Mono) -> Self {
         Self {
             to,
-            state: State::Resting { until: now },
+            state: State::BackingOff { until: now },
             attempts: 0,
             queue: VecDeque::new(),
             queue_bytes: 0,
             sending: None,
-            told: Reported::Nothing,
+            last_reported: Reported::Nothing,
             process: None,
             source: Source::Given,
         }
@@ -102,7 +102,7 @@ impl Link {
     /// Its connection, if it has one.
     pub(super) fn connection(&self) -> Option<ConnectionId> {
         match self.state {
-            State::Resting { .. } | State::Dialling => None,
+            State::BackingOff { .. } | State::Dialling => None,
             State::Greeting { connection, .. } | State::Up { connection, .. } => Some(connection),
         }
     }
@@ -130,7 +130,7 @@ impl Link {
     /// Returns when [`poll_due`](Self::poll_due) next has an action.
     pub(super) fn deadline(&self) -> Option<Mono> {
         match &self.state {
-            State::Resting { until } | State::Greeting { until, .. } => Some(*until),
+            State::BackingOff { until } | State::Greeting { until, .. } => Some(*until),
             State::Up { .. } => self.sending.map(|sending| sending.until),
             State::Dialling => None,
         }
@@ -138,7 +138,7 @@ impl Link {
 
     /// Ends the backoff, because the peer is known to be up.
     pub(super) fn wake(&mut self, now: Mono) {
-        if let State::Resting { until } = &mut self.state {
+        if let State::BackingOff { until } = &mut self.state {
             *until = now;
         }
     }
@@ -146,21 +146,21 @@ impl Link {
     /// Dials again immediately unless there is a connection. The caller abandons any dial in progress.
     pub(super) fn redial(&mut self, now: Mono) {
         if self.connection().is_none() {
-            self.state = State::Resting { until: now };
+            self.state = State::BackingOff { until: now };
         }
     }
 
     /// Returns the action that is due, if any.
-    pub(super) fn poll_due(&mut self, now: Mono, events: &mut VecDeque<LinkEvent>) -> Option<Due> {
+    pub(super) fn poll_due(&mut self, now: Mono, events: &mut VecDeque<LinkEvent>) -> Option<DueAction> {
         if self.deadline().is_none_or(|deadline| deadline > now) {
             return None;
         }
         let Some(connection) = self.connection() else {
             self.state = State::Dialling;
-            return Some(Due::Dial);
+            return Some(DueAction::Dial);
         };
         self.lose(now, Loss::Silent, events);
-        Some(Due::Close(connection))
+        Some(DueAction::Close(connection))
     }
 
     /// Records that the connection is established and the handshake has begun.
@@ -190,11 +190,11 @@ impl Link {
         // The peer restarted before any connection was refused, perhaps while this node was paused. Its previous process must still be
         // reported as lost.
         if self.process.replace(process).is_some_and(|before| before != process)
-            && matches!(self.told, Reported::Up | Reported::Lost(Loss::Closed))
+            && matches!(self.last_reported, Reported::Up | Reported::Lost(Loss::Closed))
         {
             events.push_back(LinkEvent::Lost { peer: self.to, loss: Loss::Refused });
         }
-        self.told = Reported::Up;
+        self.last_reported = Reported::Up;
         events.push_back(LinkEvent::Up { peer: self.to, generation });
     }
 
@@ -203,21 +203,21 @@ impl Link {
         // A peer that disconnects instead of responding to hello counts as silent.
         let loss = if loss == Loss::Closed && !self.is_up() { Loss::Silent } else { loss };
         if let State::Up { since, .. } = self.state
-            && now.since(since) >= STEADY_AFTER
+            && now.since(since) >= STABLE_AFTER
         {
             self.attempts = 0;
         }
         let pause = match self.attempts.checked_sub(1) {
             None => Duration::ZERO,
-            Some(doublings) => PAUSE_MAX.min(PAUSE_MIN * (1 << doublings.min(10))),
+            Some(doublings) => BACKOFF_MAX.min(BACKOFF_MIN * (1 << doublings.min(10))),
         };
         self.attempts = self.attempts.saturating_add(1);
-        self.state = State::Resting { until: now + pause };
+        self.state = State::BackingOff { until: now + pause };
         self.queue.clear();
         self.queue_bytes = 0;
         self.sending = None;
-        if self.told != Reported::Lost(loss) {
-            self.told = Reported::Lost(loss);
+        if self.last_reported != Reported::Lost(loss) {
+            self.last_reported = Reported::Lost(loss);
             events.push_back(LinkEvent::Lost { peer: self.to, loss });
         }
     }
@@ -254,7 +254,7 @@ impl Link {
             segments.extend(self.queue.pop_front().into_iter().flatten());
         }
         self.queue_bytes -= bytes;
-        self.sending = Some(Sending { bytes, until: now + TAKEN_WITHIN });
+        self.sending = Some(Sending { bytes, until: now + SEND_TIMEOUT });
         Some((connection, segments))
     }
 
@@ -279,7 +279,7 @@ mod tests {
 
     fn up(now: Mono, events: &mut VecDeque<LinkEvent>) -> Link {
         let mut link = Link::new(TO, now);
-        assert_eq!(link.poll_due(now, events), Some(Due::Dial));
+        assert_eq!(link.poll_due(now, events), Some(DueAction::Dial));
         link.handle_connected(now, CONNECTION);
         link.handle_sent();
         link.handle_welcome(now, process(7), events);
@@ -296,13 +296,13 @@ mod tests {
         let mut events = VecDeque::new();
         let mut now = Mono(1_000);
         let mut link = up(now, &mut events);
-        now = now + STEADY_AFTER;
+        now = now + STABLE_AFTER;
         link.lose(now, Loss::Closed, &mut events);
         assert_eq!(events.pop_front(), Some(LinkEvent::Lost { peer: TO, loss: Loss::Closed }));
         let mut pauses = vec![pause(&link, now)];
         for _ in 0..8 {
             now = link.deadline().unwrap();
-            assert_eq!(link.poll_due(now, &mut events), Some(Due::Dial));
+            assert_eq!(link.poll_due(now, &mut events), Some(DueAction::Dial));
             link.lose(now, Loss::Refused, &mut events);
             pauses.push(pause(&link, now));
         }
@@ -379,14 +379,17 @@ mod tests {
         assert_eq!(link.deadline(), None);
         link.send(vec![Bytes::from_static(b"frame")]).unwrap();
         link.poll_send(Mono(0)).unwrap();
-        let late = Mono(0) + TAKEN_WITHIN;
+        let late = Mono(0) + SEND_TIMEOUT;
         assert_eq!(link.poll_due(Mono(late.0 - 1), &mut events), None);
-        assert_eq!(link.poll_due(late, &mut events), Some(Due::Close(CONNECTION)));
+        assert_eq!(link.poll_due(late, &mut events), Some(DueAction::Close(CONNECTION)));
         assert_eq!(events.pop_front(), Some(LinkEvent::Lost { peer: TO, loss: Loss::Silent }));
-        assert_eq!(link.poll_due(late, &mut events), Some(Due::Dial));
+        assert_eq!(link.poll_due(late, &mut events), Some(DueAction::Dial));
         link.handle_connected(late, CONNECTION);
         assert_eq!(link.deadline(), Some(late + PEER_WELCOME_TIMEOUT));
-        assert_eq!(link.poll_due(late + PEER_WELCOME_TIMEOUT, &mut events), Some(Due::Close(CONNECTION)));
+        assert_eq!(
+            link.poll_due(late + PEER_WELCOME_TIMEOUT, &mut events),
+            Some(DueAction::Close(CONNECTION))
+        );
         assert!(events.is_empty(), "it was silent before");
     }
 }

@@ -56,11 +56,11 @@ impl PeerNode {
 
 /// What is known about the cluster's members besides their addresses.
 #[derive(Debug, Default)]
-pub(super) struct Roster {
+pub(super) struct MembershipState {
     /// Nodes that have left, with the disks that they had; `None` until the metadata has node addresses.
-    former: Option<BTreeMap<NodeId, u64>>,
+    removed: Option<BTreeMap<NodeId, u64>>,
     /// The cluster that peers belong to, for a node that does not know its own yet.
-    heard_of: Option<[u8; 16]>,
+    peer_cluster_id: Option<[u8; 16]>,
     /// A peer has reported that this node was decommissioned.
     pub(super) is_dismissed: bool,
     /// New peers must present a node certificate.
@@ -97,12 +97,12 @@ impl Links {
         Some(&self.nodes.get(&node).filter(|_| self.reaches(node))?.addresses.tried().host)
     }
 
-    /// Applies the membership from the metadata: the addresses of `members`, and the `former` nodes that have left.
+    /// Applies the membership from the metadata: the addresses of `members`, and the `removed` nodes that have left.
     pub fn follow<M>(
         &mut self,
         now: Mono,
         members: impl Iterator<Item = PeerAddress>,
-        former: &BTreeMap<NodeId, u64>,
+        removed: &BTreeMap<NodeId, u64>,
         effects: &mut Effects<M>,
     ) {
         let (own, others): (Vec<_>, Vec<_>) = members.partition(|address| address.node == self.this.node);
@@ -118,10 +118,10 @@ impl Links {
                 .get(&address.node)
                 .is_some_and(|known| known.addresses.get(Source::Given).is_some());
             if !(self.roster.is_relocated && is_given) {
-                self.note_address(now, Source::Metadata, address);
+                self.record_address(now, Source::Metadata, address);
             }
         }
-        for (&node, &disk) in former {
+        for (&node, &disk) in removed {
             // The ID may have been reused by a later member that the local metadata does not have yet.
             if self
                 .nodes
@@ -131,11 +131,11 @@ impl Links {
                 self.remove_peer_node(node, effects);
             }
         }
-        self.roster.former = Some(former.clone());
+        self.roster.removed = Some(removed.clone());
     }
 
     /// Records a possible address of a node.
-    pub(super) fn note_address(&mut self, now: Mono, source: Source, address: PeerAddress) {
+    pub(super) fn record_address(&mut self, now: Mono, source: Source, address: PeerAddress) {
         let node = address.node;
         if self.is_closed {
             return;
@@ -155,7 +155,7 @@ impl Links {
 
     fn remove_peer_node<M>(&mut self, node: NodeId, effects: &mut Effects<M>) {
         self.nodes.remove(&node);
-        self.problems.handle_over(node);
+        self.problems.handle_resolved(node);
         self.dials.retain(|_, to| to.node != node);
         let mut connections: Vec<ConnectionId> =
             self.incoming_of(node).map(|(connection, _)| connection).collect();
@@ -163,12 +163,12 @@ impl Links {
             connections.extend(link.connection());
             self.events.push_back(LinkEvent::Lost { peer, loss: Loss::Refused });
         }
-        connections.into_iter().for_each(|connection| self.hang_up(connection, effects));
+        connections.into_iter().for_each(|connection| self.close_connection(connection, effects));
     }
 
     /// Whether the sender of a hello is a peer, or a member that this node does not know yet.
     pub(super) fn is_peer(&self, hello: &Hello, proof: Proof) -> bool {
-        let ours = self.this.cluster.or(self.roster.heard_of);
+        let ours = self.this.cluster.or(self.roster.peer_cluster_id);
         let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
         self.nodes.contains_key(&hello.from.node)
             || ours.is_some()
@@ -184,8 +184,8 @@ impl Links {
     }
 
     /// Refuses a node that has left this cluster.
-    pub(super) fn check_former(&self, from: &Introduction) -> Result<(), Refusal> {
-        let disk = self.roster.former.as_ref().and_then(|former| former.get(&from.node));
+    pub(super) fn check_not_removed(&self, from: &Introduction) -> Result<(), Refusal> {
+        let disk = self.roster.removed.as_ref().and_then(|removed| removed.get(&from.node));
         if disk == Some(&copy_of(from.disk)) {
             let message = format!("node {} has been decommissioned", from.node);
             return Err(Refusal { reason: Reason::Dismissed.number(), message });
@@ -223,14 +223,14 @@ impl Links {
 
     /// Records the address of a peer that has connected from `remote`. In a cluster with static membership, only the configured addresses
     /// count.
-    pub(super) fn note_seen(&mut self, now: Mono, greeting: &Greeting, remote: Option<IpAddr>) {
+    pub(super) fn record_observed_address(&mut self, now: Mono, greeting: &Greeting, remote: Option<IpAddr>) {
         let from = &greeting.from;
         let host = listening_host(&greeting.instance, remote);
-        self.roster.heard_of = self.roster.heard_of.or(from.cluster);
+        self.roster.peer_cluster_id = self.roster.peer_cluster_id.or(from.cluster);
         if let Some((host, &port)) = host.zip(from.ports.first())
-            && (self.roster.former.is_some() || !self.nodes.contains_key(&from.node))
+            && (self.roster.removed.is_some() || !self.nodes.contains_key(&from.node))
         {
-            self.note_address(now, Source::Seen, PeerAddress { node: from.node, host, port });
+            self.record_address(now, Source::Observed, PeerAddress { node: from.node, host, port });
         }
     }
 }

@@ -12,7 +12,7 @@ use super::Links;
 impl Links {
     /// Returns the local shard that sends to `peer` on this one's behalf: this shard itself if they are connected.
     pub fn carrier_to(&self, peer: Peer) -> ShardId {
-        if self.is_partner(peer) { self.this.shard } else { ShardId(peer.shard.get() % self.shards_here()) }
+        if self.is_partner(peer) { self.this.shard } else { ShardId(peer.shard.get() % self.local_shards()) }
     }
 
     /// Returns the shard of the peer's node whose connection shows this shard whether that node is up.
@@ -26,10 +26,10 @@ impl Links {
         else {
             return true;
         };
-        are_partners((self.this.shard.get(), self.shards_here()), (peer.shard.get(), shards))
+        are_partners((self.this.shard.get(), self.local_shards()), (peer.shard.get(), shards))
     }
 
-    fn shards_here(&self) -> u16 {
+    fn local_shards(&self) -> u16 {
         u16::try_from(self.this.ports.len()).unwrap_or(u16::MAX).max(1)
     }
 }

@@ -15,7 +15,7 @@ use super::instances::Verification;
 use super::{Links, PEER_CONNECT_TIMEOUT, Proof, host_of};
 
 /// How long the response may take once the connection is established.
-const RESPONSE_WITHIN: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum response size, enough for the addresses of all members.
 const RESPONSE_BYTES_MAX: u32 = 128 << 10;
 
@@ -104,8 +104,8 @@ impl Links {
             }
         }
         for (purpose, address) in self.probes.queued.drain(..) {
-            self.dialled += 1;
-            let dial = DialToken(self.dialled);
+            self.dial_counter += 1;
+            let dial = DialToken(self.dial_counter);
             self.probes.dialling.insert(dial, purpose);
             effects.push(Effect::Connect { dial, address, within: PEER_CONNECT_TIMEOUT });
         }
@@ -124,7 +124,7 @@ impl Links {
         let request = Identify { node: self.this.node, cluster: self.this.cluster, confirmed_name };
         effects.push(Effect::Receive { connection, into: None });
         effects.push(Effect::Send { connection, segments: encode(Kind::Identify, &request, []) });
-        let deadline = now + RESPONSE_WITHIN;
+        let deadline = now + RESPONSE_TIMEOUT;
         self.probes
             .connected
             .insert(connection, Probe { purpose, proof, deadline, response: BytesMut::new() });
@@ -158,7 +158,7 @@ impl Links {
             }
         }
         let proof = probe.proof;
-        let proven = identity.filter(|identity| self.check_proof(identity.from.node, proof).is_ok());
+        let proven = identity.filter(|identity| self.check_identity(identity.from.node, proof).is_ok());
         effects.push(Effect::Close { connection });
         self.finish_probe(now, connection, proven.map_or(Outcome::Vacant, Outcome::Identified));
     }
@@ -181,14 +181,14 @@ impl Links {
         if let Some(identity) = self.identify(connection, body) {
             effects.push(Effect::Send { connection, segments: encode(Kind::Identity, &identity, []) });
         }
-        self.hang_up(connection, effects);
+        self.close_connection(connection, effects);
     }
 
     fn identify(&mut self, connection: ConnectionId, body: &[u8]) -> Option<Identity> {
         let request: Identify = frame::decode(body).ok()?;
         let (proof, ends) = self.incoming.get(&connection).map(|incoming| (incoming.proof, incoming.ends))?;
-        self.check_proof(request.node, proof).ok()?;
-        self.check_not_barred(request.node).ok()?;
+        self.check_identity(request.node, proof).ok()?;
+        self.check_not_blocked(request.node).ok()?;
         let mut addresses = Vec::new();
         let is_proven = proof != Proof::Plain || !self.roster.needs_certificate;
         if is_proven && request.cluster.is_some() && request.cluster == self.this.cluster {

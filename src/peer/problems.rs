@@ -7,9 +7,9 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::NodeId;
 
 /// Minimum interval between two identical lines about one node.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const REPEAT_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Minimum interval between two different lines about one node.
-const CHANGE_EVERY: Duration = Duration::from_secs(5);
+const CHANGE_LOG_INTERVAL: Duration = Duration::from_secs(5);
 /// Nodes that are started together find each other within this time, so transient problems are not reported earlier.
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(3);
 
@@ -19,7 +19,7 @@ const UNKNOWN_NODE_RETRY_WINDOW: Duration = Duration::from_secs(5);
 /// The current problem of each party.
 #[derive(Debug, Default)]
 pub(super) struct Problems {
-    standing: BTreeMap<Party, Problem>,
+    current: BTreeMap<Party, Problem>,
 }
 
 /// The other end of a connection with a problem.
@@ -37,10 +37,10 @@ pub(super) enum Party {
 
 #[derive(Debug)]
 struct Problem {
-    words: String,
+    description: String,
     since: Mono,
     /// When it last occurred.
-    met: Mono,
+    last_seen: Mono,
     reported: Option<(Mono, String)>,
 }
 
@@ -48,53 +48,62 @@ struct Problem {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportWhen {
     /// Only if it persists: it is normal while nodes start.
-    IfItLasts,
+    IfPersistent,
     /// Immediately: only an operator can fix it.
-    AtOnce,
+    Immediately,
 }
 
 impl Problems {
     /// Records a new or continuing problem. Returns whether to report it now.
-    pub(super) fn handle(&mut self, now: Mono, party: Party, words: &str, report_when: ReportWhen) -> bool {
-        let problem = self.standing.entry(party).or_insert_with(|| Problem {
-            words: String::new(),
+    pub(super) fn handle(
+        &mut self,
+        now: Mono,
+        party: Party,
+        description: &str,
+        report_when: ReportWhen,
+    ) -> bool {
+        let problem = self.current.entry(party).or_insert_with(|| Problem {
+            description: String::new(),
             since: now,
-            met: now,
+            last_seen: now,
             reported: None,
         });
-        problem.met = now;
-        if problem.words != words {
-            words.clone_into(&mut problem.words);
+        problem.last_seen = now;
+        if problem.description != description {
+            description.clone_into(&mut problem.description);
         }
         let is_due = match &problem.reported {
-            None => report_when == ReportWhen::AtOnce || now.since(problem.since) >= STARTUP_GRACE_PERIOD,
+            None => {
+                report_when == ReportWhen::Immediately || now.since(problem.since) >= STARTUP_GRACE_PERIOD
+            }
             Some((at, reported)) => {
-                now.since(*at) >= if reported == words { REPEAT_EVERY } else { CHANGE_EVERY }
+                now.since(*at)
+                    >= if reported == description { REPEAT_LOG_INTERVAL } else { CHANGE_LOG_INTERVAL }
             }
         };
         if is_due {
-            problem.reported = Some((now, words.to_owned()));
+            problem.reported = Some((now, description.to_owned()));
         }
         is_due
     }
 
     /// Clears a node's problem. Returns whether it had been reported.
-    pub(super) fn handle_over(&mut self, node: NodeId) -> bool {
-        self.standing.remove(&Party::Node(node)).is_some_and(|problem| problem.reported.is_some())
+    pub(super) fn handle_resolved(&mut self, node: NodeId) -> bool {
+        self.current.remove(&Party::Node(node)).is_some_and(|problem| problem.reported.is_some())
     }
 
     /// Returns the problem of an unknown node that was refused recently. Nothing signals its end, but the node retries soon while it lasts.
     pub(super) fn of_unknown_node(&self, now: Mono) -> Option<&str> {
         let problem = self
-            .standing
+            .current
             .get(&Party::Stranger)
-            .filter(|problem| now.since(problem.met) < UNKNOWN_NODE_RETRY_WINDOW);
-        problem.map(|problem| problem.words.as_str())
+            .filter(|problem| now.since(problem.last_seen) < UNKNOWN_NODE_RETRY_WINDOW);
+        problem.map(|problem| problem.description.as_str())
     }
 
     /// Returns a node's current problem.
     pub(super) fn of(&self, node: NodeId) -> Option<&str> {
-        self.standing.get(&Party::Node(node)).map(|problem| problem.words.as_str())
+        self.current.get(&Party::Node(node)).map(|problem| problem.description.as_str())
     }
 }
 
@@ -108,31 +117,41 @@ mod tests {
     #[test]
     fn what_passes_by_itself_is_told_only_when_it_lasts() {
         let mut problems = Problems::default();
-        assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfItLasts));
+        assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfPersistent));
         assert_eq!(problems.of(NodeId(2)), Some("refused"));
-        assert!(!problems.handle_over(NodeId(2)), "nobody heard of it");
-        assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfItLasts));
-        assert!(problems.handle(START + STARTUP_GRACE_PERIOD, NODE, "refused", ReportWhen::IfItLasts));
-        assert!(problems.handle_over(NodeId(2)));
+        assert!(!problems.handle_resolved(NodeId(2)), "nobody heard of it");
+        assert!(!problems.handle(START, NODE, "refused", ReportWhen::IfPersistent));
+        assert!(problems.handle(START + STARTUP_GRACE_PERIOD, NODE, "refused", ReportWhen::IfPersistent));
+        assert!(problems.handle_resolved(NodeId(2)));
         assert_eq!(problems.of(NodeId(2)), None);
     }
 
     #[test]
     fn the_same_is_repeated_seldom_and_what_changes_is_told_sooner() {
         let mut problems = Problems::default();
-        assert!(problems.handle(START, NODE, "another cluster", ReportWhen::AtOnce));
+        assert!(problems.handle(START, NODE, "another cluster", ReportWhen::Immediately));
         for somebody_else in [Party::Stranger, Party::Client] {
-            assert!(problems.handle(START, somebody_else, "another cluster", ReportWhen::AtOnce));
+            assert!(problems.handle(START, somebody_else, "another cluster", ReportWhen::Immediately));
         }
         let stranger = |after| problems.of_unknown_node(START + after);
         assert_eq!(
             [stranger(Duration::ZERO), stranger(UNKNOWN_NODE_RETRY_WINDOW)],
             [Some("another cluster"), None]
         );
-        assert!(!problems.handle(START + REPEAT_EVERY / 2, NODE, "another cluster", ReportWhen::AtOnce));
-        assert!(problems.handle(START + REPEAT_EVERY, NODE, "another cluster", ReportWhen::AtOnce));
-        let later = START + REPEAT_EVERY;
-        assert!(!problems.handle(later + CHANGE_EVERY / 2, NODE, "refused", ReportWhen::IfItLasts));
-        assert!(problems.handle(later + CHANGE_EVERY, NODE, "refused", ReportWhen::IfItLasts));
+        assert!(!problems.handle(
+            START + REPEAT_LOG_INTERVAL / 2,
+            NODE,
+            "another cluster",
+            ReportWhen::Immediately
+        ));
+        assert!(problems.handle(
+            START + REPEAT_LOG_INTERVAL,
+            NODE,
+            "another cluster",
+            ReportWhen::Immediately
+        ));
+        let later = START + REPEAT_LOG_INTERVAL;
+        assert!(!problems.handle(later + CHANGE_LOG_INTERVAL / 2, NODE, "refused", ReportWhen::IfPersistent));
+        assert!(problems.handle(later + CHANGE_LOG_INTERVAL, NODE, "refused", ReportWhen::IfPersistent));
     }
 }

@@ -50,7 +50,7 @@ impl Proof {
 impl Links {
     /// Checks that a connection may belong to `node`. While a cluster migrates to TLS, plaintext connections are accepted only for nodes
     /// that have not presented a certificate yet.
-    pub(super) fn check_proof(&self, node: NodeId, proof: Proof) -> Result<(), Refusal> {
+    pub(super) fn check_identity(&self, node: NodeId, proof: Proof) -> Result<(), Refusal> {
         proof.check(node, self.needs_tls)?;
         if proof == Proof::Plain && self.certified.contains(&node) {
             let message = format!(
@@ -69,11 +69,11 @@ impl Links {
         }
         let plain = self.incoming.iter().filter(|(_, incoming)| incoming.proof == Proof::Plain);
         let plain: Vec<ConnectionId> = plain.map(|(&connection, _)| connection).collect();
-        plain.into_iter().for_each(|connection| self.hang_up(connection, effects));
+        plain.into_iter().for_each(|connection| self.close_connection(connection, effects));
     }
 
     /// Remembers that `node` has presented its certificate, and closes the plaintext connections that were accepted in its name.
-    pub(super) fn note_proof<M>(&mut self, node: NodeId, proof: Proof, effects: &mut Effects<M>) {
+    pub(super) fn record_certified<M>(&mut self, node: NodeId, proof: Proof, effects: &mut Effects<M>) {
         if proof == Proof::Plain || !self.certified.insert(node) {
             return;
         }
@@ -81,7 +81,7 @@ impl Links {
             incoming.proof == Proof::Plain && incoming.from().is_some_and(|from| from.peer.node == node)
         });
         let plain: Vec<ConnectionId> = plain.map(|(&connection, _)| connection).collect();
-        plain.into_iter().for_each(|connection| self.hang_up(connection, effects));
+        plain.into_iter().for_each(|connection| self.close_connection(connection, effects));
     }
 }
 
@@ -133,10 +133,16 @@ mod tests {
         assert!(links.has(early));
         links.poll(Mono(0), &mut effects);
         let Some(&Effect::Connect { dial, .. }) = effects.first() else { panic!("{effects:?}") };
-        let dialled = ConnectionId { slot: 1, generation: 0 };
-        links.handle_connected(Mono(0), dial, dialled, Proof::Certificate(Some(NodeId(2))), &mut effects);
+        let dial_counter = ConnectionId { slot: 1, generation: 0 };
+        links.handle_connected(
+            Mono(0),
+            dial,
+            dial_counter,
+            Proof::Certificate(Some(NodeId(2))),
+            &mut effects,
+        );
         let late = greet(&mut links, 2, 2, Proof::Plain);
-        assert_eq!([dialled, early, late].map(|it| links.has(it)), [true, false, false]);
+        assert_eq!([dial_counter, early, late].map(|it| links.has(it)), [true, false, false]);
     }
 
     #[test]

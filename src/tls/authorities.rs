@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::RootCertStore;
 
-use super::certificate::{Certificate, Moment};
+use super::certificate::{Certificate, UnixSeconds};
 use super::files::{Found, TlsError};
 use super::identity::certificates_of;
 
@@ -12,7 +12,7 @@ use super::identity::certificates_of;
 ///
 /// # Errors
 /// Returns an error if a certificate is not a CA certificate, or if all have expired.
-pub(super) fn authorities_of(file: &Found, now: Moment) -> Result<Arc<RootCertStore>, TlsError> {
+pub(super) fn authorities_of(file: &Found, now: UnixSeconds) -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     let mut expired = None;
     for certificate in certificates_of(file)? {

@@ -29,17 +29,17 @@ pub fn node_of(certificate: &[u8]) -> Option<NodeId> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
     pub(crate) subject: String,
-    pub(crate) valid_from: Moment,
+    pub(crate) valid_from: UnixSeconds,
     /// The end of the validity period.
-    pub valid_until: Moment,
+    pub valid_until: UnixSeconds,
     /// Whether the certificate may sign others.
     pub(crate) is_authority: bool,
     /// Whether the certificate is its own issuer.
     pub(super) is_self_issued: bool,
     /// Whether the certificate is valid for server authentication.
-    pub(super) is_for_servers: bool,
+    pub(super) allows_server_auth: bool,
     /// Whether the certificate is valid for client authentication.
-    pub(super) is_for_clients: bool,
+    pub(super) allows_client_auth: bool,
     /// Host names and IP addresses.
     pub hosts: Vec<String>,
     /// The node ID that the certificate names, if any.
@@ -48,22 +48,22 @@ pub struct Certificate {
 
 /// A point in time, in seconds since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Moment(pub i64);
+pub struct UnixSeconds(pub i64);
 
-impl Moment {
+impl UnixSeconds {
     /// Returns the whole days from `now` until this time, or 0 if it has passed.
     pub fn days_from(self, now: Self) -> u64 {
         u64::try_from((self.0 - now.0) / DAY_SECONDS).unwrap_or(0)
     }
 }
 
-impl From<TimestampMs> for Moment {
+impl From<TimestampMs> for UnixSeconds {
     fn from(time: TimestampMs) -> Self {
         Self(time.get() / 1000)
     }
 }
 
-impl fmt::Display for Moment {
+impl fmt::Display for UnixSeconds {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match ASN1Time::from_timestamp(self.0) {
             Ok(time) => write!(out, "{}", time.to_datetime().date()),
@@ -99,13 +99,13 @@ impl Certificate {
         }
         Some(Self {
             subject: subject(&read),
-            valid_from: Moment(read.validity().not_before.timestamp()),
-            valid_until: Moment(read.validity().not_after.timestamp()),
+            valid_from: UnixSeconds(read.validity().not_before.timestamp()),
+            valid_until: UnixSeconds(read.validity().not_after.timestamp()),
             is_authority: read.is_ca(),
             is_self_issued: read.subject().as_raw() == read.issuer().as_raw(),
             // Without an extended key usage, the certificate is valid for all purposes.
-            is_for_servers: usages.is_none_or(|usages| usages.any || usages.server_auth),
-            is_for_clients: usages.is_none_or(|usages| usages.any || usages.client_auth),
+            allows_server_auth: usages.is_none_or(|usages| usages.any || usages.server_auth),
+            allows_client_auth: usages.is_none_or(|usages| usages.any || usages.client_auth),
             hosts,
             node,
         })
@@ -141,9 +141,9 @@ mod tests {
 
     #[test]
     fn days_are_whole_and_none_are_left_of_what_is_over() {
-        let day = |days: i64| Moment(days * DAY_SECONDS);
+        let day = |days: i64| UnixSeconds(days * DAY_SECONDS);
         assert_eq!(day(15).days_from(day(1)), 14);
-        assert_eq!(Moment(day(15).0 - 1).days_from(day(1)), 13);
+        assert_eq!(UnixSeconds(day(15).0 - 1).days_from(day(1)), 13);
         assert_eq!(day(1).days_from(day(15)), 0);
         assert_eq!(day(20_000).to_string(), "2024-10-04");
     }

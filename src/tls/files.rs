@@ -12,20 +12,20 @@ const BYTES_MAX: u64 = 16 << 20;
 /// Why the configured TLS files cannot be used, and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsError {
-    words: String,
+    description: String,
     remedy: String,
 }
 
 impl TlsError {
     pub(super) fn new(path: &Path, problem: impl fmt::Display, remedy: impl Into<String>) -> Self {
-        Self { words: format!("{}: {problem}", path.display()), remedy: remedy.into() }
+        Self { description: format!("{}: {problem}", path.display()), remedy: remedy.into() }
     }
 }
 
 impl fmt::Display for TlsError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         // As in all messages, the remedy follows the semicolon.
-        write!(out, "{}; {}", self.words, self.remedy)
+        write!(out, "{}; {}", self.description, self.remedy)
     }
 }
 

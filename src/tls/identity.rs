@@ -9,18 +9,18 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use super::certificate::{Certificate, Moment, is_issuer};
+use super::certificate::{Certificate, UnixSeconds, is_issuer};
 use super::files::{Found, TlsError};
 use super::pem::{self, Section};
-use super::sparse_key::completed;
+use super::sparse_key::with_public_keys;
 
-const LOCKED_KEY: &str = "ENCRYPTED PRIVATE KEY";
+const ENCRYPTED_KEY: &str = "ENCRYPTED PRIVATE KEY";
 
 /// A certificate and its key.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) certified: Arc<CertifiedKey>,
-    pub(super) about: Certificate,
+    pub(super) details: Certificate,
 }
 
 /// The files that hold an identity.
@@ -40,7 +40,7 @@ impl Identity {
     pub(super) fn of(
         files: IdentityFiles<'_>,
         provider: &CryptoProvider,
-        now: Moment,
+        now: UnixSeconds,
     ) -> Result<Self, TlsError> {
         let IdentityFiles { certificate: file, key: key_file, password } = files;
         let password = password.map(password_in).transpose()?;
@@ -58,27 +58,28 @@ impl Identity {
         let key_file = key_file.unwrap_or(file);
         let load = |key| provider.key_provider.load_private_key(key);
         let loaded = load(key.clone_key());
-        let loaded = loaded
-            .or_else(|error| completed(&key, &certificates).find_map(|key| load(key).ok()).ok_or(error));
+        let loaded = loaded.or_else(|error| {
+            with_public_keys(&key, &certificates).find_map(|key| load(key).ok()).ok_or(error)
+        });
         let key = loaded.map_err(|error| {
             let problem = format_args!("its key cannot be used: {error}");
             key_file
                 .error(problem, "use an ECDSA key (P-256 or P-384), Ed25519, or RSA with 2048 bits or more")
         })?;
-        let certificates = in_order(certificates, &key).ok_or_else(|| {
+        let certificates = order_chain(certificates, &key).ok_or_else(|| {
             let problem =
                 format_args!("the key in it belongs to another certificate than {}", file.path.display());
             key_file.error(problem, "name the two files that were made together")
         })?;
-        let about = Certificate::read(&certificates[0]).ok_or_else(|| damaged(file))?;
-        check(file, &about, now)?;
-        Ok(Self { certified: Arc::new(CertifiedKey::new(certificates, key)), about })
+        let details = Certificate::read(&certificates[0]).ok_or_else(|| damaged(file))?;
+        check(file, &details, now)?;
+        Ok(Self { certified: Arc::new(CertifiedKey::new(certificates, key)), details })
     }
 }
 
 /// Checks that clients would accept the certificate at `now`.
-fn check(file: &Found, about: &Certificate, now: Moment) -> Result<(), TlsError> {
-    let Certificate { valid_from, valid_until, is_for_servers, .. } = about;
+fn check(file: &Found, details: &Certificate, now: UnixSeconds) -> Result<(), TlsError> {
+    let Certificate { valid_from, valid_until, allows_server_auth, .. } = details;
     if *valid_until <= now {
         return Err(
             file.error(format_args!("the certificate has expired on {valid_until}"), "have it renewed")
@@ -88,7 +89,7 @@ fn check(file: &Found, about: &Certificate, now: Moment) -> Result<(), TlsError>
         let problem = format_args!("the certificate is valid from {valid_from} on, and this host has {now}");
         return Err(file.error(problem, "check the clock of this host (timedatectl), or wait"));
     }
-    if !is_for_servers {
+    if !allows_server_auth {
         let problem = "the certificate is not for servers: its extended key usage lacks serverAuth";
         return Err(file.error(problem, "have one made for this host"));
     }
@@ -205,7 +206,7 @@ fn key_of(file: &Found, password: Option<&str>) -> Result<PrivateKeyDer<'static>
         });
     };
     let der = section.der.clone();
-    if section.is_locked_by_headers {
+    if section.has_legacy_encryption {
         let remedy = "convert it, with or without a password: openssl pkey -in FILE -out node.key";
         return Err(file.error("its password was set in an outdated way", remedy));
     }
@@ -213,7 +214,7 @@ fn key_of(file: &Found, password: Option<&str>) -> Result<PrivateKeyDer<'static>
         "PRIVATE KEY" => Ok(PrivatePkcs8KeyDer::from(der).into()),
         "RSA PRIVATE KEY" => Ok(PrivateKeyDer::Pkcs1(der.into())),
         "EC PRIVATE KEY" => Ok(PrivateKeyDer::Sec1(der.into())),
-        LOCKED_KEY => unlock(file, &der, password),
+        ENCRYPTED_KEY => decrypt_key(file, &der, password),
         other => Err(file.error(
             format_args!("it holds a {other}, which TLS has no use for"),
             "write it as PKCS#8: openssl pkey -in FILE -out node.key",
@@ -221,7 +222,7 @@ fn key_of(file: &Found, password: Option<&str>) -> Result<PrivateKeyDer<'static>
     }
 }
 
-fn unlock(file: &Found, der: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
+fn decrypt_key(file: &Found, der: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {
     let Some(password) = password else {
         let remedy = "write that into a file, and name it with --tls-password-file";
         return Err(file.error("the key has a password", remedy));
@@ -241,7 +242,7 @@ fn unlock(file: &Found, der: &[u8], password: Option<&str>) -> Result<PrivateKey
 
 /// Orders the chain as clients require: the certificate of `key`, then its issuer, and so on. Returns `None` if no certificate matches the
 /// key.
-fn in_order(
+fn order_chain(
     mut certificates: Vec<CertificateDer<'static>>,
     key: &Arc<dyn SigningKey>,
 ) -> Option<Vec<CertificateDer<'static>>> {

@@ -9,7 +9,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
-use super::certificate::Moment;
+use super::certificate::UnixSeconds;
 use super::identity::Identity;
 
 /// How long after a renewal the previous certificate stays valid for handshakes that began with it.
@@ -20,7 +20,7 @@ const PREVIOUS_GRACE_SECONDS: i64 = 60;
 pub(super) struct Loaded {
     pub(super) identity: Identity,
     /// The previous certificate, which a handshake in progress may still use.
-    pub(super) former: Option<Former>,
+    pub(super) previous: Option<PreviousCertificate>,
     /// The verifier of client certificates.
     pub(super) clients: Option<Arc<dyn ClientCertVerifier>>,
     /// The verifier of node certificates.
@@ -29,10 +29,10 @@ pub(super) struct Loaded {
 
 /// A certificate that was replaced.
 #[derive(Clone, Debug)]
-pub(super) struct Former {
+pub(super) struct PreviousCertificate {
     certificate: CertificateDer<'static>,
     /// When the certificate stops being accepted.
-    until: Moment,
+    until: UnixSeconds,
 }
 
 impl Loaded {
@@ -42,17 +42,18 @@ impl Loaded {
     }
 
     /// Returns whether `certificate` is this node's current or recently replaced certificate.
-    pub(super) fn is_own(&self, certificate: &CertificateDer<'_>, now: Moment) -> bool {
-        let is_former = |former: &Former| former.certificate == *certificate && now < former.until;
-        certificate == self.certificate() || self.former.as_ref().is_some_and(is_former)
+    pub(super) fn is_own(&self, certificate: &CertificateDer<'_>, now: UnixSeconds) -> bool {
+        let is_former =
+            |previous: &PreviousCertificate| previous.certificate == *certificate && now < previous.until;
+        certificate == self.certificate() || self.previous.as_ref().is_some_and(is_former)
     }
 }
 
 /// Holds the current certificates.
 #[derive(Debug)]
-pub(super) struct InUse(RwLock<Arc<Loaded>>);
+pub(super) struct CurrentCertificates(RwLock<Arc<Loaded>>);
 
-impl InUse {
+impl CurrentCertificates {
     pub(super) fn new(loaded: Loaded) -> Self {
         Self(RwLock::new(Arc::new(loaded)))
     }
@@ -62,27 +63,27 @@ impl InUse {
     }
 
     /// Installs newly loaded certificates.
-    pub(super) fn replace(&self, loaded: Loaded, now: Moment) {
+    pub(super) fn replace(&self, loaded: Loaded, now: UnixSeconds) {
         let before = self.get();
-        let former = if before.certificate() == loaded.certificate() {
+        let previous = if before.certificate() == loaded.certificate() {
             // Only other files have changed.
-            before.former.clone()
+            before.previous.clone()
         } else {
-            let until = before.identity.about.valid_until.min(Moment(now.0 + PREVIOUS_GRACE_SECONDS));
-            Some(Former { certificate: before.certificate().clone(), until })
+            let until = before.identity.details.valid_until.min(UnixSeconds(now.0 + PREVIOUS_GRACE_SECONDS));
+            Some(PreviousCertificate { certificate: before.certificate().clone(), until })
         };
-        let loaded = Arc::new(Loaded { former, ..loaded });
+        let loaded = Arc::new(Loaded { previous, ..loaded });
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = loaded;
     }
 }
 
-impl ResolvesServerCert for InUse {
+impl ResolvesServerCert for CurrentCertificates {
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.get().identity.certified))
     }
 }
 
-impl ResolvesClientCert for InUse {
+impl ResolvesClientCert for CurrentCertificates {
     fn resolve(&self, _authorities: &[&[u8]], _schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.get().identity.certified))
     }

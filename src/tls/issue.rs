@@ -12,7 +12,7 @@ use ringmain_wire::ids::NodeId;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use super::certificate::{Certificate, Moment, uri_of_node};
+use super::certificate::{Certificate, UnixSeconds, uri_of_node};
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// An authority outlives its certificates, because replacing it means updating everyone who trusts it.
@@ -20,7 +20,7 @@ const AUTHORITY_DAYS: u32 = 3650;
 /// Maximum length of the common name. Clients check the alternative names instead.
 const COMMON_NAME_MAX: usize = 64;
 /// Certificates are backdated by this much, so that clients with slow clocks accept them.
-const EARLIER: Duration = Duration::from_secs(3600);
+const BACKDATE: Duration = Duration::from_secs(3600);
 
 /// Certificate and key, as PEM.
 #[derive(Clone)]
@@ -69,19 +69,19 @@ impl core::fmt::Display for Host {
 /// A certificate authority.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
-    until: Moment,
+    until: UnixSeconds,
 }
 
 impl Authority {
     /// Creates an authority, distinguished from others by `tag`, and returns it with its certificate and key.
-    pub fn make(tag: &str, now: Moment) -> (Self, Issued) {
+    pub fn make(tag: &str, now: UnixSeconds) -> (Self, Issued) {
         let mut parameters = parameters(&format!("Ringmain CA {tag}"), now, AUTHORITY_DAYS);
         parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = new_key();
         let certificate = parameters.self_signed(&key).expect("the key can sign");
         let issued = Issued { certificate: certificate.pem(), key: key.serialize_pem() };
-        let until = Moment(parameters.not_after.unix_timestamp());
+        let until = UnixSeconds(parameters.not_after.unix_timestamp());
         (Self { issuer: Issuer::new(parameters, key), until }, issued)
     }
 
@@ -108,12 +108,12 @@ impl Authority {
     }
 
     /// Returns when the authority expires.
-    pub const fn until(&self) -> Moment {
+    pub const fn until(&self) -> UnixSeconds {
         self.until
     }
 
     /// Issues a certificate for `days` days, or until the authority expires if that is sooner.
-    pub fn issue(&self, holder: &Holder, now: Moment, days: u32) -> Issued {
+    pub fn issue(&self, holder: &Holder, now: UnixSeconds, days: u32) -> Issued {
         let days = u32::try_from(self.until.days_from(now)).unwrap_or(u32::MAX).min(days);
         let mut parameters = match holder {
             Holder::Node { hosts, node } => {
@@ -158,12 +158,12 @@ fn new_key() -> KeyPair {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).expect("there are random numbers")
 }
 
-fn parameters(name: &str, now: Moment, days: u32) -> CertificateParams {
+fn parameters(name: &str, now: UnixSeconds, days: u32) -> CertificateParams {
     let mut parameters = CertificateParams::default();
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, name);
     let now = date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(now.0).unwrap_or(0));
-    parameters.not_before = now - EARLIER;
+    parameters.not_before = now - BACKDATE;
     parameters.not_after = now + DAY * days;
     parameters
 }

@@ -29,14 +29,14 @@ use rustls::{ClientConfig, ServerConfig};
 
 use self::authorities::authorities_of;
 pub use self::certificate::node_of;
-use self::certificate::{Certificate, Moment, uri_of_node};
+use self::certificate::{Certificate, UnixSeconds, uri_of_node};
 use self::files::Found;
 pub use self::files::TlsError;
 use self::identity::{Identity, IdentityFiles};
-use self::in_use::{InUse, Loaded};
-use self::renewal::Watch;
+use self::in_use::{CurrentCertificates, Loaded};
+use self::renewal::RenewalState;
 pub use self::status::Standing;
-use self::verify::{Judge, Whom};
+use self::verify::{PeerKind, Verifier};
 
 /// The TLS files, and whether plaintext connections are allowed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,14 +87,14 @@ pub struct Tls {
     settings: TlsSettings,
     node: NodeId,
     provider: Arc<CryptoProvider>,
-    in_use: Arc<InUse>,
+    in_use: Arc<CurrentCertificates>,
     clients: Arc<ServerConfig>,
     /// Like `clients`, but a client without a certificate may log in instead.
     clients_or_logins: Arc<ServerConfig>,
     http: Arc<ServerConfig>,
     nodes: Option<NodeTls>,
     itself: Arc<ClientConfig>,
-    watch: Mutex<Watch>,
+    watch: Mutex<RenewalState>,
     standing: Standing,
 }
 
@@ -115,15 +115,15 @@ impl Tls {
     pub fn load(settings: &TlsSettings, node: NodeId, now: TimestampMs) -> Result<Self, TlsError> {
         let provider = provider();
         let files = Files::read(settings)?;
-        let now = Moment::from(now);
+        let now = UnixSeconds::from(now);
         let loaded = files.load(&provider, node, now)?;
         files.warn_if_world_readable();
         let standing = Standing::default();
-        standing.tell(loaded.identity.about.valid_until.days_from(now), false);
-        let in_use = Arc::new(InUse::new(loaded));
-        let judge = |whom| {
+        standing.tell(loaded.identity.details.valid_until.days_from(now), false);
+        let in_use = Arc::new(CurrentCertificates::new(loaded));
+        let judge = |peer_kind| {
             let algorithms = provider.signature_verification_algorithms;
-            Arc::new(Judge { whom, in_use: Arc::clone(&in_use), algorithms })
+            Arc::new(Verifier { peer_kind, in_use: Arc::clone(&in_use), algorithms })
         };
         // A resumed session skips the client certificate, which may no longer be valid. So sessions resume only if clients need no
         // certificate.
@@ -131,12 +131,12 @@ impl Tls {
             Some(_) => None,
             None => Some(Ticketer::new().expect("the provider has random numbers")),
         };
-        let server = |whom: Option<Whom>, tickets: Option<&Arc<dyn ProducesTickets>>| {
+        let server = |peer_kind: Option<PeerKind>, tickets: Option<&Arc<dyn ProducesTickets>>| {
             let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
                 .expect("the provider has both versions");
-            let config = match whom {
-                Some(whom) => config.with_client_cert_verifier(judge(whom)),
+            let config = match peer_kind {
+                Some(peer_kind) => config.with_client_cert_verifier(judge(peer_kind)),
                 None => config.with_no_client_auth(),
             };
             let mut config = config.with_cert_resolver(Arc::clone(&in_use) as _);
@@ -147,16 +147,17 @@ impl Tls {
             }
             config
         };
-        let client = |whom| {
+        let client = |peer_kind| {
             let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions()
                 .expect("the provider has both versions");
-            let config = config.dangerous().with_custom_certificate_verifier(judge(whom));
+            let config = config.dangerous().with_custom_certificate_verifier(judge(peer_kind));
             let mut config = config.with_client_cert_resolver(Arc::clone(&in_use) as _);
             config.resumption = rustls::client::Resumption::disabled();
             Arc::new(config)
         };
-        let asked = |is_demanded| settings.client_authorities.as_ref().map(|_| Whom::Client { is_demanded });
+        let asked =
+            |is_demanded| settings.client_authorities.as_ref().map(|_| PeerKind::Client { is_demanded });
         let mut http = server(asked(false), tickets.as_ref());
         http.alpn_protocols = vec![b"http/1.1".to_vec()];
         Ok(Self {
@@ -166,11 +167,11 @@ impl Tls {
             clients_or_logins: Arc::new(server(asked(false), tickets.as_ref())),
             http: Arc::new(http),
             nodes: settings.node_authorities.as_ref().map(|_| NodeTls {
-                server: Arc::new(server(Some(Whom::Node), None)),
-                client: client(Whom::Node),
+                server: Arc::new(server(Some(PeerKind::Node), None)),
+                client: client(PeerKind::Node),
             }),
-            itself: client(Whom::Itself),
-            watch: Mutex::new(Watch::new(&files)),
+            itself: client(PeerKind::ThisNode),
+            watch: Mutex::new(RenewalState::new(&files)),
             provider: Arc::clone(&provider),
             in_use: Arc::clone(&in_use),
             standing,
@@ -253,7 +254,12 @@ impl Files {
     }
 
     /// Parses the files. Fails unless all of them are usable.
-    fn load(&self, provider: &Arc<CryptoProvider>, node: NodeId, now: Moment) -> Result<Loaded, TlsError> {
+    fn load(
+        &self,
+        provider: &Arc<CryptoProvider>,
+        node: NodeId,
+        now: UnixSeconds,
+    ) -> Result<Loaded, TlsError> {
         let Self { certificate, key, password, client_authorities, node_authorities } = self;
         let files = IdentityFiles { certificate, key: key.as_ref(), password: password.as_ref() };
         let identity = Identity::of(files, provider, now)?;
@@ -268,9 +274,9 @@ impl Files {
         };
         let (clients, nodes) = (verifier(client_authorities)?, verifier(node_authorities)?);
         if nodes.is_some() {
-            check_node(certificate, &identity.about, node)?;
+            check_node(certificate, &identity.details, node)?;
         }
-        Ok(Loaded { identity, former: None, clients, nodes })
+        Ok(Loaded { identity, previous: None, clients, nodes })
     }
 
     fn warn_if_world_readable(&self) {
@@ -289,24 +295,24 @@ impl Files {
 pub fn certified_node(settings: &TlsSettings, now: TimestampMs) -> Option<NodeId> {
     let Files { certificate, key, password, node_authorities, .. } = Files::read(settings).ok()?;
     let files = IdentityFiles { certificate: &certificate, key: key.as_ref(), password: password.as_ref() };
-    node_authorities.and(Identity::of(files, &provider(), Moment::from(now)).ok()?.about.node)
+    node_authorities.and(Identity::of(files, &provider(), UnixSeconds::from(now)).ok()?.details.node)
 }
 
 /// Checks that other nodes would accept the certificate as this node's.
-fn check_node(file: &Found, about: &Certificate, node: NodeId) -> Result<(), TlsError> {
+fn check_node(file: &Found, details: &Certificate, node: NodeId) -> Result<(), TlsError> {
     let remedy = || {
         format!(
             "make one with `ringmain generate certificates --node {node}`, or have the address {} (URI) put into it",
             uri_of_node(node)
         )
     };
-    match about.node {
+    match details.node {
         None => Err(file.error("the certificate does not identify a node", remedy())),
         Some(other) if other != node => Err(file.error(
             format_args!("the certificate is that of node {other}, and this is node {node}"),
             format!("start that node with --node-id {other}, or {}", remedy()),
         )),
-        Some(_) if !about.is_for_clients => {
+        Some(_) if !details.allows_client_auth => {
             let problem = "nodes also connect to others: its extended key usage lacks clientAuth";
             Err(file.error(problem, remedy()))
         }

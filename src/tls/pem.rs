@@ -16,7 +16,7 @@ pub(super) struct Section {
     /// The label, such as `CERTIFICATE`.
     pub(super) label: String,
     /// Whether the headers show that the block uses the legacy encryption from before PKCS#8.
-    pub(super) is_locked_by_headers: bool,
+    pub(super) has_legacy_encryption: bool,
     pub(super) der: Vec<u8>,
 }
 
@@ -75,9 +75,9 @@ fn section(label: &str, body: &str) -> Option<Section> {
     let is_header = |line: &&str| line.contains(':');
     let coded: String =
         body.lines().filter(|line| !is_header(line)).flat_map(str::split_whitespace).collect();
-    let is_locked_by_headers = body.lines().filter(is_header).any(|line| line.contains("ENCRYPTED"));
+    let has_legacy_encryption = body.lines().filter(is_header).any(|line| line.contains("ENCRYPTED"));
     let der = BASE64.decode(coded).ok().filter(|der| !der.is_empty())?;
-    Some(Section { label: label.to_owned(), is_locked_by_headers, der })
+    Some(Section { label: label.to_owned(), has_legacy_encryption, der })
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
         let text = "-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-256-CBC,00\n\nAQID\n\
             -----END RSA PRIVATE KEY-----\n";
         let found = sections(text.as_bytes()).unwrap();
-        assert!(found[0].is_locked_by_headers && found[0].der == [1, 2, 3], "{found:?}");
+        assert!(found[0].has_legacy_encryption && found[0].der == [1, 2, 3], "{found:?}");
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::sync::PoisonError;
 use ring::digest::{Context, SHA256};
 use ringmain_wire::ids::TimestampMs;
 
-use super::certificate::Moment;
+use super::certificate::UnixSeconds;
 use super::{Files, Tls, TlsError};
 
 /// Identifies the contents of all files without retaining secrets.
@@ -14,8 +14,8 @@ type Digest = [u8; 32];
 
 /// The results of previous checks of the files.
 #[derive(Debug)]
-pub(super) struct Watch {
-    taken: Digest,
+pub(super) struct RenewalState {
+    loaded_digest: Digest,
     /// Contents that cannot be used. At first this may only mean that several files are still being replaced.
     refused: Option<Refused>,
 }
@@ -26,9 +26,9 @@ struct Refused {
     is_reported: bool,
 }
 
-impl Watch {
+impl RenewalState {
     pub(super) fn new(files: &Files) -> Self {
-        Self { taken: digest_of(files), refused: None }
+        Self { loaded_digest: digest_of(files), refused: None }
     }
 
     /// Records unusable contents and returns whether to log them. They are logged once, when they are unchanged since the previous check.
@@ -46,24 +46,28 @@ impl Watch {
 impl Tls {
     /// Checks the files again and loads any change. Must be called every few seconds.
     pub fn look(&self, now: TimestampMs) {
-        let now = Moment::from(now);
+        let now = UnixSeconds::from(now);
         let mut watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
         let (found, loaded) = match Files::read(&self.settings) {
             Ok(files) => {
                 let found = digest_of(&files);
                 let load =
                     || files.load(&self.provider, self.node, now).inspect(|_| files.warn_if_world_readable());
-                (found, (found != watch.taken).then(load))
+                (found, (found != watch.loaded_digest).then(load))
             }
             Err(error) => (digest(&[error.to_string().as_bytes()]), Some(Err(error))),
         };
         match loaded {
             None => watch.refused = None,
             Some(Ok(loaded)) => {
-                let about = &loaded.identity.about;
-                tracing::info!("new certificate for {}, valid until {}", about.subject, about.valid_until);
+                let details = &loaded.identity.details;
+                tracing::info!(
+                    "new certificate for {}, valid until {}",
+                    details.subject,
+                    details.valid_until
+                );
                 self.in_use.replace(loaded, now);
-                *watch = Watch { taken: found, refused: None };
+                *watch = RenewalState { loaded_digest: found, refused: None };
             }
             Some(Err(error)) => {
                 if watch.refuse(found) {
@@ -72,11 +76,11 @@ impl Tls {
             }
         }
         let is_refused = watch.refused.as_ref().is_some_and(|refused| refused.is_reported);
-        self.standing.tell(self.in_use.get().identity.about.valid_until.days_from(now), is_refused);
+        self.standing.tell(self.in_use.get().identity.details.valid_until.days_from(now), is_refused);
     }
 
     fn warn(&self, error: &TlsError) {
-        let until = self.in_use.get().identity.about.valid_until;
+        let until = self.in_use.get().identity.details.valid_until;
         tracing::warn!(
             "the new certificate is not taken, and the one in use is valid until {until}: {error}"
         );

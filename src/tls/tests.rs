@@ -177,7 +177,7 @@ fn replaced_certificate_identifies_this_node_for_only_one_minute() {
     let former = desk.issue(&broker("localhost", None));
     let tls = load(&desk.put_pair("node", &former)).unwrap();
     let is_own = |seconds: i64| {
-        let at = Moment(Moment::from(now()).0 + seconds);
+        let at = UnixSeconds(UnixSeconds::from(now()).0 + seconds);
         tls.in_use.get().is_own(&certificate(former.certificate.as_bytes()), at)
     };
     assert!(is_own(0) && is_own(3600));

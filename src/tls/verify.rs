@@ -8,30 +8,30 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::certificate::{Moment, node_of};
-use super::in_use::InUse;
+use super::certificate::{UnixSeconds, node_of};
+use super::in_use::CurrentCertificates;
 
 /// The kind of peer that is expected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whom {
+pub(super) enum PeerKind {
     /// A client with a certificate from the client authorities, or with none if none is required.
     Client { is_demanded: bool },
     /// A node of the cluster, at any address.
     Node,
     /// This node.
-    Itself,
+    ThisNode,
 }
 
 /// A certificate verifier.
 #[derive(Debug)]
-pub(super) struct Judge {
-    pub(super) whom: Whom,
-    pub(super) in_use: Arc<InUse>,
+pub(super) struct Verifier {
+    pub(super) peer_kind: PeerKind,
+    pub(super) in_use: Arc<CurrentCertificates>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Judge {
-    fn judge(
+impl Verifier {
+    fn verify_chain(
         &self,
         certificate: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
@@ -39,22 +39,24 @@ impl Judge {
     ) -> Result<(), Error> {
         const UNTRUSTED: Error = Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
         let in_use = self.in_use.get();
-        let moment = Moment(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
-        let authorities = match self.whom {
+        let moment = UnixSeconds(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
+        let authorities = match self.peer_kind {
             // The HTTP gateway connects to the shards with the node's own certificate.
-            Whom::Client { .. } | Whom::Itself if in_use.is_own(certificate, moment) => return Ok(()),
-            Whom::Itself => None,
-            Whom::Client { .. } => in_use.clients.as_ref(),
+            PeerKind::Client { .. } | PeerKind::ThisNode if in_use.is_own(certificate, moment) => {
+                return Ok(());
+            }
+            PeerKind::ThisNode => None,
+            PeerKind::Client { .. } => in_use.clients.as_ref(),
             // Client certificates may come from the same authority.
-            Whom::Node => in_use.nodes.as_ref().filter(|_| node_of(certificate).is_some()),
+            PeerKind::Node => in_use.nodes.as_ref().filter(|_| node_of(certificate).is_some()),
         };
         authorities.ok_or(UNTRUSTED)?.verify_client_cert(certificate, others, now).map(drop)
     }
 }
 
-impl ClientCertVerifier for Judge {
+impl ClientCertVerifier for Verifier {
     fn client_auth_mandatory(&self) -> bool {
-        self.whom != Whom::Client { is_demanded: false }
+        self.peer_kind != PeerKind::Client { is_demanded: false }
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
@@ -68,7 +70,7 @@ impl ClientCertVerifier for Judge {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.judge(certificate, others, now).map(|()| ClientCertVerified::assertion())
+        self.verify_chain(certificate, others, now).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -94,7 +96,7 @@ impl ClientCertVerifier for Judge {
     }
 }
 
-impl ServerCertVerifier for Judge {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -103,7 +105,7 @@ impl ServerCertVerifier for Judge {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.judge(certificate, others, now).map(|()| ServerCertVerified::assertion())
+        self.verify_chain(certificate, others, now).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

@@ -12,20 +12,20 @@ use ringmain_wire::batch::{BatchHeader, Batches};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::trace_context::TraceParent;
 
-use super::allowance::Allowance;
+use super::allowance::SpanRateLimiter;
 use super::recent::Recent;
 use super::sampling::Sampled;
-use super::span::{Production, Work};
-use super::{Outlet, Sieve, Span};
+use super::span::{ProduceDetails, SpanOperation};
+use super::{SampleCollector, Span, SpanSink};
 
 /// Maximum number of batches followed at a time. At the limit, further batches are not searched for sampled records.
 pub(super) const BATCHES_MAX: usize = 256;
 /// Maximum number of records per batch that get a span.
 pub(super) const SAMPLED_MAX: usize = 1024;
 /// Maximum number of records remembered for fetches; the oldest are evicted.
-pub(super) const REMEMBERED_MAX: usize = 16_384;
+pub(super) const RECENT_RECORDS_MAX: usize = 16_384;
 /// A fetch after this time is a historical read and is not added to the record's trace.
-pub(super) const REMEMBERED_FOR: Duration = Duration::from_secs(600);
+pub(super) const RECENT_RECORD_TTL: Duration = Duration::from_secs(600);
 /// Maximum number of fetch spans per record, so that a reader in a loop does not grow a trace forever.
 pub(super) const FETCHES_MAX: u8 = 16;
 /// The span of a record's first fetch is reserved with that of its batch, so that at the rate limit there are fewer traces, but complete
@@ -37,10 +37,10 @@ const SPANS_PER_RECORD: usize = 2;
 pub struct Traces {
     /// When the batches being processed arrived on this node.
     pub received: Mono,
-    allowance: Allowance,
-    waiting: BTreeMap<Ticket, Followed>,
-    remembered: Recent<Remembered>,
-    out: Out,
+    allowance: SpanRateLimiter,
+    waiting: BTreeMap<Ticket, TracedBatch>,
+    recent_records: Recent<RecentRecord>,
+    out: SpanSender,
     /// The number of batches that were not searched for sampled records.
     skipped: u64,
 }
@@ -73,19 +73,19 @@ pub struct Progress {
 
 /// A traced batch that has not completed.
 #[derive(Debug)]
-struct Followed {
+struct TracedBatch {
     topic: Arc<str>,
     partition: PartitionId,
     /// The base offset, if the batch was appended.
     base_offset: Option<Offset>,
     received: Mono,
-    production: Production,
+    production: ProduceDetails,
     records: Vec<Sampled>,
 }
 
 /// A traced record that may still be fetched.
 #[derive(Debug)]
-struct Remembered {
+struct RecentRecord {
     parent: TraceParent,
     topic: Arc<str>,
     /// Under a later leader, another record may have the same offset.
@@ -97,13 +97,13 @@ struct Remembered {
 
 /// The shard's end of the span queue.
 #[derive(Debug)]
-struct Out {
+struct SpanSender {
     shard: ShardId,
-    outlet: Outlet,
+    outlet: SpanSink,
     dropped: u64,
 }
 
-impl Out {
+impl SpanSender {
     fn send(&mut self, span: Span) {
         self.dropped += u64::from(self.outlet.queue.try_send(span).is_err());
     }
@@ -111,45 +111,46 @@ impl Out {
 
 impl Traces {
     /// Creates the tracker of a shard, which sends its spans to `outlet`.
-    pub fn new(shard: ShardId, outlet: Outlet) -> Self {
+    pub fn new(shard: ShardId, outlet: SpanSink) -> Self {
         Self {
             received: Mono::default(),
-            allowance: Allowance::per_second(outlet.spans_per_second),
+            allowance: SpanRateLimiter::per_second(outlet.spans_per_second),
             waiting: BTreeMap::new(),
-            remembered: Recent::new(REMEMBERED_MAX),
-            out: Out { shard, outlet, dropped: 0 },
+            recent_records: Recent::new(RECENT_RECORDS_MAX),
+            out: SpanSender { shard, outlet, dropped: 0 },
             skipped: 0,
         }
     }
 
     /// Lets `sieve` keep as many records of the next batch as the span limit allows. At the limit, no header is inspected.
-    pub fn open(&mut self, now: Mono, sieve: &mut Sieve) {
+    pub fn open(&mut self, now: Mono, sieve: &mut SampleCollector) {
         let has_room = self.waiting.len() < BATCHES_MAX;
-        sieve.room =
+        sieve.capacity =
             if has_room { (self.allowance.left(now) / SPANS_PER_RECORD).min(SAMPLED_MAX) } else { 0 };
-        self.skipped += u64::from(sieve.room == 0);
+        self.skipped += u64::from(sieve.capacity == 0);
     }
 
-    /// Closes `sieve`. Returns whether it kept a record, in which case [`handle_begun`](Self::handle_begun) must be called next.
-    pub fn close(&mut self, sieve: &mut Sieve) -> bool {
-        sieve.room = 0;
+    /// Closes `sieve`. Returns whether it kept a record, in which case [`handle_started`](Self::handle_started) must be called next.
+    pub fn close(&mut self, sieve: &mut SampleCollector) -> bool {
+        sieve.capacity = 0;
         self.out.dropped += core::mem::take(&mut sieve.missed);
         !sieve.kept.is_empty()
     }
 
     /// Follows the records that `sieve` has kept, until their batch [completes](Self::handle_settled).
-    pub fn handle_begun(&mut self, now: Mono, sieve: &mut Sieve, begun: &Begun<'_>) {
+    pub fn handle_started(&mut self, now: Mono, sieve: &mut SampleCollector, begun: &Begun<'_>) {
         let &Begun { ticket, partition, header, appended, is_forwarded, .. } = begun;
         let (topic, records) = (Arc::<str>::from(begun.topic), core::mem::take(&mut sieve.kept));
         self.allowance.spend(records.len() * SPANS_PER_RECORD);
         if let Some((base_offset, epoch)) = appended {
             // Remember the records now rather than on completion: a fetch in the same iteration may come first.
             for &Sampled { place, parent } in &records {
-                let record = Remembered { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
-                self.remembered.insert(partition, base_offset.plus(place), record);
+                let record =
+                    RecentRecord { parent, topic: Arc::clone(&topic), epoch, since: now, fetches: 0 };
+                self.recent_records.insert(partition, base_offset.plus(place), record);
             }
         }
-        let production = Production {
+        let production = ProduceDetails {
             is_forwarded,
             is_duplicate: false,
             is_transactional: header.is_transactional(),
@@ -162,12 +163,12 @@ impl Traces {
         };
         let (base_offset, received) = (appended.map(|(offset, _)| offset), self.received.min(now));
         self.waiting
-            .insert(ticket, Followed { topic, partition, base_offset, received, production, records });
+            .insert(ticket, TracedBatch { topic, partition, base_offset, received, production, records });
     }
 
     /// Notes which batches have been written or replicated by now.
     pub fn handle_progress(&mut self, now: Mono, progress: impl Fn(PartitionId) -> Option<Progress>) {
-        for Followed { partition, base_offset, production, .. } in self.waiting.values_mut() {
+        for TracedBatch { partition, base_offset, production, .. } in self.waiting.values_mut() {
             let Some((base_offset, progress)) = base_offset.zip(progress(*partition)) else { continue };
             if progress.written > base_offset {
                 production.written.get_or_insert(now);
@@ -181,14 +182,15 @@ impl Traces {
     /// Ends the produce spans of a batch whose result is known.
     pub fn handle_settled(&mut self, now: Mono, ticket: Ticket, result: Result<Appended, Reason>) {
         let Some(followed) = self.waiting.remove(&ticket) else { return };
-        let Followed { topic, partition, base_offset, received, production, records } = followed;
+        let TracedBatch { topic, partition, base_offset, received, production, records } = followed;
         let is_duplicate = result.is_ok_and(|appended| appended.duplicate);
-        let work = Work::Produce(Production { is_duplicate, failure: result.err(), ..production });
+        let work =
+            SpanOperation::Produce(ProduceDetails { is_duplicate, failure: result.err(), ..production });
         // The offset of an old duplicate is unknown.
         let stored_at = result.ok().map(|appended| appended.base_offset).filter(|&base| base >= Offset::ZERO);
         for Sampled { place, parent } in records {
             if let Some(offset) = base_offset.map(|base| base.plus(place))
-                && let Some((found, record)) = self.remembered.since(partition, offset).next()
+                && let Some((found, record)) = self.recent_records.since(partition, offset).next()
                 && found == offset
             {
                 record.since = now;
@@ -208,13 +210,13 @@ impl Traces {
 
     /// Emits fetch spans for the batches returned to a fetch from offset `from`.
     pub fn handle_fetched(&mut self, now: Mono, partition: PartitionId, from: Offset, given: &[Bytes]) {
-        let mut known = self.remembered.since(partition, from).peekable();
+        let mut known = self.recent_records.since(partition, from).peekable();
         for (header, _) in given.iter().flat_map(|bytes| Batches::new(bytes).flatten()) {
             while let Some((offset, record)) = known.next_if(|(offset, _)| *offset < header.next_offset()) {
                 // Native readers of committed records get an empty batch in place of an aborted one.
                 let is_given =
                     header.records > 0 && offset >= header.base_offset && record.epoch == header.leader_epoch;
-                if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > REMEMBERED_FOR {
+                if !is_given || record.fetches == FETCHES_MAX || now.since(record.since) > RECENT_RECORD_TTL {
                     continue;
                 }
                 record.fetches += 1;
@@ -233,7 +235,7 @@ impl Traces {
                     shard: self.out.shard,
                     start: record.since.min(now),
                     end: now,
-                    work: Work::Fetch,
+                    work: SpanOperation::Fetch,
                 });
             }
             if known.peek().is_none() {

@@ -1,6 +1,6 @@
 //! Creates spans for records that carry a sampled trace, showing where their time went in the broker. Logic without IO.
 //!
-//! [`Sieve`] finds such records while a batch is validated. [`Traces`] follows them until they are acknowledged and fetched, and puts their
+//! [`SampleCollector`] finds such records while a batch is validated. [`Traces`] follows them until they are acknowledged and fetched, and puts their
 //! spans into a bounded queue. A separate thread (`src/server/serve/traces/`) drains the queue and sends the spans as encoded by [`otlp`].
 
 mod allowance;
@@ -17,12 +17,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 
 pub use following::{Begun, Progress, Traces};
-pub use sampling::Sieve;
+pub use sampling::SampleCollector;
 pub use span::Span;
 
 /// The destination for the spans of a node's shards.
 #[derive(Clone, Debug)]
-pub struct Outlet {
+pub struct SpanSink {
     /// The receiver never blocks on this queue, so sending a span wakes no thread.
     pub queue: SyncSender<Span>,
     /// The export results of the dequeued spans.

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 
 use super::Span;
-use super::span::Work;
+use super::span::SpanOperation;
 
 /// OTLP's `SPAN_KIND_INTERNAL`: the parent is a producer span, not a client span that waits for a server.
 const INTERNAL: u8 = 1;
@@ -52,14 +52,14 @@ impl Encoder {
             if index > 0 {
                 body.push(b',');
             }
-            serde_json::to_writer(&mut body, &Written::of(span, self.draw_id(), zero_nanos))
+            serde_json::to_writer(&mut body, &OtlpSpan::of(span, self.next_span_id(), zero_nanos))
                 .expect("writing to memory does not fail");
         }
         body.extend_from_slice(b"]}]}]}");
         body
     }
 
-    fn draw_id(&mut self) -> u64 {
+    fn next_span_id(&mut self) -> u64 {
         self.ids = self.ids.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let id = (self.ids ^ self.ids >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let id = (id ^ id >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -76,7 +76,7 @@ pub fn rejected(response: &[u8]) -> u64 {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Written {
+struct OtlpSpan {
     trace_id: String,
     span_id: String,
     parent_span_id: String,
@@ -137,7 +137,7 @@ const fn number(key: &'static str, value: i64) -> Attribute {
     Attribute { key, value: Any::Number(Quoted(value)) }
 }
 
-impl Written {
+impl OtlpSpan {
     fn of(span: &Span, id: u64, zero_nanos: u64) -> Self {
         let time = |mono: Mono| Quoted(zero_nanos.saturating_add(mono.0));
         let event = |(name, at): (_, Option<Mono>)| Some(Event { name, time_unix_nano: time(at?) });
@@ -149,10 +149,10 @@ impl Written {
         ];
         attributes.extend(span.offset.map(|offset| number("messaging.kafka.offset", offset.get())));
         let (name, events, failure) = match span.work {
-            Work::Fetch => {
+            SpanOperation::Fetch => {
                 ("ringmain.deliver", event(("fetched", Some(span.end))).into_iter().collect(), None)
             }
-            Work::Produce(batch) => {
+            SpanOperation::Produce(batch) => {
                 attributes.push(number("ringmain.batch.records", batch.records.into()));
                 attributes.push(number("ringmain.batch.bytes", batch.bytes.into()));
                 let flags = [

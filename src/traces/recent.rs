@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 /// This many of a partition's newest entries are scanned before falling back to a binary search.
-const NEAR_END: usize = 8;
+const LINEAR_SCAN_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Recent<T> {
@@ -59,7 +59,7 @@ impl<T> Recent<T> {
 }
 
 fn first_from<T>(records: &VecDeque<(Offset, T)>, offset: Offset) -> usize {
-    let near = records.iter().rev().take(NEAR_END).position(|(existing, _)| *existing < offset);
+    let near = records.iter().rev().take(LINEAR_SCAN_MAX).position(|(existing, _)| *existing < offset);
     near.map_or_else(
         || records.partition_point(|(existing, _)| *existing < offset),
         |behind| records.len() - behind,

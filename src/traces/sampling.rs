@@ -13,19 +13,19 @@ pub(super) struct Sampled {
 
 /// Collects sampled records. Inactive unless [`Traces`](super::Traces) has opened it for a batch.
 #[derive(Debug, Default)]
-pub struct Sieve {
+pub struct SampleCollector {
     /// Maximum number of records to keep.
-    pub(super) room: usize,
+    pub(super) capacity: usize,
     pub(super) kept: Vec<Sampled>,
     /// The number of sampled records beyond that limit.
     pub(super) missed: u64,
 }
 
-impl Sieve {
+impl SampleCollector {
     /// Inspects a record's headers for a trace context. If there are several, the last one counts, as in Kafka's clients.
     #[inline]
     pub fn look(&mut self, place: u32, headers: &Headers<'_>) {
-        if self.room == 0 {
+        if self.capacity == 0 {
             return;
         }
         let value = headers.clone().filter(|(name, _)| *name == TRACEPARENT.as_bytes()).last();
@@ -36,7 +36,7 @@ impl Sieve {
 
     #[cold]
     fn keep(&mut self, sampled: Sampled) {
-        if self.kept.len() < self.room {
+        if self.kept.len() < self.capacity {
             self.kept.push(sampled);
         } else {
             self.missed += 1;

@@ -18,21 +18,21 @@ pub struct Span {
     pub(super) shard: ShardId,
     pub(super) start: Mono,
     pub(super) end: Mono,
-    pub(super) work: Work,
+    pub(super) work: SpanOperation,
 }
 
 /// The operation that a span covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum SpanOperation {
     /// From the arrival of the request until the batch's result is known.
-    Produce(Production),
+    Produce(ProduceDetails),
     /// From the end of the produce span until a fetch returns the record.
     Fetch,
 }
 
 /// The outcome and timestamps of a produced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Production {
+pub(super) struct ProduceDetails {
     /// The batch was forwarded to another node, which leads the partition.
     pub(super) is_forwarded: bool,
     /// An earlier attempt had already stored the batch.

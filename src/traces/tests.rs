@@ -11,7 +11,7 @@ use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, Time
 use ringmain_wire::trace_context::TraceParent;
 use serde_json::{Value, json};
 
-use super::following::{BATCHES_MAX, FETCHES_MAX, REMEMBERED_FOR, REMEMBERED_MAX, SAMPLED_MAX};
+use super::following::{BATCHES_MAX, FETCHES_MAX, RECENT_RECORD_TTL, RECENT_RECORDS_MAX, SAMPLED_MAX};
 use super::*;
 
 const PARTITION: PartitionId = PartitionId::METADATA;
@@ -20,7 +20,7 @@ const SECOND: u64 = 1_000_000_000;
 
 struct Shard {
     traces: Traces,
-    sieve: Sieve,
+    sieve: SampleCollector,
     queue: Receiver<Span>,
 }
 
@@ -45,10 +45,10 @@ fn stored(base_offset: i64, duplicate: bool) -> Result<Appended, Reason> {
 }
 
 impl Shard {
-    fn new(spans_per_second: u32, room: usize) -> Self {
-        let (queue, taken) = sync_channel(room);
-        let outlet = Outlet { queue, counts: Arc::default(), spans_per_second };
-        Self { traces: Traces::new(ShardId(0), outlet), sieve: Sieve::default(), queue: taken }
+    fn new(spans_per_second: u32, capacity: usize) -> Self {
+        let (queue, taken) = sync_channel(capacity);
+        let outlet = SpanSink { queue, counts: Arc::default(), spans_per_second };
+        Self { traces: Traces::new(ShardId(0), outlet), sieve: SampleCollector::default(), queue: taken }
     }
 
     fn produce(&mut self, now: u64, ticket: u64, batch: &[u8], is_appended: bool) {
@@ -69,7 +69,7 @@ impl Shard {
                 appended,
                 is_forwarded: false,
             };
-            self.traces.handle_begun(Mono(now), &mut self.sieve, &begun);
+            self.traces.handle_started(Mono(now), &mut self.sieve, &begun);
         }
     }
 
@@ -165,7 +165,7 @@ fn only_fetches_that_return_the_traced_record_count() {
     assert_eq!(shard.fetch(1, 1, &[batch(1, LeaderEpoch(4), &[0])]), 0, "a later leader has another there");
     let ours = [ours];
     assert_eq!(shard.fetch(1, 2, &ours), 0, "its reader passes over it");
-    assert_eq!(shard.fetch((Mono(1) + REMEMBERED_FOR).0, 1, &ours), 0);
+    assert_eq!(shard.fetch((Mono(1) + RECENT_RECORD_TTL).0, 1, &ours), 0);
     assert_eq!((0..40).map(|_| shard.fetch(2, 1, &ours)).sum::<usize>(), usize::from(FETCHES_MAX));
 }
 
@@ -194,7 +194,7 @@ fn retained_trace_data_is_bounded() {
         .for_each(|ticket| shard.traces.handle_settled(Mono(1), Ticket(ticket), stored(0, true)));
     assert_eq!((shard.spans().len(), shard.dropped_and_skipped()), (3, (BATCHES_MAX as u64 - 3, 1)));
     let full = |number: usize| batch((number * SAMPLED_MAX) as i64, EPOCH, &[1; SAMPLED_MAX]);
-    (0..=REMEMBERED_MAX / SAMPLED_MAX)
+    (0..=RECENT_RECORDS_MAX / SAMPLED_MAX)
         .for_each(|number| shard.produce(2, number as u64, &full(number), true));
     assert_eq!((shard.fetch(3, 0, &[full(0)]), shard.fetch(3, 0, &[full(1)])), (0, 3));
 }

@@ -8,7 +8,7 @@ use crate::group::{Generation, LogId};
 pub const PARTITIONS_DIRECTORY: &str = "partitions";
 
 /// Marks the file names of a linked segment.
-const SHARED: &str = "shared";
+const LINKED_MARKER: &str = "shared";
 
 /// Returns the path of file `number` of a log and generation: `logs/0000000007-0003-000012.log`.
 #[must_use]
@@ -69,13 +69,13 @@ pub struct SegmentName {
     /// 0 for a flushed segment. Each rewrite by compaction increments it.
     pub revision: u32,
     /// Whether the segment is a linked log file, which it [shares](crate::segment::shared) with other partitions.
-    pub is_shared: bool,
+    pub is_linked: bool,
 }
 
 impl From<Offset> for SegmentName {
     /// Returns the name of the flushed segment at `base`.
     fn from(base: Offset) -> Self {
-        Self { base, revision: 0, is_shared: false }
+        Self { base, revision: 0, is_linked: false }
     }
 }
 
@@ -120,20 +120,20 @@ fn file_name(partition: PartitionId, segment: SegmentName, part: SegmentPart) ->
 pub fn parse_segment_name(name: &str) -> Option<(SegmentName, SegmentPart)> {
     let (stem, extension) = name.rsplit_once('.')?;
     let part = match extension {
-        "log" | SHARED => SegmentPart::Data,
+        "log" | LINKED_MARKER => SegmentPart::Data,
         "index" => SegmentPart::Index,
         "stray" => SegmentPart::Stray,
         _ => return None,
     };
     let (base, revision) = stem.split_once('.').unwrap_or((stem, "0"));
-    let is_shared = extension == SHARED || revision == SHARED;
-    let revision = if is_shared { 0 } else { revision.parse().ok()? };
+    let is_linked = extension == LINKED_MARKER || revision == LINKED_MARKER;
+    let revision = if is_linked { 0 } else { revision.parse().ok()? };
     let base = Offset(base.parse().ok().filter(|&base: &i64| base >= 0)?);
-    let segment = SegmentName { base, revision, is_shared };
+    let segment = SegmentName { base, revision, is_linked };
     (segment_name(segment, part) == name).then_some((segment, part))
 }
 
-fn segment_name(SegmentName { base, revision, is_shared }: SegmentName, part: SegmentPart) -> String {
+fn segment_name(SegmentName { base, revision, is_linked }: SegmentName, part: SegmentPart) -> String {
     let extension = match part {
         SegmentPart::Data => "log",
         SegmentPart::Index => "index",
@@ -142,8 +142,8 @@ fn segment_name(SegmentName { base, revision, is_shared }: SegmentName, part: Se
     // An offset has at most 19 digits; Kafka pads to 20. Kafka's tools parse what precedes the first dot.
     match revision {
         // Not `.log`, which tools would read as consecutive batches.
-        _ if is_shared && part == SegmentPart::Data => format!("{base:020}.{SHARED}"),
-        _ if is_shared => format!("{base:020}.{SHARED}.{extension}"),
+        _ if is_linked && part == SegmentPart::Data => format!("{base:020}.{LINKED_MARKER}"),
+        _ if is_linked => format!("{base:020}.{LINKED_MARKER}.{extension}"),
         0 => format!("{base:020}.{extension}"),
         _ => format!("{base:020}.{revision}.{extension}"),
     }
@@ -218,7 +218,7 @@ mod tests {
             let name = directory.strip_prefix("partitions/").unwrap();
             assert_eq!(parse_partition_directory(name), Some(partition));
             for (base, revision) in [(0, 0), (i64::MAX, 0), (0, 1), (i64::MAX, u32::MAX), (9, 0)] {
-                let segment = SegmentName { base: Offset(base), revision, is_shared: base == 9 };
+                let segment = SegmentName { base: Offset(base), revision, is_linked: base == 9 };
                 let within = |path: String| path[directory.len() + 1..].to_owned();
                 let [data, index] =
                     [segment_file_name(partition, segment), index_file_name(partition, segment)].map(within);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringmain_wire::ids::{Offset, PartitionIndex};
 
-use super::{Carrier, Client, Producer};
+use super::{Client, IoThread, Producer};
 use crate::core::group::LeaveError;
 use crate::core::{Fetched, Position, Record};
 use crate::driver::{self, Chunk, Delivered, GroupConfig, Start};
@@ -17,21 +17,21 @@ use crate::error::ClientError;
 pub struct GroupConsumer {
     // Declared before `carrier`, so that it is dropped while the runtime is still running.
     pub(super) member: driver::GroupConsumer,
-    pub(super) carrier: Arc<Carrier>,
+    pub(super) carrier: Arc<IoThread>,
 }
 
 /// Commits for a member from any thread; see [`driver::Committer`].
 #[derive(Clone, Debug)]
 pub struct Committer {
     committer: driver::Committer,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// Sends records that cannot be processed to a dead-letter topic; see [`driver::DeadLetters`].
 #[derive(Clone, Debug)]
 pub struct DeadLetters {
-    letters: driver::DeadLetters,
-    carrier: Arc<Carrier>,
+    dead_letters: driver::DeadLetters,
+    carrier: Arc<IoThread>,
 }
 
 impl Client {
@@ -194,7 +194,10 @@ impl Committer {
 impl DeadLetters {
     /// See [`driver::DeadLetters::new`].
     pub fn new(producer: Producer, topic: &str, group: &str) -> Self {
-        Self { letters: driver::DeadLetters::new(producer.producer, topic, group), carrier: producer.carrier }
+        Self {
+            dead_letters: driver::DeadLetters::new(producer.producer, topic, group),
+            carrier: producer.carrier,
+        }
     }
 
     /// See [`driver::DeadLetters::send`].
@@ -202,6 +205,6 @@ impl DeadLetters {
     /// # Errors
     /// Fails in the same cases as the async method.
     pub fn send(&self, record: &Record, reason: impl Display) -> Result<Delivered, ClientError> {
-        self.carrier.wait(self.letters.send(record, reason))
+        self.carrier.wait(self.dead_letters.send(record, reason))
     }
 }

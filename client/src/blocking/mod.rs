@@ -41,35 +41,35 @@ pub use self::transactions::{Transaction, TransactionalProducer};
 pub struct Client {
     // Declared before `carrier`, so that it is dropped while the runtime is still running.
     client: driver::Client,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// Sends records; see [`driver::Producer`].
 #[derive(Clone, Debug)]
 pub struct Producer {
     producer: driver::Producer,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// Reads partitions; see [`driver::Consumer`].
 #[derive(Clone, Debug)]
 pub struct Consumer {
     consumer: driver::Consumer,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// A blocking iterator over records, which ends when the range ends or the client is closed; see [`Consumer::records`].
 #[derive(Debug)]
 pub struct Records {
     records: driver::Records,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// A record whose delivery is in progress.
 #[derive(Debug)]
 pub struct PendingDelivery {
     pending: driver::PendingDelivery,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 impl Client {
@@ -90,7 +90,7 @@ impl Client {
         config: ClientConfig,
         security: impl Into<Security>,
     ) -> Result<Self, ClientError> {
-        let carrier = Arc::new(Carrier::start()?);
+        let carrier = Arc::new(IoThread::start()?);
         let client = carrier.wait(driver::Client::connect_with(brokers, config, security))?;
         Ok(Self { client, carrier })
     }
@@ -295,7 +295,7 @@ impl Producer {
         if self.producer.has_spans() {
             return self.carrier.wait(self.producer.post(topic, record));
         }
-        match self.producer.try_post(topic, record) {
+        match self.producer.try_send_untracked(topic, record) {
             Ok(()) => Ok(()),
             Err(AppendError::Refused(error)) => Err(error),
             Err(AppendError::Full | AppendError::AwaitingMetadata) => {
@@ -460,13 +460,13 @@ impl Iterator for Records {
 
 /// The background thread whose runtime drives the connections.
 #[derive(Debug)]
-struct Carrier {
+struct IoThread {
     handle: Handle,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Carrier {
+impl IoThread {
     fn start() -> Result<Self, ClientError> {
         let failed = |error: std::io::Error| ClientError::Environment { reason: error.to_string() };
         let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
@@ -492,7 +492,7 @@ impl Carrier {
     }
 }
 
-impl Drop for Carrier {
+impl Drop for IoThread {
     fn drop(&mut self) {
         drop(self.stop.take());
         if let Some(thread) = self.thread.take() {
@@ -510,7 +510,7 @@ mod tests {
 
     #[test]
     fn a_client_ends_while_a_name_is_looked_up() {
-        let carrier = Carrier::start().unwrap();
+        let carrier = IoThread::start().unwrap();
         let ((begin, begun), (end, ended)) = (channel(), channel::<()>());
         // Name lookups run on such a blocking thread.
         carrier.handle.spawn_blocking(move || {

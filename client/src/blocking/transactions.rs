@@ -6,7 +6,7 @@ use std::time::Duration;
 use ringmain_wire::native::groups::GroupOffset;
 use ringmain_wire::native::transactions::TransactionDescription;
 
-use super::{Carrier, Client, GroupConsumer};
+use super::{Client, GroupConsumer, IoThread};
 use crate::core::{ProduceRecord, ProducerConfig};
 use crate::driver;
 use crate::error::ClientError;
@@ -16,7 +16,7 @@ use crate::error::ClientError;
 pub struct TransactionalProducer {
     // Declared before `carrier`, so that it is dropped while the runtime is still running.
     producer: driver::TransactionalProducer,
-    carrier: Arc<Carrier>,
+    carrier: Arc<IoThread>,
 }
 
 /// Records and offsets that are committed atomically; see [`driver::Transaction`].
@@ -24,7 +24,7 @@ pub struct TransactionalProducer {
 #[must_use = "a transaction that is dropped is aborted"]
 pub struct Transaction<'a> {
     transaction: driver::Transaction<'a>,
-    carrier: &'a Carrier,
+    carrier: &'a IoThread,
 }
 
 impl Client {

@@ -70,36 +70,36 @@ impl fmt::Display for Endpoint {
 /// The addresses of one cluster, and which of them is in use.
 #[derive(Debug)]
 pub(super) struct Addresses {
-    given: Vec<Endpoint>,
+    bootstrap: Vec<Endpoint>,
     /// The address in use. It is unaffected by later discoveries, so that all connections meant for the same node go there.
     current: Endpoint,
     /// The node that responded at the current address.
-    answering: Option<NodeId>,
+    current_node: Option<NodeId>,
     /// Addresses and nodes whose last connection attempt failed, each with the sequence number of that failure.
     failed: BTreeMap<Endpoint, usize>,
     lost: BTreeMap<NodeId, usize>,
     failures: usize,
     /// Failures in the current pass over all addresses.
-    turns: usize,
+    pass_failures: usize,
     /// The endpoints of the other nodes, indexed by shard number.
-    others: BTreeMap<NodeId, Vec<Endpoint>>,
+    other_nodes: BTreeMap<NodeId, Vec<Endpoint>>,
     /// Nodes that were reached at those endpoints.
     reached: BTreeSet<NodeId>,
 }
 
 impl Addresses {
     /// # Panics
-    /// When `given` is empty.
-    pub(super) fn new(given: Vec<Endpoint>) -> Self {
+    /// When `bootstrap` is empty.
+    pub(super) fn new(bootstrap: Vec<Endpoint>) -> Self {
         Self {
-            current: given.first().expect("an address to begin with").clone(),
-            given,
-            answering: None,
+            current: bootstrap.first().expect("an address to begin with").clone(),
+            bootstrap,
+            current_node: None,
             failed: BTreeMap::new(),
             lost: BTreeMap::new(),
             failures: 0,
-            turns: 0,
-            others: BTreeMap::new(),
+            pass_failures: 0,
+            other_nodes: BTreeMap::new(),
             reached: BTreeSet::new(),
         }
     }
@@ -113,34 +113,35 @@ impl Addresses {
     /// that were reached, then the rest.
     fn next_address(&self) -> &Endpoint {
         let failed = |address: &Endpoint| self.failed.get(address).copied().unwrap_or(0);
-        let given = self.given.iter().map(|address| (failed(address), address));
-        let others = self.others.iter();
-        let (reached, rest): (Vec<_>, Vec<_>) = others.partition(|&(node, _)| self.reached.contains(node));
+        let bootstrap = self.bootstrap.iter().map(|address| (failed(address), address));
+        let other_nodes = self.other_nodes.iter();
+        let (reached, rest): (Vec<_>, Vec<_>) =
+            other_nodes.partition(|&(node, _)| self.reached.contains(node));
         let discovered = reached.into_iter().chain(rest).filter_map(|(node, shards)| {
             let (address, lost) = (shards.first()?, self.lost.get(node).copied().unwrap_or(0));
             Some((lost.max(failed(address)), address))
         });
-        given.chain(discovered).min_by_key(|&(at, _)| at).expect("one was given").1
+        bootstrap.chain(discovered).min_by_key(|&(at, _)| at).expect("one was given").1
     }
 
     /// Returns the endpoint of another node's shard, if known.
     pub(super) fn shard_of(&self, node: NodeId, shard: ShardId) -> Option<&Endpoint> {
-        self.others.get(&node)?.get(usize::from(shard.get()))
+        self.other_nodes.get(&node)?.get(usize::from(shard.get()))
     }
 
     /// Returns whether there are nodes besides the one that the client is connected to.
     pub(super) fn has_others(&self) -> bool {
-        !self.others.is_empty()
+        !self.other_nodes.is_empty()
     }
 
     /// Replaces the list of the cluster's other nodes.
-    pub(super) fn handle_others(&mut self, nodes: Vec<NodeEndpoints>) {
-        self.others = nodes.into_iter().filter_map(endpoints).collect();
+    pub(super) fn set_other_nodes(&mut self, nodes: Vec<NodeEndpoints>) {
+        self.other_nodes = nodes.into_iter().filter_map(endpoints).collect();
     }
 
     /// Records that `node` completed a handshake at `address`.
     pub(super) fn handle_greeting(&mut self, address: &Endpoint, node: NodeId) {
-        self.answering = Some(node);
+        self.current_node = Some(node);
         self.failed.remove(address);
         self.lost.remove(&node);
     }
@@ -148,8 +149,8 @@ impl Addresses {
     /// Returns whether the client can leave an address that still has connections for another bootstrap address or a node known to be
     /// reachable.
     pub(super) fn has_alternative(&self) -> bool {
-        let is_given = self.given.len() > 1 || self.given[0] != self.current;
-        is_given || self.others.keys().any(|node| self.reached.contains(node))
+        let is_given = self.bootstrap.len() > 1 || self.bootstrap[0] != self.current;
+        is_given || self.other_nodes.keys().any(|node| self.reached.contains(node))
     }
 
     /// Records that another node was reached at its advertised address.
@@ -169,10 +170,10 @@ impl Addresses {
     pub(super) fn handle_failed(&mut self) -> bool {
         self.failures += 1;
         self.failed.insert(self.current.clone(), self.failures);
-        self.lost.extend(self.answering.take().map(|node| (node, self.failures)));
+        self.lost.extend(self.current_node.take().map(|node| (node, self.failures)));
         self.current = self.next_address().clone();
-        self.turns = (self.turns + 1) % (self.given.len() + self.others.len());
-        self.turns == 0
+        self.pass_failures = (self.pass_failures + 1) % (self.bootstrap.len() + self.other_nodes.len());
+        self.pass_failures == 0
     }
 }
 

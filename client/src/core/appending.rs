@@ -48,24 +48,24 @@ impl ClientCore {
         };
         match producer.append(now, known, record, tag) {
             Ok(Appended { batch, place, is_due }) => {
-                self.breaker.handle_taken(key, batch);
+                self.breaker.handle_appended(key, batch);
                 Ok(Appended { batch, place, is_due })
             }
-            Err(error) => Err(self.reconsider(topic, error)),
+            Err(error) => Err(self.refresh_on_unknown_partition(topic, error)),
         }
     }
 
     /// Refreshes the topic's metadata after an unknown-partition error, since it may have gained partitions, and returns the error to
     /// report.
     #[cold]
-    fn reconsider(&mut self, topic: &str, error: AppendError) -> AppendError {
+    fn refresh_on_unknown_partition(&mut self, topic: &str, error: AppendError) -> AppendError {
         if let AppendError::Refused(refused) = &error
             && refused.code() == ErrorCode::UnknownTopicOrPartition
         {
             if self.cluster.is_stale(topic) {
                 return AppendError::AwaitingMetadata;
             }
-            self.cluster.handle_outdated(topic);
+            self.cluster.mark_stale(topic);
         }
         error
     }

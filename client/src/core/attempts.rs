@@ -7,12 +7,12 @@ use crate::progress::Progress;
 
 /// Counts attempts, and how many of them are known to have had no effect.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Tries {
+pub(super) struct AttemptTracker {
     sent: u32,
     refused: u32,
 }
 
-impl Tries {
+impl AttemptTracker {
     /// Records that an attempt was handed to a connection.
     pub(super) const fn handle_sent(&mut self) {
         self.sent = self.sent.saturating_add(1);

@@ -66,7 +66,7 @@ struct Open {
     /// The batch that contains the trial record.
     trial: Option<(ProducerKey, BatchSerial)>,
     /// Until this time, the trial is reserved for a waiting record. The reservation expires because its caller may cancel without notice.
-    awaited_until: Duration,
+    trial_reserved_until: Duration,
 }
 
 impl Breaker {
@@ -98,9 +98,9 @@ impl Breaker {
 
     /// Checks whether an admitted record that cannot be buffered yet may wait for up to `patience`.
     pub(super) fn admit_waiting(&mut self, now: Duration, patience: Duration) -> Result<(), ClientError> {
-        self.refuse_if(now, |open| now < open.until.max(open.awaited_until) || open.trial.is_some())?;
+        self.refuse_if(now, |open| now < open.until.max(open.trial_reserved_until) || open.trial.is_some())?;
         if let (Some(open), Some(settings)) = (&mut self.open, self.settings) {
-            open.awaited_until = now.saturating_add(patience.min(settings.open_for));
+            open.trial_reserved_until = now.saturating_add(patience.min(settings.open_for));
         }
         Ok(())
     }
@@ -115,10 +115,10 @@ impl Breaker {
     }
 
     /// Records that an admitted record was added to `batch`.
-    pub(super) const fn handle_taken(&mut self, producer: ProducerKey, batch: BatchSerial) {
+    pub(super) const fn handle_appended(&mut self, producer: ProducerKey, batch: BatchSerial) {
         if let Some(open) = &mut self.open {
             open.trial = Some((producer, batch));
-            open.awaited_until = Duration::ZERO;
+            open.trial_reserved_until = Duration::ZERO;
         }
     }
 
@@ -158,7 +158,7 @@ impl Breaker {
         if self.failures >= settings.failures {
             let until = self.now.saturating_add(settings.open_for);
             self.open =
-                Some(Open { until, cause: error.clone(), trial: None, awaited_until: Duration::ZERO });
+                Some(Open { until, cause: error.clone(), trial: None, trial_reserved_until: Duration::ZERO });
             self.opened += 1;
         }
     }

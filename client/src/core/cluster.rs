@@ -10,11 +10,11 @@ use ringmain_wire::native::leaders::{LeadersResponse, PartitionLeader};
 use ringmain_wire::native::messages::{HelloResponse, TopicMetadata};
 
 use super::addresses::{Addresses, Endpoint};
-use super::routes::{Leader, NodeShard, Way};
+use super::routes::{Leader, NodeShard, NodeTarget};
 use crate::error::{ClientError, Fault};
 
 /// How long a leader that denied its leadership is avoided, unless the cluster reports a newer one.
-const AVOIDED_FOR: Duration = Duration::from_secs(1);
+const LEADER_AVOID_TIME: Duration = Duration::from_secs(1);
 /// Within this time a node either learns of a new topic or reports that it has lost contact with the controller.
 const TOPIC_PROPAGATION_MAX: Duration = Duration::from_secs(5);
 
@@ -47,16 +47,16 @@ pub(crate) struct Cluster {
     /// The home node's shard endpoints, using the host that was dialled when the ports were received.
     shards: BTreeMap<ShardId, Endpoint>,
     cluster_id: [u8; 16],
-    /// Whether to request leaders. Not done if the node does not support that request, or if `keeps_to_one_node` is set.
+    /// Whether to request leaders. Not done if the node does not support that request, or if `is_single_node` is set.
     requests_leaders: bool,
-    keeps_to_one_node: bool,
+    is_single_node: bool,
     /// Partitions whose leader denied its leadership, with the time until which it is avoided.
     avoided: BTreeMap<PartitionId, Duration>,
     /// Topics with traffic that is not sent directly to the leader.
     indirect: BTreeSet<TopicId>,
     topics: BTreeMap<Arc<str>, Entry>,
     names: BTreeMap<TopicId, Arc<str>>,
-    newly_wanted: bool,
+    has_new_topics: bool,
     /// Whether a partition was needed that the last metadata response did not have.
     lacks_owner: bool,
     /// Whether any entry may be stale.
@@ -71,19 +71,19 @@ struct Entry {
     /// Whether the metadata must be refreshed.
     stale: bool,
     /// Whether the name may now refer to another topic or to none. The entry is not used until it is refreshed.
-    doubted: bool,
+    is_identity_stale: bool,
     /// The error from the last metadata response, if any.
     refused: Option<ClientError>,
     /// The node that last sent this topic's metadata.
     reported_by: NodeId,
     /// When other nodes began to report that the topic does not exist.
-    denied_since: Option<Duration>,
+    unknown_since: Option<Duration>,
 }
 
 impl Entry {
     /// Returns whether the topic is known only from a node other than `home`, which may lag behind that node.
     fn is_from_other_node(&self, home: NodeId) -> bool {
-        self.topic.is_some() && !self.doubted && self.reported_by != home
+        self.topic.is_some() && !self.is_identity_stale && self.reported_by != home
     }
 }
 
@@ -99,12 +99,12 @@ impl Cluster {
             shards: BTreeMap::new(),
             cluster_id: [0; 16],
             requests_leaders: true,
-            keeps_to_one_node: false,
+            is_single_node: false,
             avoided: BTreeMap::new(),
             indirect: BTreeSet::new(),
             topics: BTreeMap::new(),
             names: BTreeMap::new(),
-            newly_wanted: false,
+            has_new_topics: false,
             lacks_owner: false,
             has_stale: false,
             edition: 0,
@@ -128,12 +128,12 @@ impl Cluster {
 
     /// Returns whether metadata requests should include partition leaders.
     pub(crate) const fn requests_leaders(&self) -> bool {
-        self.requests_leaders && !self.keeps_to_one_node
+        self.requests_leaders && !self.is_single_node
     }
 
     /// Returns the topic with that name, if it is known to exist.
     pub(crate) fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
-        self.topics.get(name).filter(|entry| !entry.doubted).and_then(|entry| entry.topic.as_ref())
+        self.topics.get(name).filter(|entry| !entry.is_identity_stale).and_then(|entry| entry.topic.as_ref())
     }
 
     /// Returns the topic with that ID, if it is known to exist.
@@ -156,8 +156,8 @@ impl Cluster {
         let &PartitionLeader { node, shard, epoch } =
             self.topic_by_id(partition.topic)?.leaders.get(index)?;
         let is_avoided = self.avoided.get(&partition).is_some_and(|&until| now < until);
-        let way = if node == self.home { Way::Home } else { Way::Direct(node) };
-        let is_found = way == Way::Home || self.addresses.shard_of(node, shard).is_some();
+        let way = if node == self.home { NodeTarget::Home } else { NodeTarget::Direct(node) };
+        let is_found = way == NodeTarget::Home || self.addresses.shard_of(node, shard).is_some();
         (is_found && !is_avoided).then_some(Leader { shard: NodeShard { way, shard }, epoch })
     }
 
@@ -179,10 +179,10 @@ impl Cluster {
     pub(crate) fn want(&mut self, name: &str) -> Result<Option<Arc<Topic>>, ClientError> {
         if !self.topics.contains_key(name) {
             self.topics.insert(Arc::from(name), Entry { stale: true, ..Entry::default() });
-            (self.newly_wanted, self.has_stale) = (true, true);
+            (self.has_new_topics, self.has_stale) = (true, true);
         }
         let entry = self.topics.get_mut(name).expect("inserted above");
-        if entry.doubted {
+        if entry.is_identity_stale {
             return Ok(None);
         }
         if let Some(topic) = &entry.topic {
@@ -204,7 +204,7 @@ impl Cluster {
 
     /// Returns whether a new topic name was queued since the last call.
     pub(crate) fn take_newly_wanted(&mut self) -> bool {
-        core::mem::take(&mut self.newly_wanted)
+        core::mem::take(&mut self.has_new_topics)
     }
 
     /// Returns the topic names whose metadata must be requested.
@@ -238,7 +238,7 @@ impl Cluster {
         self.avoided.retain(|_, until| now < *until);
         for &partition in partitions {
             if self.leader(now, partition).is_some_and(|leader| leader.shard == shard) {
-                self.avoided.insert(partition, now.saturating_add(AVOIDED_FOR));
+                self.avoided.insert(partition, now.saturating_add(LEADER_AVOID_TIME));
             }
         }
     }
@@ -286,9 +286,9 @@ impl Cluster {
 
     /// Restricts the client to its home node and forgets the others.
     pub(crate) fn keep_to_one_node(&mut self) {
-        self.keeps_to_one_node = true;
-        self.addresses.handle_others(Vec::new());
-        self.handle_aged();
+        self.is_single_node = true;
+        self.addresses.set_other_nodes(Vec::new());
+        self.mark_all_stale();
     }
 
     /// Returns whether a partition without a known owner was encountered since the last call.
@@ -297,7 +297,7 @@ impl Cluster {
     }
 
     /// Marks a topic's metadata as stale.
-    pub(crate) fn handle_outdated(&mut self, name: &str) {
+    pub(crate) fn mark_stale(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
             entry.stale = true;
             self.has_stale = true;
@@ -305,9 +305,9 @@ impl Cluster {
     }
 
     /// Handles the creation or deletion of a topic with that name.
-    pub(crate) fn handle_renewed(&mut self, name: &str) {
+    pub(crate) fn handle_created_or_deleted(&mut self, name: &str) {
         if let Some(entry) = self.topics.get_mut(name) {
-            (entry.stale, entry.doubted, entry.refused) = (true, true, None);
+            (entry.stale, entry.is_identity_stale, entry.refused) = (true, true, None);
             self.has_stale = true;
             self.edition += 1;
         }
@@ -322,11 +322,11 @@ impl Cluster {
             .iter()
             .map(|at| (at.shard, Endpoint { host: endpoint.host.clone(), port: at.port }))
             .collect();
-        self.handle_aged();
+        self.mark_all_stale();
     }
 
     /// Marks all metadata stale. Entries for nonexistent topics are dropped; they are requested again when needed.
-    pub(crate) fn handle_aged(&mut self) {
+    pub(crate) fn mark_all_stale(&mut self) {
         self.topics.retain(|_, entry| entry.refused.is_none());
         for entry in self.topics.values_mut() {
             entry.stale = true;
@@ -345,7 +345,7 @@ impl Cluster {
         for topic in topics.iter_mut().filter(|topic| topic.error == unknown) {
             if let Some(entry) = self.topics.get_mut(topic.name.as_str())
                 && entry.is_from_other_node(self.home)
-                && now < entry.denied_since.get_or_insert(now).saturating_add(TOPIC_PROPAGATION_MAX)
+                && now < entry.unknown_since.get_or_insert(now).saturating_add(TOPIC_PROPAGATION_MAX)
             {
                 topic.error = ErrorCode::NotLeader.number();
             }
@@ -359,8 +359,8 @@ impl Cluster {
         let LeadersResponse { cluster_id, nodes, topics, leaders } = metadata;
         self.cluster_id = cluster_id;
         // The request may have been sent before the client was restricted to one node.
-        let nodes = if self.keeps_to_one_node { Vec::new() } else { nodes };
-        self.addresses.handle_others(nodes);
+        let nodes = if self.is_single_node { Vec::new() } else { nodes };
+        self.addresses.set_other_nodes(nodes);
         let is_alone = !self.addresses.has_others();
         let leaders = leaders.into_iter().map(|topic| topic.partitions).filter(|_| !is_alone);
         let leaders = leaders.chain(core::iter::repeat_with(Vec::new));
@@ -381,8 +381,8 @@ impl Cluster {
             return None;
         }
         let known = entry.topic.take();
-        (entry.stale, entry.doubted) = (false, false);
-        (entry.reported_by, entry.denied_since) = (self.home, None);
+        (entry.stale, entry.is_identity_stale) = (false, false);
+        (entry.reported_by, entry.unknown_since) = (self.home, None);
         entry.refused.clone_from(&refused);
         if refused.is_none() {
             let owners = metadata.partitions.iter().map(|partition| partition.shard).collect();
@@ -455,7 +455,7 @@ mod tests {
         let refused = TopicMetadata { error, name: "oders".to_owned(), ..TopicMetadata::default() };
         cluster.handle_metadata(LeadersResponse { topics: vec![refused], ..LeadersResponse::default() });
         // The caller that wanted the topic is gone.
-        cluster.handle_aged();
+        cluster.mark_all_stale();
         assert!(cluster.stale().is_empty());
     }
 

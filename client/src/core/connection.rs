@@ -31,11 +31,11 @@ pub(crate) struct Answer {
 
 /// The result of receiving a frame.
 #[derive(Debug)]
-pub(crate) enum Arrival {
+pub(crate) enum Inbound {
     /// The handshake needs another round trip; the next message has been queued.
     Asked,
     /// The handshake is complete: requests may be sent.
-    Greeted(HelloResponse),
+    HandshakeDone(HelloResponse),
     Answer(Answer),
 }
 
@@ -47,26 +47,26 @@ pub(crate) struct Connection {
     transmit: Vec<Bytes>,
     transmit_bytes: usize,
     /// Requests in `transmit` that get no response.
-    unanswered: Vec<Purpose>,
+    queued_one_way: Vec<Purpose>,
     /// Requests without a response that were handed to the driver but are not yet written to the socket.
-    leaving: Vec<Purpose>,
-    /// The deadline for writing `leaving` to the socket.
-    left_by: Duration,
+    unwritten: Vec<Purpose>,
+    /// The deadline for writing `unwritten` to the socket.
+    write_deadline: Duration,
 }
 
 /// Each phase has its own type, so that a request cannot be sent before the handshake completes.
 #[derive(Debug)]
 enum Phase {
-    Greeting(Greeting),
+    AwaitingHello(AwaitingHello),
     LoggingIn(LoggingIn),
     Ready(Ready),
 }
 
 #[derive(Debug)]
-struct Greeting {
+struct AwaitingHello {
     deadline: Duration,
     /// The authentication step that follows the hello, if any.
-    introduction: Option<Introduction>,
+    auth_step: Option<Introduction>,
 }
 
 #[derive(Debug)]
@@ -82,20 +82,20 @@ struct LoggingIn {
 enum LoginStep {
     Challenge(AwaitsChallenge),
     Outcome(AwaitsOutcome),
-    Vouched,
+    Impersonated,
 }
 
 #[derive(Debug)]
 struct Ready {
     correlation_next: u32,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<InFlight>,
     /// Largest frame that the broker accepts.
     frame_bytes_max: u32,
 }
 
 /// A request that is waiting for its response.
 #[derive(Debug)]
-struct Waiting {
+struct InFlight {
     correlation: u32,
     api: Api,
     deadline: Duration,
@@ -104,7 +104,7 @@ struct Waiting {
 
 impl Connection {
     /// Starts the handshake on a newly established connection.
-    pub(super) fn new(client_name: &str, introduction: Option<Introduction>, deadline: Duration) -> Self {
+    pub(super) fn new(client_name: &str, auth_step: Option<Introduction>, deadline: Duration) -> Self {
         let hello = HelloRequest {
             version_min: PROTOCOL_VERSION,
             version_max: PROTOCOL_VERSION,
@@ -112,15 +112,15 @@ impl Connection {
             client_version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let mut connection = Self {
-            phase: Phase::Greeting(Greeting { deadline, introduction }),
+            phase: Phase::AwaitingHello(AwaitingHello { deadline, auth_step }),
             received: BytesMut::new(),
             transmit: Vec::new(),
             transmit_bytes: 0,
-            unanswered: Vec::new(),
-            leaving: Vec::new(),
-            left_by: Duration::MAX,
+            queued_one_way: Vec::new(),
+            unwritten: Vec::new(),
+            write_deadline: Duration::MAX,
         };
-        connection.push(frame::encode(Api::Hello.number(), false, 0, GREETING_CORRELATION, &hello, 0));
+        connection.push(frame::encode(Api::Hello.number(), false, 0, HELLO_CORRELATION, &hello, 0));
         connection
     }
 
@@ -132,7 +132,7 @@ impl Connection {
     /// Returns the largest frame that the broker accepts, or `None` during the handshake.
     pub(crate) const fn frame_bytes_max(&self) -> Option<u32> {
         match &self.phase {
-            Phase::Greeting(_) | Phase::LoggingIn(_) => None,
+            Phase::AwaitingHello(_) | Phase::LoggingIn(_) => None,
             Phase::Ready(ready) => Some(ready.frame_bytes_max),
         }
     }
@@ -140,7 +140,7 @@ impl Connection {
     /// Returns the number of requests waiting for a response.
     pub(crate) fn waiting(&self) -> usize {
         match &self.phase {
-            Phase::Greeting(_) | Phase::LoggingIn(_) => 0,
+            Phase::AwaitingHello(_) | Phase::LoggingIn(_) => 0,
             Phase::Ready(ready) => ready.waiting.len(),
         }
     }
@@ -153,11 +153,11 @@ impl Connection {
     /// Returns the deadline of the oldest pending response, or for writing requests that get no response.
     pub(crate) fn deadline(&self) -> Option<Duration> {
         match &self.phase {
-            Phase::Greeting(greeting) => Some(greeting.deadline),
+            Phase::AwaitingHello(greeting) => Some(greeting.deadline),
             Phase::LoggingIn(login) => Some(login.deadline),
             Phase::Ready(ready) => {
                 let answer = ready.waiting.front().map(|waiting| waiting.deadline);
-                answer.into_iter().chain((!self.leaving.is_empty()).then_some(self.left_by)).min()
+                answer.into_iter().chain((!self.unwritten.is_empty()).then_some(self.write_deadline)).min()
             }
         }
     }
@@ -165,12 +165,12 @@ impl Connection {
     /// Returns the deadline of the oldest pending response.
     pub(crate) fn response_deadline(&self) -> Option<Duration> {
         match &self.phase {
-            Phase::Greeting(_) | Phase::LoggingIn(_) => None,
+            Phase::AwaitingHello(_) | Phase::LoggingIn(_) => None,
             Phase::Ready(ready) => ready.waiting.front().map(|waiting| waiting.deadline),
         }
     }
 
-    /// Buffers received bytes. [`Connection::poll_arrival`] returns the frames that they complete.
+    /// Buffers received bytes. [`Connection::poll_inbound`] returns the frames that they complete.
     pub(crate) fn handle_received(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
     }
@@ -189,7 +189,7 @@ impl Connection {
     ) {
         let correlation = self.send_frame(api, body, payload);
         let Phase::Ready(ready) = &mut self.phase else { unreachable!("send_frame has checked the phase") };
-        ready.waiting.push_back(Waiting { correlation, api, deadline, purpose });
+        ready.waiting.push_back(InFlight { correlation, api, deadline, purpose });
     }
 
     /// Sends a request that gets no response. It is complete once it is written to the socket.
@@ -204,19 +204,19 @@ impl Connection {
         purpose: Purpose,
     ) {
         self.send_frame(api, body, payload);
-        self.unanswered.push(purpose);
+        self.queued_one_way.push(purpose);
     }
 
     /// Handles the write of the last [`Connection::poll_transmit`] output to the socket. Returns the requests that this completes.
     pub(crate) fn handle_sent(&mut self) -> impl Iterator<Item = Purpose> {
-        self.leaving.drain(..)
+        self.unwritten.drain(..)
     }
 
     /// Processes the next received frame. Returns `None` if more bytes are needed.
     ///
     /// # Errors
     /// Returns an error if the peer violated the protocol or rejected the handshake. The connection must then be closed.
-    pub(crate) fn poll_arrival(&mut self) -> Result<Option<Arrival>, ClientError> {
+    pub(crate) fn poll_inbound(&mut self) -> Result<Option<Inbound>, ClientError> {
         if !self.is_ready() && self.received.starts_with(&TLS_ALERT) {
             let message =
                 "the other side takes encrypted connections alone; give the authority of its certificate with --ca"
@@ -234,35 +234,35 @@ impl Connection {
         body.advance(HEADER_BYTES);
         let payload = body.split_off(header.body_length as usize);
         match &mut self.phase {
-            Phase::Greeting(greeting) => {
-                let hello = Greeting::handle_response(&header, &body)?;
-                let Some(introduction) = greeting.introduction.take() else {
+            Phase::AwaitingHello(greeting) => {
+                let hello = AwaitingHello::handle_response(&header, &body)?;
+                let Some(auth_step) = greeting.auth_step.take() else {
                     return Ok(Some(self.begin_serving(hello)));
                 };
                 let deadline = greeting.deadline;
-                let step = match introduction {
+                let step = match auth_step {
                     Introduction::Login(login) => {
                         self.send_login_message(login.message());
                         LoginStep::Challenge(login)
                     }
                     Introduction::Vouch(request) => {
                         let api = Api::Vouch.number();
-                        self.push(frame::encode(api, false, 0, GREETING_CORRELATION, &request, 0));
-                        LoginStep::Vouched
+                        self.push(frame::encode(api, false, 0, HELLO_CORRELATION, &request, 0));
+                        LoginStep::Impersonated
                     }
                 };
                 self.phase = Phase::LoggingIn(LoggingIn { deadline, hello, step });
-                Ok(Some(Arrival::Asked))
+                Ok(Some(Inbound::Asked))
             }
             Phase::LoggingIn(login) => {
                 login.check_response(&header, &body)?;
                 let hello = core::mem::take(&mut login.hello);
                 let deadline = login.deadline;
-                let greeting = Greeting { deadline, introduction: None };
-                let step = core::mem::replace(&mut self.phase, Phase::Greeting(greeting));
+                let greeting = AwaitingHello { deadline, auth_step: None };
+                let step = core::mem::replace(&mut self.phase, Phase::AwaitingHello(greeting));
                 let Phase::LoggingIn(LoggingIn { step, .. }) = step else { unreachable!("matched above") };
                 match step {
-                    LoginStep::Vouched => Ok(Some(self.begin_serving(hello))),
+                    LoginStep::Impersonated => Ok(Some(self.begin_serving(hello))),
                     LoginStep::Challenge(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;
                         let (login, proof) =
@@ -270,7 +270,7 @@ impl Connection {
                         self.phase =
                             Phase::LoggingIn(LoggingIn { deadline, hello, step: LoginStep::Outcome(login) });
                         self.send_login_message(proof);
-                        Ok(Some(Arrival::Asked))
+                        Ok(Some(Inbound::Asked))
                     }
                     LoginStep::Outcome(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;
@@ -281,42 +281,42 @@ impl Connection {
             }
             Phase::Ready(ready) => {
                 let purpose = ready.handle_response(&header)?;
-                let body = if header.error == 0 { Ok(body) } else { Err(refusal(&header, &body)) };
-                Ok(Some(Arrival::Answer(Answer { purpose, body, payload })))
+                let body = if header.error == 0 { Ok(body) } else { Err(response_error(&header, &body)) };
+                Ok(Some(Inbound::Answer(Answer { purpose, body, payload })))
             }
         }
     }
 
-    /// Takes all bytes to send, in order. They should be written to the socket by `left_by`.
-    pub(crate) fn poll_transmit(&mut self, left_by: Duration) -> Option<Vec<Bytes>> {
-        self.left_by = left_by;
+    /// Takes all bytes to send, in order. They should be written to the socket by `write_deadline`.
+    pub(crate) fn poll_transmit(&mut self, write_deadline: Duration) -> Option<Vec<Bytes>> {
+        self.write_deadline = write_deadline;
         self.transmit_bytes = 0;
-        self.leaving.append(&mut self.unanswered);
+        self.unwritten.append(&mut self.queued_one_way);
         (!self.transmit.is_empty()).then(|| core::mem::take(&mut self.transmit))
     }
 
     /// Closes the connection. Returns the requests that are unsent or still waiting for a response.
     pub(crate) fn close(self) -> impl Iterator<Item = Purpose> {
         let waiting = match self.phase {
-            Phase::Greeting(_) | Phase::LoggingIn(_) => VecDeque::new(),
+            Phase::AwaitingHello(_) | Phase::LoggingIn(_) => VecDeque::new(),
             Phase::Ready(ready) => ready.waiting,
         };
-        let unsent = self.leaving.into_iter().chain(self.unanswered);
+        let unsent = self.unwritten.into_iter().chain(self.queued_one_way);
         unsent.chain(waiting.into_iter().map(|waiting| waiting.purpose))
     }
 
-    fn begin_serving(&mut self, hello: HelloResponse) -> Arrival {
+    fn begin_serving(&mut self, hello: HelloResponse) -> Inbound {
         self.phase = Phase::Ready(Ready {
-            correlation_next: GREETING_CORRELATION + 1,
+            correlation_next: HELLO_CORRELATION + 1,
             waiting: VecDeque::new(),
             frame_bytes_max: hello.frame_bytes_max,
         });
-        Arrival::Greeted(hello)
+        Inbound::HandshakeDone(hello)
     }
 
     fn send_login_message(&mut self, message: String) {
         let body = LoginRequest { mechanism: SCRAM_SHA_256, message: message.into_bytes() };
-        self.push(frame::encode(Api::Login.number(), false, 0, GREETING_CORRELATION, &body, 0));
+        self.push(frame::encode(Api::Login.number(), false, 0, HELLO_CORRELATION, &body, 0));
     }
 
     fn send_frame<T: Body>(&mut self, api: Api, body: &T, payload: Vec<Bytes>) -> u32 {
@@ -338,7 +338,7 @@ impl Connection {
     }
 }
 
-const GREETING_CORRELATION: u32 = 0;
+const HELLO_CORRELATION: u32 = 0;
 /// Kafka's number for this SASL mechanism.
 const SCRAM_SHA_256: u8 = 1;
 
@@ -350,9 +350,9 @@ impl LoggingIn {
             return Err(ClientError::Refused { code: ErrorCode::Unsupported, message });
         }
         if header.error != 0 {
-            return Err(refusal(header, body));
+            return Err(response_error(header, body));
         }
-        let expected_api = if matches!(self.step, LoginStep::Vouched) { Api::Vouch } else { Api::Login };
+        let expected_api = if matches!(self.step, LoginStep::Impersonated) { Api::Vouch } else { Api::Login };
         if header.api != expected_api.number() {
             return Err(ClientError::Protocol { violation: "an unexpected response during authentication" });
         }
@@ -366,12 +366,12 @@ fn untrusted_broker_error(error: ScramError) -> ClientError {
     ClientError::Refused { code: ErrorCode::InvalidRequest, message }
 }
 
-impl Greeting {
+impl AwaitingHello {
     fn handle_response(header: &FrameHeader, body: &[u8]) -> Result<HelloResponse, ClientError> {
         if header.error != 0 {
-            return Err(refusal(header, body));
+            return Err(response_error(header, body));
         }
-        if header.api != Api::Hello.number() || header.correlation != GREETING_CORRELATION {
+        if header.api != Api::Hello.number() || header.correlation != HELLO_CORRELATION {
             return Err(ClientError::Protocol {
                 violation: "the first response does not match the handshake",
             });
@@ -407,7 +407,7 @@ impl Ready {
 }
 
 /// Returns the error that a response carries.
-fn refusal(header: &FrameHeader, body: &[u8]) -> ClientError {
+fn response_error(header: &FrameHeader, body: &[u8]) -> ClientError {
     match frame::decode::<ErrorBody>(body) {
         Ok(body) => ClientError::refused(header.error, body.message),
         Err(error) => ClientError::Frame(error),

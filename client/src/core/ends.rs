@@ -42,9 +42,9 @@ pub(crate) type Ends = Vec<Result<PartitionEnds, ErrorCode>>;
 
 /// The pending offset requests of one client.
 #[derive(Debug, Default)]
-pub(super) struct EndsRequests {
+pub(super) struct OffsetRequests {
     pending: BTreeMap<RequestId, Pending>,
-    answers: VecDeque<(RequestId, Result<Ends, ClientError>)>,
+    responses: VecDeque<(RequestId, Result<Ends, ClientError>)>,
 }
 
 #[derive(Debug)]
@@ -55,7 +55,7 @@ struct Pending {
     sent: bool,
 }
 
-impl EndsRequests {
+impl OffsetRequests {
     /// Queues a request for at most [`PARTITIONS_MAX`] partitions of one shard. It times out at `deadline`.
     pub(super) fn ask(
         &mut self,
@@ -70,7 +70,7 @@ impl EndsRequests {
     /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.answers.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(answered, _)| *answered != id);
     }
 
     /// Returns the requests that are ready to send, each with its shard.
@@ -134,7 +134,7 @@ impl EndsRequests {
 
     /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Ends, ClientError>)> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 
     /// Returns the earliest deadline.
@@ -144,7 +144,7 @@ impl EndsRequests {
 
     fn finish(&mut self, id: RequestId, outcome: Result<Ends, ClientError>) {
         if self.pending.remove(&id).is_some() {
-            self.answers.push_back((id, outcome));
+            self.responses.push_back((id, outcome));
         }
     }
 }
@@ -190,7 +190,7 @@ mod tests {
 
     #[test]
     fn a_question_without_an_answer_in_time_is_given_up_once() {
-        let mut requests = EndsRequests::default();
+        let mut requests = OffsetRequests::default();
         requests.ask(RequestId(1), ShardId(0), Vec::new(), Duration::from_secs(1));
         assert_eq!(requests.due(), [(RequestId(1), ShardId(0))]);
         requests.handle_timeout(Duration::from_millis(999));

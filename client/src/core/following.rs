@@ -9,23 +9,23 @@ use ringmain_wire::ids::{PartitionIndex, TopicId};
 use super::{ClientCore, ConsumerKey, Topic};
 
 /// How often followed topics are checked for new partitions. A reader may wait this long for their first records.
-const ASKED_EVERY: Duration = Duration::from_secs(5);
+const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The topics that consumers of one client follow.
 #[derive(Debug, Default)]
-pub(super) struct Following {
-    topics: BTreeMap<(ConsumerKey, TopicId), Followed>,
+pub(super) struct FollowedTopics {
+    topics: BTreeMap<(ConsumerKey, TopicId), FollowedTopic>,
     refresh_at: Duration,
 }
 
 #[derive(Debug)]
-struct Followed {
+struct FollowedTopic {
     name: Arc<str>,
     /// The number of partitions already handled, whether or not the consumer reads them.
     partitions: u32,
 }
 
-impl Following {
+impl FollowedTopics {
     /// Returns the time of the next check.
     pub(super) fn deadline(&self) -> Option<Duration> {
         (!self.topics.is_empty()).then_some(self.refresh_at)
@@ -41,9 +41,9 @@ impl ClientCore {
     /// Automatically reads, from their first record, all partitions beyond those that `topic` has in the given metadata.
     pub fn follow(&mut self, now: Duration, consumer: ConsumerKey, topic: &Topic) {
         if self.following.topics.is_empty() {
-            self.following.refresh_at = now.saturating_add(ASKED_EVERY);
+            self.following.refresh_at = now.saturating_add(PARTITION_CHECK_INTERVAL);
         }
-        let followed = Followed { name: Arc::clone(&topic.name), partitions: topic.partitions() };
+        let followed = FollowedTopic { name: Arc::clone(&topic.name), partitions: topic.partitions() };
         self.following.topics.insert((consumer, topic.id), followed);
         // The cached metadata may already be newer.
         self.assign_added();
@@ -57,9 +57,9 @@ impl ClientCore {
     /// Marks the metadata of followed topics as stale if a check is due.
     pub(super) fn check_added_partitions(&mut self, now: Duration) {
         if self.following.deadline().is_some_and(|due| due <= now) {
-            self.following.refresh_at = now.saturating_add(ASKED_EVERY);
+            self.following.refresh_at = now.saturating_add(PARTITION_CHECK_INTERVAL);
             for followed in self.following.topics.values() {
-                self.cluster.handle_outdated(&followed.name);
+                self.cluster.mark_stale(&followed.name);
             }
         }
     }

@@ -17,7 +17,7 @@ use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
-use super::attempts::Tries;
+use super::attempts::AttemptTracker;
 use super::backoff::Jitter;
 use super::connection::Connection;
 use super::{Purpose, RequestId};
@@ -106,9 +106,9 @@ type Outcome = Result<Bytes, ClientError>;
 
 /// The pending inquiries of one client.
 #[derive(Debug, Default)]
-pub(super) struct Inquiries {
+pub(super) struct AdminRequests {
     pending: BTreeMap<RequestId, Pending>,
-    answers: VecDeque<(RequestId, Outcome)>,
+    responses: VecDeque<(RequestId, Outcome)>,
 }
 
 #[derive(Debug)]
@@ -118,10 +118,10 @@ struct Pending {
     retry_at: Duration,
     attempts: u32,
     sent: bool,
-    tries: Tries,
+    tries: AttemptTracker,
 }
 
-impl Inquiries {
+impl AdminRequests {
     /// Queues a request. It times out at `deadline`.
     pub(super) fn ask(&mut self, id: RequestId, inquiry: Inquiry, deadline: Duration) {
         let pending = Pending {
@@ -130,7 +130,7 @@ impl Inquiries {
             retry_at: Duration::ZERO,
             attempts: 0,
             sent: false,
-            tries: Tries::default(),
+            tries: AttemptTracker::default(),
         };
         self.pending.insert(id, pending);
     }
@@ -138,7 +138,7 @@ impl Inquiries {
     /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.answers.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(answered, _)| *answered != id);
     }
 
     /// Sends all requests that are due.
@@ -241,7 +241,7 @@ impl Inquiries {
 
     /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Outcome)> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 
     /// Returns the next deadline or retry time after `now`.
@@ -252,7 +252,7 @@ impl Inquiries {
 
     fn finish(&mut self, id: RequestId, outcome: Outcome) {
         if let Some(Pending { inquiry, tries, .. }) = self.pending.remove(&id) {
-            self.answers.push_back((id, outcome.map_err(|error| tries.explain(error, inquiry.changes()))));
+            self.responses.push_back((id, outcome.map_err(|error| tries.explain(error, inquiry.changes()))));
         }
     }
 }
@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn a_refusal_that_passes_is_asked_again_until_the_time_is_over() {
-        let (mut inquiries, mut jitter) = (Inquiries::default(), Jitter::new(1));
+        let (mut inquiries, mut jitter) = (AdminRequests::default(), Jitter::new(1));
         let refused = |code: ErrorCode| Err(ClientError::refused(code.number(), String::new()));
         inquiries.ask(RequestId(1), Inquiry::Cluster, Duration::from_secs(1));
         inquiries.handle_response(Duration::ZERO, RequestId(1), refused(ErrorCode::NotLeader), &mut jitter);

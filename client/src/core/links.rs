@@ -9,7 +9,7 @@ use ringmain_wire::ids::ShardId;
 
 use super::backoff::Jitter;
 use super::connection::Connection;
-use super::routes::{NodeShard, Way};
+use super::routes::{NodeShard, NodeTarget};
 use super::{ConnectionId, ConsumerKey, Effect, Endpoint, Purpose};
 
 /// The purpose of a connection. A fetch may be parked at the broker and responses are in request order, so requests that must not wait for
@@ -19,7 +19,7 @@ pub(super) enum Lane {
     /// Control requests, to whichever shard accepts the connection.
     Control,
     /// Liveness probes, which must not queue behind other requests.
-    Pulse(Way),
+    Pulse(NodeTarget),
     /// Produce and offset requests, to the shard that owns the partition.
     Requests(NodeShard),
     /// Fetches of one consumer.
@@ -43,9 +43,9 @@ impl Lane {
     }
 
     /// Returns the node that the lane connects to.
-    pub(super) const fn way(self) -> Way {
+    pub(super) const fn way(self) -> NodeTarget {
         match self {
-            Self::Control | Self::Group(_) => Way::Home,
+            Self::Control | Self::Group(_) => NodeTarget::Home,
             Self::Pulse(way) => way,
             Self::Requests(NodeShard { way, .. }) | Self::Fetch(_, NodeShard { way, .. }) => way,
         }
@@ -69,7 +69,7 @@ struct Link {
 enum LinkState {
     Down { retry_at: Duration },
     Connecting { connection: ConnectionId, endpoint: Endpoint, deadline: Duration },
-    Up { connection: ConnectionId, endpoint: Endpoint, wire: Box<Connection>, sending: bool },
+    Up { connection: ConnectionId, endpoint: Endpoint, connection_mut: Box<Connection>, sending: bool },
 }
 
 /// A link that went down.
@@ -108,7 +108,9 @@ impl Links {
     /// Returns the connection of a lane, if requests can be sent on it.
     pub(super) fn ready(&mut self, lane: Lane) -> Option<(ConnectionId, &mut Connection)> {
         match &mut self.links.get_mut(&lane)?.state {
-            LinkState::Up { connection, wire, .. } if wire.is_ready() => Some((*connection, wire)),
+            LinkState::Up { connection, connection_mut, .. } if connection_mut.is_ready() => {
+                Some((*connection, connection_mut))
+            }
             _ => None,
         }
     }
@@ -116,7 +118,7 @@ impl Links {
     /// Returns whether requests can be sent on a lane.
     pub(super) fn is_ready(&self, lane: Lane) -> bool {
         let state = self.links.get(&lane).map(|link| &link.state);
-        matches!(state, Some(LinkState::Up { wire, .. }) if wire.is_ready())
+        matches!(state, Some(LinkState::Up { connection_mut, .. }) if connection_mut.is_ready())
     }
 
     /// Returns the endpoint of a lane's connection, established or not.
@@ -141,9 +143,9 @@ impl Links {
     }
 
     /// Returns the established connection of a lane.
-    pub(super) fn wire(&mut self, lane: Lane) -> Option<&mut Connection> {
+    pub(super) fn connection_mut(&mut self, lane: Lane) -> Option<&mut Connection> {
         match &mut self.links.get_mut(&lane)?.state {
-            LinkState::Up { wire, .. } => Some(wire),
+            LinkState::Up { connection_mut, .. } => Some(connection_mut),
             _ => None,
         }
     }
@@ -178,13 +180,18 @@ impl Links {
     }
 
     /// Handles an established connection, on which the handshake begins.
-    pub(super) fn handle_connected(&mut self, connection: ConnectionId, wire: Connection) {
+    pub(super) fn handle_connected(&mut self, connection: ConnectionId, connection_mut: Connection) {
         let Some(link) = self.lanes.get(&connection).and_then(|lane| self.links.get_mut(lane)) else {
             return;
         };
         if let LinkState::Connecting { endpoint, .. } = &link.state {
             let endpoint = endpoint.clone();
-            link.state = LinkState::Up { connection, endpoint, wire: Box::new(wire), sending: false };
+            link.state = LinkState::Up {
+                connection,
+                endpoint,
+                connection_mut: Box::new(connection_mut),
+                sending: false,
+            };
         }
     }
 
@@ -192,16 +199,16 @@ impl Links {
     pub(super) fn handle_sent(&mut self, connection: ConnectionId) -> Vec<Purpose> {
         let link = self.lanes.get(&connection).and_then(|lane| self.links.get_mut(lane));
         match link.map(|link| &mut link.state) {
-            Some(LinkState::Up { sending, wire, .. }) => {
+            Some(LinkState::Up { sending, connection_mut, .. }) => {
                 *sending = false;
-                wire.handle_sent().collect()
+                connection_mut.handle_sent().collect()
             }
             _ => Vec::new(),
         }
     }
 
     /// Resets a lane's backoff after a response.
-    pub(super) fn handle_served(&mut self, lane: Lane) {
+    pub(super) fn reset_backoff(&mut self, lane: Lane) {
         if let Some(link) = self.links.get_mut(&lane) {
             link.attempts = 0;
         }
@@ -213,7 +220,7 @@ impl Links {
         if matches!(link.state, LinkState::Down { .. }) {
             return None;
         }
-        let factor = if lane.way() == Way::Home { 1 } else { DIRECT_BACKOFF_FACTOR };
+        let factor = if lane.way() == NodeTarget::Home { 1 } else { DIRECT_BACKOFF_FACTOR };
         let retry_at = now + jitter.delay(link.attempts) * factor;
         link.attempts += 1;
         self.take_down(lane, retry_at)
@@ -234,25 +241,25 @@ impl Links {
 
     /// Returns since when a node has had a response or connection outstanding on any lane. A fetch's allowed wait does not count, nor do
     /// pending direct connections, since another node handles their requests meanwhile.
-    pub(super) fn owed_since(
+    pub(super) fn outstanding_since(
         &self,
-        way: Way,
+        way: NodeTarget,
         connect_timeout: Duration,
         request_timeout: Duration,
     ) -> Option<Duration> {
         let is_its = |lane: Lane| lane.way() == way && lane != Lane::Pulse(way);
         let its = self.links.iter().filter(|&(&lane, _)| is_its(lane));
         let owed = its.filter_map(|(lane, link)| match &link.state {
-            LinkState::Up { wire, .. } if wire.is_ready() => {
-                let owed = wire.response_deadline()?.saturating_sub(request_timeout);
+            LinkState::Up { connection_mut, .. } if connection_mut.is_ready() => {
+                let owed = connection_mut.response_deadline()?.saturating_sub(request_timeout);
                 // Some group requests have a shorter timeout; they cannot be outstanding since before they were sent.
                 Some(if matches!(lane, Lane::Group(_)) { owed.max(link.wanted_at) } else { owed })
             }
             LinkState::Down { .. } => None,
-            _ if way != Way::Home => None,
+            _ if way != NodeTarget::Home => None,
             LinkState::Connecting { deadline, .. } => Some(deadline.saturating_sub(connect_timeout)),
-            LinkState::Up { wire, .. } => {
-                wire.deadline().map(|deadline| deadline.saturating_sub(connect_timeout))
+            LinkState::Up { connection_mut, .. } => {
+                connection_mut.deadline().map(|deadline| deadline.saturating_sub(connect_timeout))
             }
         });
         owed.min()
@@ -262,7 +269,7 @@ impl Links {
     pub(super) fn parked_since(&self) -> Option<Duration> {
         let members = self.links.iter().filter(|(lane, _)| matches!(lane, Lane::Group(_)));
         let parked = members.filter_map(|(_, link)| match &link.state {
-            LinkState::Up { wire, .. } if wire.waiting() > 0 => Some(link.wanted_at),
+            LinkState::Up { connection_mut, .. } if connection_mut.waiting() > 0 => Some(link.wanted_at),
             _ => None,
         });
         parked.min()
@@ -296,9 +303,9 @@ impl Links {
     /// Returns the next bytes for a socket with no write in progress. They should be written by `write_deadline`.
     pub(super) fn poll_transmit(&mut self, write_deadline: Duration) -> Option<(ConnectionId, Vec<Bytes>)> {
         for link in self.links.values_mut() {
-            if let LinkState::Up { connection, wire, sending, .. } = &mut link.state
+            if let LinkState::Up { connection, connection_mut, sending, .. } = &mut link.state
                 && !*sending
-                && let Some(segments) = wire.poll_transmit(write_deadline)
+                && let Some(segments) = connection_mut.poll_transmit(write_deadline)
             {
                 *sending = true;
                 return Some((*connection, segments));
@@ -332,9 +339,14 @@ impl Links {
                 self.lanes.remove(&connection);
                 Some(Failure { lane, endpoint, was_ready: false, lost: Vec::new() })
             }
-            LinkState::Up { connection, endpoint, wire, .. } => {
+            LinkState::Up { connection, endpoint, connection_mut, .. } => {
                 self.lanes.remove(&connection);
-                Some(Failure { lane, endpoint, was_ready: wire.is_ready(), lost: wire.close().collect() })
+                Some(Failure {
+                    lane,
+                    endpoint,
+                    was_ready: connection_mut.is_ready(),
+                    lost: connection_mut.close().collect(),
+                })
             }
         }
     }
@@ -351,8 +363,11 @@ impl Link {
         match &self.state {
             LinkState::Down { .. } => self.wanted,
             LinkState::Connecting { .. } => true,
-            LinkState::Up { wire, sending, .. } => {
-                *sending || !wire.is_ready() || wire.waiting() > 0 || wire.transmit_bytes() > 0
+            LinkState::Up { connection_mut, sending, .. } => {
+                *sending
+                    || !connection_mut.is_ready()
+                    || connection_mut.waiting() > 0
+                    || connection_mut.transmit_bytes() > 0
             }
         }
     }
@@ -370,7 +385,7 @@ impl LinkState {
         match self {
             Self::Down { .. } => None,
             Self::Connecting { deadline, .. } => Some(*deadline),
-            Self::Up { wire, .. } => wire.deadline(),
+            Self::Up { connection_mut, .. } => connection_mut.deadline(),
         }
     }
 }

@@ -16,31 +16,31 @@ use ringmain_wire::native::leaders::{PartitionLeader, TopicLeaders};
 use ringmain_wire::native::messages::MetadataRequest;
 
 use super::links::Lane;
-use super::routes::Way;
+use super::routes::NodeTarget;
 use super::{ClientCore, Effect, Purpose};
 
 /// A node is probed once a response is this late.
-const LATE_AFTER: Duration = Duration::from_millis(150);
+const PROBE_AFTER: Duration = Duration::from_millis(150);
 /// A node that is silent for this long is hung, or so busy that another node is a better choice.
-const GONE_AFTER: Duration = Duration::from_millis(500);
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time to process pending input before leaving a node, because this process may be the one that stalled.
 const GRACE: Duration = Duration::from_millis(30);
 /// A node that may legitimately delay a response for minutes must still show activity at this interval.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-/// How often `GONE_AFTER` may double when successive addresses are silent, which suggests a slow network path.
+/// How often `SILENCE_TIMEOUT` may double when successive addresses are silent, which suggests a slow network path.
 const DOUBLINGS_MAX: u32 = 4;
 
 /// Partitions get new leaders within a second, so a node that finds none for this long may be isolated. This also doubles.
-const LEADERLESS_FOR: Duration = Duration::from_secs(3);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(3);
 /// A request that found no leader recurs within this time: an older node searches for a controller for ten seconds before failing.
-const RETRIED_WITHIN: Duration = Duration::from_secs(15);
+const RETRY_WINDOW: Duration = Duration::from_secs(15);
 /// Nodes left longer ago than this no longer count towards the doubling.
-const LEFT_WITHIN: Duration = Duration::from_secs(300);
+const FAILOVER_WINDOW: Duration = Duration::from_secs(300);
 
 /// The liveness state of a node.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Pulse {
-    heard: Duration,
+    last_received: Duration,
     /// When to leave the node, which has been silent for too long, unless it responds first.
     leave_at: Option<Duration>,
     /// The number of nodes left since one last responded.
@@ -49,43 +49,43 @@ pub(super) struct Pulse {
 
 /// What a node needs leaders for. Success in one says nothing about the others, but a node that accepts batches is worth keeping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Need {
+pub(super) enum LeaderNeed {
     /// Accepting batches.
     Batches,
     /// Serving control requests.
-    Questions,
+    ControlRequests,
     /// Allocating producer IDs.
     Producers,
     /// Knowing all topics.
     Topics,
     /// Reporting leaders to readers.
-    Names,
+    LeaderLookup,
 }
 
 /// Tracks whether the home node can find partition leaders.
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     /// For each need, the times of the first and the last request that found no leader.
-    missing: BTreeMap<Need, (Duration, Duration)>,
+    missing: BTreeMap<LeaderNeed, (Duration, Duration)>,
     /// The number of nodes left in a row, and when the last one was left.
     left: u32,
-    left_at: Duration,
+    last_failover_at: Duration,
 }
 
 impl Leaders {
     /// Handles a produce response.
     pub(super) fn handle_produced(&mut self, now: Duration, is_missing: bool) {
         if is_missing {
-            self.handle_missing(now, Need::Batches);
+            self.handle_missing(now, LeaderNeed::Batches);
         } else {
             *self = Self::default();
         }
     }
 
     /// Records that the node found no leader for `need`. Returns whether this is new.
-    pub(super) fn handle_missing(&mut self, now: Duration, need: Need) -> bool {
-        self.missing.retain(|_, (_, last)| now < *last + RETRIED_WITHIN);
-        if now >= self.left_at + LEFT_WITHIN {
+    pub(super) fn handle_missing(&mut self, now: Duration, need: LeaderNeed) -> bool {
+        self.missing.retain(|_, (_, last)| now < *last + RETRY_WINDOW);
+        if now >= self.last_failover_at + FAILOVER_WINDOW {
             self.left = 0;
         }
         let before = self.missing.get(&need).map(|&(since, _)| since);
@@ -94,15 +94,15 @@ impl Leaders {
     }
 
     /// Records that the node found a leader for `need`.
-    pub(super) fn handle_found(&mut self, need: Need) {
+    pub(super) fn handle_found(&mut self, need: LeaderNeed) {
         self.missing.remove(&need);
     }
 
     /// Returns whether the node has found no leader for so long that another node is a better choice.
-    fn are_elsewhere(&self, now: Duration) -> bool {
-        let patience = LEADERLESS_FOR * (1 << self.left.min(DOUBLINGS_MAX));
+    fn should_fail_over(&self, now: Duration) -> bool {
+        let patience = LEADERLESS_TIMEOUT * (1 << self.left.min(DOUBLINGS_MAX));
         let is_over =
-            |&(since, last): &(Duration, Duration)| last >= since + patience && now < last + RETRIED_WITHIN;
+            |&(since, last): &(Duration, Duration)| last >= since + patience && now < last + RETRY_WINDOW;
         self.missing.values().any(is_over)
     }
 }
@@ -119,45 +119,47 @@ pub(super) fn reports_no_leaders(home: NodeId, reported: &[TopicLeaders]) -> boo
 
 impl Pulse {
     /// Records that data arrived from the node.
-    pub(super) fn handle_heard(&mut self, now: Duration) {
-        *self = Self { heard: now, leave_at: None, left: 0 };
+    pub(super) fn handle_activity(&mut self, now: Duration) {
+        *self = Self { last_received: now, leave_at: None, left: 0 };
     }
 
-    fn gone_after(&self) -> Duration {
-        GONE_AFTER * (1 << self.left.min(DOUBLINGS_MAX))
+    fn silence_timeout(&self) -> Duration {
+        SILENCE_TIMEOUT * (1 << self.left.min(DOUBLINGS_MAX))
     }
 }
 
 impl ClientCore {
     /// Returns the node after `way` among those that ever responded; no other node can have anything outstanding. Runs on every wake-up.
-    fn next_probe_target(&self, way: Way) -> Option<Way> {
+    fn next_probe_target(&self, way: NodeTarget) -> Option<NodeTarget> {
         let behind = (Bound::Excluded(way), Bound::Unbounded);
         self.pulses.range(behind).next().map(|(&way, _)| way)
     }
 
     /// Returns since when a node has been silent with work outstanding. Returns `None` if it has none, or if there is no alternative node.
-    fn silent_since(&self, way: Way) -> Option<Duration> {
+    fn silent_since(&self, way: NodeTarget) -> Option<Duration> {
         let has_alternative = match way {
-            Way::Home => self.cluster.addresses.has_alternative(),
-            Way::Direct(_) => self.links.is_ready(Lane::Control),
+            NodeTarget::Home => self.cluster.addresses.has_alternative(),
+            NodeTarget::Direct(_) => self.links.is_ready(Lane::Control),
         };
         if !has_alternative {
             return None;
         }
-        let heard = self.pulses.get(&way).map_or(Duration::ZERO, |pulse| pulse.heard);
-        let owed = self.links.owed_since(way, self.config.connect_timeout, self.config.request_timeout);
-        let parked = if way == Way::Home { self.links.parked_since() } else { None };
-        let parked = parked.map(|since| since.max(heard) + PROBE_INTERVAL);
-        owed.map(|since| since.max(heard)).into_iter().chain(parked).min()
+        let last_received = self.pulses.get(&way).map_or(Duration::ZERO, |pulse| pulse.last_received);
+        let owed =
+            self.links.outstanding_since(way, self.config.connect_timeout, self.config.request_timeout);
+        let parked = if way == NodeTarget::Home { self.links.parked_since() } else { None };
+        let parked = parked.map(|since| since.max(last_received) + PROBE_INTERVAL);
+        owed.map(|since| since.max(last_received)).into_iter().chain(parked).min()
     }
 
     /// Returns when [`probe_nodes`](Self::probe_nodes) next has work to do.
-    pub(super) fn pulse_deadline(&self, now: Duration) -> Option<Duration> {
-        let ways = core::iter::successors(Some(Way::Home), |&way| self.next_probe_target(way));
+    pub(super) fn probe_deadline(&self, now: Duration) -> Option<Duration> {
+        let ways = core::iter::successors(Some(NodeTarget::Home), |&way| self.next_probe_target(way));
         let deadlines = ways.filter_map(|way| {
             let since = self.silent_since(way)?;
             let pulse = self.pulses.get(&way).copied().unwrap_or_default();
-            let times = [since + LATE_AFTER, since + pulse.gone_after()].into_iter().chain(pulse.leave_at);
+            let times =
+                [since + PROBE_AFTER, since + pulse.silence_timeout()].into_iter().chain(pulse.leave_at);
             times.filter(|&at| at > now).min()
         });
         deadlines.min()
@@ -165,19 +167,19 @@ impl ClientCore {
 
     /// Probes nodes whose responses are late, and leaves those that do not respond.
     pub(super) fn probe_nodes(&mut self, now: Duration) {
-        let mut next = Some(Way::Home);
+        let mut next = Some(NodeTarget::Home);
         while let Some(way) = next {
             self.probe_node(now, way);
             next = self.next_probe_target(way);
         }
     }
 
-    fn probe_node(&mut self, now: Duration, way: Way) {
+    fn probe_node(&mut self, now: Duration, way: NodeTarget) {
         let Some(since) = self.silent_since(way) else {
             self.pulses.entry(way).and_modify(|pulse| pulse.leave_at = None);
             return;
         };
-        if now < since + LATE_AFTER {
+        if now < since + PROBE_AFTER {
             return;
         }
         self.links.want(now, Lane::Pulse(way));
@@ -189,7 +191,7 @@ impl ClientCore {
             wire.send(Api::Metadata, &body, Vec::new(), deadline, Purpose::Pulse);
         }
         let pulse = self.pulses.entry(way).or_default();
-        if now < since + pulse.gone_after() {
+        if now < since + pulse.silence_timeout() {
             return;
         }
         let leave_at = pulse.leave_at;
@@ -202,23 +204,27 @@ impl ClientCore {
 
     /// Leaves the home node if it has found no leaders for a long time, since another node may find them.
     pub(super) fn leave_if_leaderless(&mut self, now: Duration) {
-        if self.leaders.are_elsewhere(now) && self.cluster.addresses.has_alternative() {
+        if self.leaders.should_fail_over(now) && self.cluster.addresses.has_alternative() {
             let left = self.leaders.left + 1;
-            self.leaders = Leaders { missing: BTreeMap::new(), left, left_at: now };
-            self.leave(now, Way::Home, "the node finds no leaders, and may be cut off from its cluster");
+            self.leaders = Leaders { missing: BTreeMap::new(), left, last_failover_at: now };
+            self.leave(
+                now,
+                NodeTarget::Home,
+                "the node finds no leaders, and may be cut off from its cluster",
+            );
         }
     }
 
     /// Closes all connections to a node. If it is the home node, moves on to the next address.
-    fn leave(&mut self, now: Duration, way: Way, reason: &str) {
+    fn leave(&mut self, now: Duration, way: NodeTarget, reason: &str) {
         let pulse = self.pulses.entry(way).or_default();
-        *pulse = Pulse { heard: now, leave_at: None, left: pulse.left + 1 };
+        *pulse = Pulse { last_received: now, leave_at: None, left: pulse.left + 1 };
         let was_ready = self.links.is_ready(Lane::Control);
         for lane in self.links.lanes().into_iter().filter(|lane| lane.way() == way) {
             self.effects.extend(self.links.connection(lane).map(|connection| Effect::Close { connection }));
             self.fail_link(now, lane, None, reason.to_owned());
         }
-        if way != Way::Home {
+        if way != NodeTarget::Home {
             return;
         }
         if was_ready {

@@ -61,13 +61,13 @@ pub use self::request::{Answer, Request};
 use self::backoff::Jitter;
 use self::breaker::Breaker;
 use self::cluster::Cluster;
-use self::connection::Arrival;
+use self::connection::Inbound;
 use self::consumer::{Consumer, SentFetch};
-use self::ends::EndsRequests;
+use self::ends::OffsetRequests;
 pub(crate) use self::ends::{Ends, PARTITIONS_MAX as ENDS_PARTITIONS_MAX};
-use self::following::Following;
+use self::following::FollowedTopics;
 use self::group::GroupRequests;
-use self::inquiry::Inquiries;
+use self::inquiry::AdminRequests;
 pub(crate) use self::inquiry::Inquiry;
 use self::links::{Lane, Links};
 use self::liveness::{Leaders, Pulse};
@@ -75,7 +75,7 @@ pub(crate) use self::outages::Outage;
 use self::outages::Outages;
 use self::producer::{Producer, SentBatch};
 use self::request::Requests;
-use self::routes::{NodeShard, Way};
+use self::routes::{NodeShard, NodeTarget};
 use self::sending::MetadataRefresh;
 use crate::error::ClientError;
 use crate::security::TlsProblem;
@@ -195,21 +195,21 @@ pub struct ClientCore {
     cluster: Cluster,
     links: Links,
     requests: Requests,
-    ends: EndsRequests,
-    inquiries: Inquiries,
+    ends: OffsetRequests,
+    admin_requests: AdminRequests,
     groups: GroupRequests,
     producers: BTreeMap<ProducerKey, Producer>,
     consumers: BTreeMap<ConsumerKey, Consumer>,
-    following: Following,
+    following: FollowedTopics,
     metadata: MetadataRefresh,
-    pulses: BTreeMap<Way, Pulse>,
+    pulses: BTreeMap<NodeTarget, Pulse>,
     leaders: Leaders,
     /// Whether the shard map was found to be stale, so that it must be fetched with a new handshake.
-    map_outdated: bool,
+    is_shard_map_stale: bool,
     ever_ready: bool,
     key_next: u64,
     jitter: Jitter,
-    speaker: greeting::Speaker,
+    authenticator: greeting::Authenticator,
     metrics: ClientMetrics,
     outages: Outages,
     breaker: Breaker,
@@ -262,13 +262,13 @@ impl ClientCore {
             links,
             self.requests.deadline(now),
             self.ends.deadline(),
-            self.inquiries.deadline(now),
+            self.admin_requests.deadline(now),
             self.groups.deadline(),
             metadata,
         ]
         .into_iter()
         .flatten()
-        .chain(self.pulse_deadline(now))
+        .chain(self.probe_deadline(now))
         .chain(producers)
         .chain(consumers)
         .min()
@@ -279,7 +279,7 @@ impl ClientCore {
 impl ClientCore {
     /// Handles an established connection.
     pub fn handle_connected(&mut self, now: Duration, connection: ConnectionId) {
-        let greeted = self.greet(now);
+        let greeted = self.start_handshake(now);
         self.links.handle_connected(connection, greeted);
         self.metrics.connections_established += 1;
     }
@@ -304,19 +304,19 @@ impl ClientCore {
     /// Handles received bytes. Returns whether they completed a frame; if not, there is nothing new to poll.
     pub fn handle_received(&mut self, now: Duration, connection: ConnectionId, bytes: &[u8]) -> bool {
         let Some(lane) = self.links.lane(connection) else { return false };
-        let Some(wire) = self.links.wire(lane) else { return false };
-        wire.handle_received(bytes);
+        let Some(connection_mut) = self.links.connection_mut(lane) else { return false };
+        connection_mut.handle_received(bytes);
         self.breaker.handle_time(now);
-        self.pulses.entry(lane.way()).or_default().handle_heard(now);
+        self.pulses.entry(lane.way()).or_default().handle_activity(now);
         let mut completed = false;
         // Handling a frame may close the link.
-        while let Some(wire) = self.links.wire(lane) {
-            let handled = match wire.poll_arrival() {
+        while let Some(connection_mut) = self.links.connection_mut(lane) {
+            let handled = match connection_mut.poll_inbound() {
                 Ok(None) => return completed,
-                Ok(Some(Arrival::Asked)) => Ok(()),
-                Ok(Some(Arrival::Greeted(hello))) => self.handle_greeted(lane, &hello),
-                Ok(Some(Arrival::Answer(answer))) => {
-                    self.links.handle_served(lane);
+                Ok(Some(Inbound::Asked)) => Ok(()),
+                Ok(Some(Inbound::HandshakeDone(hello))) => self.handle_handshake(lane, &hello),
+                Ok(Some(Inbound::Answer(answer))) => {
+                    self.links.reset_backoff(lane);
                     self.handle_response(now, lane, answer)
                 }
                 Err(error) => Err(error),
@@ -365,20 +365,20 @@ impl ClientCore {
             cluster: Cluster::new(bootstrap),
             links,
             requests: Requests::default(),
-            ends: EndsRequests::default(),
-            inquiries: Inquiries::default(),
+            ends: OffsetRequests::default(),
+            admin_requests: AdminRequests::default(),
             groups: GroupRequests::default(),
             producers: BTreeMap::new(),
             consumers: BTreeMap::new(),
-            following: Following::default(),
+            following: FollowedTopics::default(),
             metadata: MetadataRefresh::default(),
             pulses: BTreeMap::new(),
             leaders: Leaders::default(),
-            map_outdated: false,
+            is_shard_map_stale: false,
             ever_ready: false,
             key_next: 0,
             jitter: Jitter::new(seed),
-            speaker: greeting::Speaker::default(),
+            authenticator: greeting::Authenticator::default(),
             metrics: ClientMetrics::default(),
             outages: Outages::default(),
             breaker: Breaker::default(),
@@ -396,14 +396,14 @@ impl ClientCore {
     pub fn forget(&mut self, request: RequestId) {
         self.requests.forget(request);
         self.ends.forget(request);
-        self.inquiries.forget(request);
+        self.admin_requests.forget(request);
         self.groups.forget(request);
     }
 
     /// Submits a request that [`Request`] has no variant for.
     pub(crate) fn inquire(&mut self, now: Duration, inquiry: Inquiry, timeout: Duration) -> RequestId {
         let id = self.requests.next_id();
-        self.inquiries.ask(id, inquiry, now.saturating_add(timeout));
+        self.admin_requests.ask(id, inquiry, now.saturating_add(timeout));
         id
     }
 
@@ -430,7 +430,7 @@ impl ClientCore {
 
     /// Refreshes the metadata of a known topic, since other clients may have added partitions.
     pub fn refresh_topic(&mut self, name: &str) {
-        self.cluster.handle_outdated(name);
+        self.cluster.mark_stale(name);
     }
 
     /// Returns whether [`ClientCore::topic`] or [`ClientCore::append`] has queued a metadata request since the last call. Drivers that call
@@ -519,7 +519,7 @@ impl ClientCore {
         if self.cluster.topic_by_id(topic.id).is_none() {
             // The deletion was reported earlier and would not be reported again to this consumer.
             let code = ErrorCode::UnknownTopicOrPartition;
-            return Err(ClientError::Refused { code, message: String::new() }.naming_topic(&topic.name));
+            return Err(ClientError::Refused { code, message: String::new() }.with_topic_name(&topic.name));
         }
         let consumer = self.consumers.get_mut(&consumer).ok_or(ClientError::Closed)?;
         consumer.assign(topic, partition, offset);

@@ -9,10 +9,10 @@ use super::Endpoint;
 use crate::error::ClientError;
 
 /// Delay before a node is reported unreachable. If it has just stopped, others soon lead its partitions and it is no longer dialled.
-const TOLD_AFTER: Duration = Duration::from_secs(3);
+const REPORT_DELAY: Duration = Duration::from_secs(3);
 /// How long a rejected connection is cited as a possible cause of timeouts. A client that still needs the connection is rejected again
 /// within this time.
-const BLAMED_FOR: Duration = Duration::from_secs(60);
+const REJECTION_HINT_TTL: Duration = Duration::from_secs(60);
 
 /// A connectivity event to log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) enum Outage {
         endpoint: Endpoint,
     },
     /// A node that leads partitions is unreachable, so its requests go through another node.
-    Roundabout {
+    Rerouted {
         /// The node.
         node: NodeId,
         /// Its advertised address.
@@ -43,33 +43,34 @@ pub(crate) enum Outage {
 /// The outages of one client.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    gone: BTreeSet<Endpoint>,
+    disconnected: BTreeSet<Endpoint>,
     /// Unreachable nodes, each with the start of the outage and whether it was reported.
-    unreached: BTreeMap<NodeId, (Duration, bool)>,
+    unreachable_nodes: BTreeMap<NodeId, (Duration, bool)>,
     unreported: VecDeque<Outage>,
     /// When and why a broker at capacity last rejected a connection, unless one has succeeded since.
-    no_room: Option<(Duration, String)>,
+    last_rejection: Option<(Duration, String)>,
 }
 
 impl Outages {
     /// Handles the loss of a working connection.
     pub(super) fn handle_lost(&mut self, endpoint: &Endpoint, reason: &str) {
-        if self.gone.insert(endpoint.clone()) {
+        if self.disconnected.insert(endpoint.clone()) {
             let (endpoint, reason) = (endpoint.clone(), reason.to_owned());
             self.unreported.push_back(Outage::Began { endpoint, reason });
         }
     }
 
     /// Handles a connection rejected by a broker at capacity.
-    pub(super) fn handle_no_room(&mut self, now: Duration, endpoint: &Endpoint, reason: &str) {
+    pub(super) fn handle_at_capacity(&mut self, now: Duration, endpoint: &Endpoint, reason: &str) {
         self.handle_lost(endpoint, reason);
-        self.no_room = Some((now, reason.to_owned()));
+        self.last_rejection = Some((now, reason.to_owned()));
     }
 
     /// Adds a recently rejected connection to the message of a timeout error.
     pub(super) fn explain(&self, now: Duration, error: &mut ClientError) {
-        if let (ClientError::TimedOut { waited_for }, Some((refused_at, reason))) = (error, &self.no_room)
-            && now.saturating_sub(*refused_at) <= BLAMED_FOR
+        if let (ClientError::TimedOut { waited_for }, Some((refused_at, reason))) =
+            (error, &self.last_rejection)
+            && now.saturating_sub(*refused_at) <= REJECTION_HINT_TTL
         {
             *waited_for = format!("{waited_for}; a connection was refused: {reason}");
         }
@@ -77,12 +78,12 @@ impl Outages {
 
     /// Handles a completed handshake. The first connection to a broker brings a new shard map, whose old addresses may never return.
     pub(super) fn handle_ready(&mut self, endpoint: &Endpoint, has_new_map: bool) {
-        self.no_room = None;
-        if self.gone.remove(endpoint) {
+        self.last_rejection = None;
+        if self.disconnected.remove(endpoint) {
             self.unreported.push_back(Outage::Ended { endpoint: endpoint.clone() });
         }
         if has_new_map {
-            self.gone.clear();
+            self.disconnected.clear();
         }
     }
 
@@ -94,16 +95,16 @@ impl Outages {
         endpoint: &Endpoint,
         reason: String,
     ) {
-        let (since, is_reported) = self.unreached.entry(node).or_insert((now, false));
-        if !*is_reported && now >= *since + TOLD_AFTER {
+        let (since, is_reported) = self.unreachable_nodes.entry(node).or_insert((now, false));
+        if !*is_reported && now >= *since + REPORT_DELAY {
             *is_reported = true;
-            self.unreported.push_back(Outage::Roundabout { node, endpoint: endpoint.clone(), reason });
+            self.unreported.push_back(Outage::Rerouted { node, endpoint: endpoint.clone(), reason });
         }
     }
 
     /// Records that a node is reachable.
     pub(super) fn handle_reached(&mut self, node: NodeId) {
-        self.unreached.remove(&node);
+        self.unreachable_nodes.remove(&node);
     }
 
     pub(super) fn poll(&mut self) -> Option<Outage> {
@@ -118,8 +119,8 @@ mod tests {
     #[test]
     fn only_a_recent_refusal_explains_a_timeout() {
         let refused_at = Duration::from_secs(500);
-        let outages = Outages { no_room: Some((refused_at, "full".to_owned())), ..Outages::default() };
-        for (later, is_blamed) in [(BLAMED_FOR, true), (2 * BLAMED_FOR, false)] {
+        let outages = Outages { last_rejection: Some((refused_at, "full".to_owned())), ..Outages::default() };
+        for (later, is_blamed) in [(REJECTION_HINT_TTL, true), (2 * REJECTION_HINT_TTL, false)] {
             let mut error = ClientError::TimedOut { waited_for: "an answer".to_owned() };
             outages.explain(refused_at + later, &mut error);
             assert_eq!(error.to_string().contains("refused: full"), is_blamed, "{error}");

@@ -33,8 +33,8 @@ impl ClientCore {
     }
 
     /// Returns the next raw response to [`ClientCore::inquire`].
-    pub(crate) fn poll_inquiry(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
-        self.inquiries.poll_answer()
+    pub(crate) fn poll_admin_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
+        self.admin_requests.poll_answer()
     }
 
     /// Returns the next report of a lost or restored connection.

@@ -12,15 +12,15 @@ use ringmain_wire::native::messages::{
 };
 
 use super::links::{Failure, Lane};
-use super::liveness::{Need, reports_no_leaders};
+use super::liveness::{LeaderNeed, reports_no_leaders};
 use super::producer::Producer;
-use super::routes::{Way, behind_is_not_leading};
+use super::routes::{NodeTarget, unknown_as_not_leader};
 use super::{ClientCore, Endpoint, Event, Purpose, Request, connection};
 use crate::error::{ClientError, Fault};
 
 impl ClientCore {
-    pub(super) fn handle_greeted(&mut self, lane: Lane, hello: &HelloResponse) -> Result<(), ClientError> {
-        if let Way::Direct(node) = lane.way() {
+    pub(super) fn handle_handshake(&mut self, lane: Lane, hello: &HelloResponse) -> Result<(), ClientError> {
+        if let NodeTarget::Direct(node) = lane.way() {
             // The advertised address may reach a different node from here, and the node's shards may have changed.
             let is_right =
                 self.cluster.is_node(node, hello) && lane.shard().is_none_or(|shard| shard == hello.shard);
@@ -31,7 +31,7 @@ impl ClientCore {
             self.cluster.addresses.handle_reached(node);
         }
         if lane.shard().is_some_and(|shard| shard != hello.shard) {
-            self.map_outdated = true;
+            self.is_shard_map_stale = true;
             return Err(ClientError::Protocol {
                 violation: "another shard listens there: the shard map is outdated",
             });
@@ -42,7 +42,7 @@ impl ClientCore {
         if lane == Lane::Control {
             let endpoint = self.links.endpoint(lane).expect("greeted on an established connection").clone();
             self.cluster.handle_greeting(&endpoint, hello);
-            self.map_outdated = false;
+            self.is_shard_map_stale = false;
             if !self.ever_ready {
                 self.ever_ready = true;
                 self.events.push_back(Event::Ready);
@@ -65,23 +65,23 @@ impl ClientCore {
             Purpose::Request(id) => {
                 let refused = body.as_ref().err();
                 if refused.is_some_and(|error| error.code() == ErrorCode::NotLeader) {
-                    self.leaders.handle_missing(now, Need::Questions);
+                    self.leaders.handle_missing(now, LeaderNeed::ControlRequests);
                 } else if refused.is_none_or(|error| error.fault() != Fault::Retriable)
-                    && self.requests.met_no_leader(id)
+                    && self.requests.last_error_is_no_leader(id)
                 {
-                    self.leaders.handle_found(Need::Questions);
+                    self.leaders.handle_found(LeaderNeed::ControlRequests);
                 }
-                let renews = self.requests.request(id).is_some_and(Request::renews);
+                let creates_or_deletes = self.requests.request(id).is_some_and(Request::creates_or_deletes);
                 match self.requests.handle_response(now, id, body, &mut self.jitter)? {
-                    Some(topic) if renews => self.cluster.handle_renewed(&topic),
-                    Some(topic) => self.cluster.handle_outdated(&topic),
+                    Some(topic) if creates_or_deletes => self.cluster.handle_created_or_deleted(&topic),
+                    Some(topic) => self.cluster.mark_stale(&topic),
                     None => {}
                 }
                 Ok(())
             }
             Purpose::Ends(id) => self.ends.handle_response(id, body),
             Purpose::Inquiry(id) => {
-                self.inquiries.handle_response(now, id, body, &mut self.jitter);
+                self.admin_requests.handle_response(now, id, body, &mut self.jitter);
                 Ok(())
             }
             Purpose::Group(id) => {
@@ -96,12 +96,12 @@ impl ClientCore {
                 let Some(producer) = self.producers.get_mut(&key) else { return Ok(()) };
                 match body.and_then(|body| Ok(frame::decode::<InitProducerResponse>(&body)?)) {
                     Ok(identity) => {
-                        self.leaders.handle_found(Need::Producers);
+                        self.leaders.handle_found(LeaderNeed::Producers);
                         producer.handle_identity(&identity);
                     }
                     Err(error) => {
                         if error.code() == ErrorCode::NotLeader {
-                            self.leaders.handle_missing(now, Need::Producers);
+                            self.leaders.handle_missing(now, LeaderNeed::Producers);
                         }
                         producer.handle_identity_failed(now, &error);
                     }
@@ -116,7 +116,7 @@ impl ClientCore {
                     Ok(body) => match frame::decode::<ProduceResponse>(&body) {
                         Ok(mut answer) => {
                             for part in &mut answer.parts {
-                                part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
+                                part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                             }
                             producer.handle_response(now, &batches, &answer)?
                         }
@@ -132,7 +132,7 @@ impl ClientCore {
                     moved.iter().for_each(|&partition| producer.retry_at_once(partition));
                 }
                 // A node that is not the leader may still know the leader.
-                if lane.way() == Way::Home && (!is_leader || moved.is_empty()) {
+                if lane.way() == NodeTarget::Home && (!is_leader || moved.is_empty()) {
                     self.leaders.handle_produced(now, !moved.is_empty());
                 }
                 self.handle_moved(now, lane, &moved);
@@ -148,7 +148,7 @@ impl ClientCore {
                     Ok(body) => match frame::decode::<FetchResponse>(&body) {
                         Ok(mut answer) => {
                             for part in &mut answer.parts {
-                                part.error = behind_is_not_leading(&self.cluster, lane.way(), part.error);
+                                part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                             }
                             consumer.handle_response(now, shard, &parts, &answer, payload)?
                         }
@@ -193,13 +193,13 @@ impl ClientCore {
         };
         self.cluster.retry_unknown_topics(now, &mut metadata.topics);
         if metadata.topics.iter().any(|topic| topic.error == ErrorCode::NotLeader.number()) {
-            self.leaders.handle_missing(now, Need::Topics);
+            self.leaders.handle_missing(now, LeaderNeed::Topics);
         } else {
-            self.leaders.handle_found(Need::Topics);
+            self.leaders.handle_found(LeaderNeed::Topics);
         }
         if !reports_no_leaders(self.cluster.home(), &metadata.leaders) {
-            self.leaders.handle_found(Need::Names);
-        } else if self.leaders.handle_missing(now, Need::Names) {
+            self.leaders.handle_found(LeaderNeed::LeaderLookup);
+        } else if self.leaders.handle_missing(now, LeaderNeed::LeaderLookup) {
             self.refresh_leaders_now(now);
         }
         for (topic, error) in self.cluster.handle_metadata(metadata) {
@@ -240,7 +240,7 @@ impl ClientCore {
 
     /// Schedules an immediate leader refresh, because leaders have changed or are about to.
     fn refresh_leaders_now(&mut self, now: Duration) {
-        (self.metadata.leaders_at, self.metadata.leader_refreshes) = (now, 0);
+        (self.metadata.leader_refresh_at, self.metadata.leader_refreshes) = (now, 0);
     }
 
     /// Takes a link down because of `error`, or else `reason`. Its pending requests are lost.
@@ -255,14 +255,14 @@ impl ClientCore {
         let Failure { lane, endpoint, was_ready, lost } = failure;
         self.metrics.connections_failed += 1;
         if let (false, Some(error)) = (was_ready, &error) {
-            self.speaker.handle_failed(error);
+            self.authenticator.handle_failed(error);
         }
         let no_room = error.as_ref().filter(|error| !was_ready && error.code() == ErrorCode::OverBudget);
         self.metrics.connections_refused += u64::from(no_room.is_some());
         for purpose in lost {
             self.handle_lost(now, purpose);
         }
-        if let Way::Direct(node) = lane.way() {
+        if let NodeTarget::Direct(node) = lane.way() {
             // A node that failed the handshake counts as never reached.
             let was_reached = was_ready && error.is_none();
             self.handle_direct_failed(now, node, &endpoint, was_reached, reason);
@@ -283,7 +283,7 @@ impl ClientCore {
             return;
         }
         if let Some(error) = no_room.filter(|_| self.ever_ready && !matches!(lane, Lane::Pulse(_))) {
-            self.outages.handle_no_room(now, &endpoint, &reason);
+            self.outages.handle_at_capacity(now, &endpoint, &reason);
             if matches!(lane, Lane::Control | Lane::Requests(_)) {
                 self.breaker.handle_no_connection(now, error);
             }
@@ -295,7 +295,7 @@ impl ClientCore {
         if matches!(lane, Lane::Pulse(_)) {
             // Nothing to do: a failed probe just leaves the node silent.
         } else if lane.shard().is_some() {
-            self.map_outdated = true;
+            self.is_shard_map_stale = true;
         } else if lane == Lane::Control && self.cluster.addresses.handle_failed() && !self.ever_ready {
             let refused =
                 error.filter(|error| matches!(error, ClientError::Refused { .. } | ClientError::Tls { .. }));
@@ -328,7 +328,7 @@ impl ClientCore {
             Purpose::Pulse => {}
             Purpose::Request(id) => self.requests.handle_lost(now, id),
             Purpose::Ends(id) => self.ends.handle_lost(id),
-            Purpose::Inquiry(id) => self.inquiries.handle_lost(id),
+            Purpose::Inquiry(id) => self.admin_requests.handle_lost(id),
             Purpose::Group(id) => self.groups.handle_lost(id),
             Purpose::Identity(key) => {
                 if let Some(producer) = self.producers.get_mut(&key) {

@@ -14,7 +14,7 @@ use ringmain_wire::native::messages::{
     StatsResponse, TopicDescription,
 };
 
-use super::attempts::Tries;
+use super::attempts::AttemptTracker;
 use super::backoff::Jitter;
 use super::connection::Connection;
 use super::{ClientCore, Purpose, RequestId};
@@ -99,12 +99,12 @@ impl Request {
     }
 
     /// Returns whether the request creates or deletes a topic, which changes what its name refers to.
-    pub(super) const fn renews(&self) -> bool {
+    pub(super) const fn creates_or_deletes(&self) -> bool {
         matches!(self, Self::CreateTopic(_) | Self::DeleteTopic(_))
     }
 
     /// Returns whether the request is idempotent: sending it twice has the same effect and response as sending it once.
-    const fn is_repeatable(&self) -> bool {
+    const fn is_idempotent(&self) -> bool {
         match self {
             Self::Metadata(_)
             | Self::ListTopics(_)
@@ -122,7 +122,7 @@ impl Request {
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     pending: BTreeMap<RequestId, Pending>,
-    answers: VecDeque<(RequestId, Result<Answer, ClientError>)>,
+    responses: VecDeque<(RequestId, Result<Answer, ClientError>)>,
     next: u64,
 }
 
@@ -130,12 +130,12 @@ pub(super) struct Requests {
 struct Pending {
     request: Request,
     /// Whether to create the topic with the API that distinguishes a replication factor of 1 from the default.
-    counts_replicas: bool,
+    has_explicit_replication: bool,
     deadline: Duration,
     retry_at: Duration,
     attempts: u32,
     sent: bool,
-    tries: Tries,
+    tries: AttemptTracker,
     last_error: Option<ClientError>,
 }
 
@@ -145,16 +145,16 @@ impl Requests {
         self.take(request, false, deadline)
     }
 
-    fn take(&mut self, request: Request, counts_replicas: bool, deadline: Duration) -> RequestId {
+    fn take(&mut self, request: Request, has_explicit_replication: bool, deadline: Duration) -> RequestId {
         let id = self.next_id();
         let pending = Pending {
             request,
-            counts_replicas,
+            has_explicit_replication,
             deadline,
             retry_at: Duration::ZERO,
             attempts: 0,
             sent: false,
-            tries: Tries::default(),
+            tries: AttemptTracker::default(),
             last_error: None,
         };
         self.pending.insert(id, pending);
@@ -171,7 +171,7 @@ impl Requests {
     /// Discards a request whose response is no longer needed. If it was already sent, it is still executed.
     pub(super) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.answers.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(answered, _)| *answered != id);
     }
 
     /// Returns the requests that are ready to send.
@@ -186,7 +186,7 @@ impl Requests {
     }
 
     /// Returns whether the request's last error was a missing leader.
-    pub(super) fn met_no_leader(&self, id: RequestId) -> bool {
+    pub(super) fn last_error_is_no_leader(&self, id: RequestId) -> bool {
         let last = self.pending.get(&id).and_then(|pending| pending.last_error.as_ref());
         last.is_some_and(|error| error.code() == ErrorCode::NotLeader)
     }
@@ -202,7 +202,11 @@ impl Requests {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         pending.sent = true;
         pending.tries.handle_sent();
-        let api = if pending.counts_replicas { Api::CreateTopicWithReplicas } else { pending.request.api() };
+        let api = if pending.has_explicit_replication {
+            Api::CreateTopicWithReplicas
+        } else {
+            pending.request.api()
+        };
         let purpose = Purpose::Request(id);
         match &pending.request {
             Request::Metadata(body) => connection.send(api, body, Vec::new(), deadline, purpose),
@@ -253,7 +257,7 @@ impl Requests {
             Err(error) => Err(error),
         };
         match outcome {
-            Err(error) if self.may_repeat(id, &error) => Ok(self.repeat(now, id, error, jitter)),
+            Err(error) if self.may_retry(id, &error) => Ok(self.repeat(now, id, error, jitter)),
             outcome => {
                 let changed = match (&outcome, &pending.request) {
                     (Ok(_), request) => request.changes().map(str::to_owned),
@@ -274,13 +278,14 @@ impl Requests {
     /// Falls back to the older topic creation API, in which 1 means the default, when the broker does not know the newer one. Returns
     /// whether the request was queued again.
     fn retry_with_older_api(&mut self, id: RequestId) -> bool {
-        let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.counts_replicas) else {
+        let Some(pending) = self.pending.get_mut(&id).filter(|pending| pending.has_explicit_replication)
+        else {
             return false;
         };
         if let Request::CreateTopic(request) = &mut pending.request {
             request.replication_factor = request.replication_factor.max(1);
         }
-        (pending.counts_replicas, pending.sent) = (false, false);
+        (pending.has_explicit_replication, pending.sent) = (false, false);
         true
     }
 
@@ -288,7 +293,7 @@ impl Requests {
     pub(super) fn handle_lost(&mut self, now: Duration, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
         let error = ClientError::ConnectionLost { request: pending.request.api().name() };
-        if pending.request.is_repeatable() {
+        if pending.request.is_idempotent() {
             pending.sent = false;
             pending.retry_at = now;
             pending.last_error = Some(error);
@@ -301,7 +306,7 @@ impl Requests {
     pub(super) fn finish(&mut self, id: RequestId, outcome: Result<Answer, ClientError>) {
         if let Some(Pending { request, tries, .. }) = self.pending.remove(&id) {
             let changes = request.changes().is_some() || matches!(request, Request::AlterTopic(_));
-            self.answers.push_back((id, outcome.map_err(|error| tries.explain(error, changes))));
+            self.responses.push_back((id, outcome.map_err(|error| tries.explain(error, changes))));
         }
     }
 
@@ -319,7 +324,7 @@ impl Requests {
 
     /// Returns the next completed request.
     pub(super) fn poll_answer(&mut self) -> Option<(RequestId, Result<Answer, ClientError>)> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 
     /// Returns the next deadline or retry time after `now`.
@@ -328,8 +333,8 @@ impl Requests {
         times.filter(|&at| at > now).min()
     }
 
-    fn may_repeat(&self, id: RequestId, error: &ClientError) -> bool {
-        let repeatable = self.pending.get(&id).is_some_and(|pending| pending.request.is_repeatable());
+    fn may_retry(&self, id: RequestId, error: &ClientError) -> bool {
+        let repeatable = self.pending.get(&id).is_some_and(|pending| pending.request.is_idempotent());
         // A timeout is the only rejection after which the request may still have been executed.
         error.fault() == Fault::Retriable && (repeatable || error.code() != ErrorCode::TimedOut)
     }

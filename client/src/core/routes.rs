@@ -12,7 +12,7 @@ use super::links::{Lane, Links};
 
 /// How a node is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Way {
+pub(crate) enum NodeTarget {
     /// The node that the client is connected to, which accepts all requests.
     Home,
     /// Another node, used only for the partitions that it leads.
@@ -22,14 +22,14 @@ pub(crate) enum Way {
 /// A shard of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct NodeShard {
-    pub(crate) way: Way,
+    pub(crate) way: NodeTarget,
     pub(crate) shard: ShardId,
 }
 
 impl NodeShard {
     /// Returns a shard of the node that the client is connected to.
     pub(crate) const fn home(shard: ShardId) -> Self {
-        Self { way: Way::Home, shard }
+        Self { way: NodeTarget::Home, shard }
     }
 }
 
@@ -59,10 +59,10 @@ pub(super) fn route(
 ) -> Option<Route> {
     if cluster.addresses.has_others() {
         if let Some(Leader { shard, .. }) = cluster.leader(now, partition) {
-            if shard.way != Way::Home {
+            if shard.way != NodeTarget::Home {
                 links.want(now, lane(shard));
             }
-            if shard.way == Way::Home || links.is_ready(lane(shard)) {
+            if shard.way == NodeTarget::Home || links.is_ready(lane(shard)) {
                 return Some(Route { shard, is_leader: true });
             }
         }
@@ -79,9 +79,9 @@ pub(super) fn route_home(cluster: &Cluster, partition: PartitionId) -> Option<Ro
 
 /// Maps an unknown-partition error from a node with lagging metadata to `NotLeader`, so that the node is avoided for a while. This applies
 /// to nodes other than the home node, and to a home node that the client has just switched to.
-pub(super) fn behind_is_not_leading(cluster: &Cluster, way: Way, error: u16) -> u16 {
+pub(super) fn unknown_as_not_leader(cluster: &Cluster, way: NodeTarget, error: u16) -> u16 {
     let is_behind = error == ErrorCode::UnknownTopicOrPartition.number()
-        && (way != Way::Home || cluster.has_topics_from_other_nodes());
+        && (way != NodeTarget::Home || cluster.has_topics_from_other_nodes());
     if is_behind { ErrorCode::NotLeader.number() } else { error }
 }
 

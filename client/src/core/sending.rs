@@ -10,7 +10,7 @@ use ringmain_wire::native::messages::{InitProducerRequest, ListOffsetsPart, Meta
 use super::cluster::Cluster;
 use super::links::{Lane, Links};
 use super::producer::Producer;
-use super::routes::{NodeShard, Route, Way, route, route_home};
+use super::routes::{NodeShard, NodeTarget, Route, route, route_home};
 use super::{ClientCore, Effect, Purpose, Request};
 
 /// Maximum age of metadata when no error shows it to be stale.
@@ -18,8 +18,8 @@ const METADATA_AGE_MAX: Duration = Duration::from_secs(300);
 /// How often an active client that knows only one node checks whether others have joined, since that node may leave next.
 const NODE_DISCOVERY_INTERVAL: Duration = Duration::from_secs(5);
 /// Initial delay before leaders are refreshed while requests are routed indirectly, and how often the delay may double.
-const LEADERS_AFTER: Duration = Duration::from_millis(50);
-const LEADERS_DOUBLINGS_MAX: u32 = 8;
+const LEADER_REFRESH_DELAY: Duration = Duration::from_millis(50);
+const LEADER_REFRESH_DOUBLINGS_MAX: u32 = 8;
 /// Maximum bytes queued for a socket before acks=0 produce requests are held back. Other requests are bounded by their responses.
 const TRANSMIT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
@@ -32,9 +32,9 @@ pub(super) struct MetadataRefresh {
     /// When all metadata is refreshed, to discover partitions that other clients have added.
     pub(super) refresh_at: Duration,
     /// When to check whether the only known node is still alone.
-    pub(super) others_at: Option<Duration>,
+    pub(super) discovery_at: Option<Duration>,
     /// When to refresh the leaders of indirectly routed partitions, and the number of consecutive refreshes.
-    pub(super) leaders_at: Duration,
+    pub(super) leader_refresh_at: Duration,
     pub(super) leader_refreshes: u32,
 }
 
@@ -50,15 +50,15 @@ impl ClientCore {
         self.leave_if_leaderless(now);
         self.requests.handle_timeout(now);
         self.ends.handle_timeout(now);
-        self.inquiries.handle_timeout(now);
+        self.admin_requests.handle_timeout(now);
         self.groups.handle_timeout(now);
         for producer in self.producers.values_mut() {
             producer.handle_timeout(now);
         }
         self.send_requests(now);
-        self.send_ends(now);
-        if let Some((_, wire)) = self.links.ready(Lane::Control) {
-            self.inquiries.send(now, wire, now.saturating_add(self.config.request_timeout));
+        self.send_offset_requests(now);
+        if let Some((_, connection_mut)) = self.links.ready(Lane::Control) {
+            self.admin_requests.send(now, connection_mut, now.saturating_add(self.config.request_timeout));
         }
         self.send_groups(now);
         self.send_produces(now);
@@ -78,11 +78,11 @@ impl ClientCore {
     }
 
     fn dial(&mut self, now: Duration) {
-        if self.map_outdated
-            && let Some((connection, wire)) = self.links.ready(Lane::Control)
-            && wire.waiting() == 0
+        if self.is_shard_map_stale
+            && let Some((connection, connection_mut)) = self.links.ready(Lane::Control)
+            && connection_mut.waiting() == 0
         {
-            self.map_outdated = false;
+            self.is_shard_map_stale = false;
             self.effects.push_back(Effect::Close { connection });
             self.links.redial(now, Lane::Control);
         }
@@ -90,13 +90,13 @@ impl ClientCore {
         let control_ready = self.links.ready(Lane::Control).is_some();
         for lane in self.links.due(now) {
             let endpoint = match (lane.way(), lane.shard()) {
-                (Way::Direct(node), shard) => {
+                (NodeTarget::Direct(node), shard) => {
                     self.cluster.addresses.shard_of(node, shard.unwrap_or_default()).cloned()
                 }
-                (Way::Home, None) => Some(self.cluster.addresses.current().clone()),
+                (NodeTarget::Home, None) => Some(self.cluster.addresses.current().clone()),
                 // After losing the broker, its shard map may be from its previous run.
-                (Way::Home, Some(_)) if !control_ready => continue,
-                (Way::Home, Some(shard)) => self.cluster.shard(shard).cloned(),
+                (NodeTarget::Home, Some(_)) if !control_ready => continue,
+                (NodeTarget::Home, Some(shard)) => self.cluster.shard(shard).cloned(),
             };
             match endpoint {
                 Some(endpoint) => self.effects.push_back(self.links.dial(lane, endpoint, deadline)),
@@ -112,18 +112,20 @@ impl ClientCore {
         }
         if now >= self.metadata.refresh_at {
             self.metadata.refresh_at = now + METADATA_AGE_MAX;
-            self.cluster.handle_aged();
+            self.cluster.mark_all_stale();
         }
         // No deadline triggers this, so an idle client stays idle.
-        if self.metadata.others_at.is_none_or(|at| at <= now)
-            && self.metadata.others_at.replace(now + NODE_DISCOVERY_INTERVAL).is_some()
+        if self.metadata.discovery_at.is_none_or(|at| at <= now)
+            && self.metadata.discovery_at.replace(now + NODE_DISCOVERY_INTERVAL).is_some()
         {
             self.cluster.discover_other_nodes();
         }
         self.check_added_partitions(now);
-        if self.cluster.has_indirect() && now >= self.metadata.leaders_at {
-            self.metadata.leaders_at = now + LEADERS_AFTER * (1 << self.metadata.leader_refreshes);
-            self.metadata.leader_refreshes = LEADERS_DOUBLINGS_MAX.min(self.metadata.leader_refreshes + 1);
+        if self.cluster.has_indirect() && now >= self.metadata.leader_refresh_at {
+            self.metadata.leader_refresh_at =
+                now + LEADER_REFRESH_DELAY * (1 << self.metadata.leader_refreshes);
+            self.metadata.leader_refreshes =
+                LEADER_REFRESH_DOUBLINGS_MAX.min(self.metadata.leader_refreshes + 1);
             self.cluster.refresh_indirect();
         }
         let topics = self.cluster.stale();
@@ -131,22 +133,22 @@ impl ClientCore {
             return;
         }
         let deadline = now.saturating_add(self.config.request_timeout);
-        if let Some((_, wire)) = self.links.ready(Lane::Control) {
+        if let Some((_, connection_mut)) = self.links.ready(Lane::Control) {
             let body = MetadataRequest { topics: Some(topics) };
             let includes_leaders = self.cluster.requests_leaders();
             let api = if includes_leaders { Api::Leaders } else { Api::Metadata };
-            wire.send(api, &body, Vec::new(), deadline, Purpose::Metadata { includes_leaders });
+            connection_mut.send(api, &body, Vec::new(), deadline, Purpose::Metadata { includes_leaders });
             self.metadata.in_flight = true;
         }
     }
 
     fn send_identities(&mut self, now: Duration) {
         let deadline = now.saturating_add(self.config.request_timeout);
-        let Some((_, wire)) = self.links.ready(Lane::Control) else { return };
+        let Some((_, connection_mut)) = self.links.ready(Lane::Control) else { return };
         for (&key, producer) in &mut self.producers {
             if producer.poll_identity(now) {
                 let body = InitProducerRequest { transactional_id: None };
-                wire.send(Api::InitProducer, &body, Vec::new(), deadline, Purpose::Identity(key));
+                connection_mut.send(Api::InitProducer, &body, Vec::new(), deadline, Purpose::Identity(key));
             }
         }
     }
@@ -164,7 +166,7 @@ impl ClientCore {
                         Ok(None) => continue,
                         Err(error) => {
                             // The topic may have gained partitions since its metadata was fetched.
-                            self.cluster.handle_outdated(topic);
+                            self.cluster.mark_stale(topic);
                             self.requests.finish(id, Err(error));
                             continue;
                         }
@@ -181,19 +183,19 @@ impl ClientCore {
             };
             self.links.want(now, lane);
             let deadline = now.saturating_add(self.config.request_timeout);
-            if let Some((_, wire)) = self.links.ready(lane) {
-                self.requests.send(id, wire, deadline, part);
+            if let Some((_, connection_mut)) = self.links.ready(lane) {
+                self.requests.send(id, connection_mut, deadline, part);
             }
         }
     }
 
-    fn send_ends(&mut self, now: Duration) {
+    fn send_offset_requests(&mut self, now: Duration) {
         for (id, shard) in self.ends.due() {
             let lane = Lane::Requests(NodeShard::home(shard));
             self.links.want(now, lane);
             let deadline = now.saturating_add(self.config.request_timeout);
-            if let Some((_, wire)) = self.links.ready(lane) {
-                self.ends.send(id, wire, deadline);
+            if let Some((_, connection_mut)) = self.links.ready(lane) {
+                self.ends.send(id, connection_mut, deadline);
             }
         }
     }
@@ -201,8 +203,8 @@ impl ClientCore {
     fn send_groups(&mut self, now: Duration) {
         for (id, lane) in self.groups.due() {
             self.links.want(now, lane);
-            if let Some((_, wire)) = self.links.ready(lane) {
-                self.groups.send(now, id, wire);
+            if let Some((_, connection_mut)) = self.links.ready(lane) {
+                self.groups.send(now, id, connection_mut);
             }
         }
     }
@@ -214,9 +216,9 @@ impl ClientCore {
             for (Route { shard, is_leader }, partitions) in routes {
                 let lane = Lane::Requests(shard);
                 self.links.want(now, lane);
-                let Some((connection, wire)) = self.links.ready(lane) else { continue };
-                let frame_bytes_max = wire.frame_bytes_max().expect("a ready connection knows it");
-                while wire.transmit_bytes() < TRANSMIT_BYTES_MAX
+                let Some((connection, connection_mut)) = self.links.ready(lane) else { continue };
+                let frame_bytes_max = connection_mut.frame_bytes_max().expect("a ready connection knows it");
+                while connection_mut.transmit_bytes() < TRANSMIT_BYTES_MAX
                     && let Some(command) =
                         producer.poll_request(now, connection, frame_bytes_max, &partitions)
                 {
@@ -224,10 +226,15 @@ impl ClientCore {
                     let purpose =
                         Purpose::Produce { producer: key, is_leader, batches: command.batches, sent_at: now };
                     if command.body.acks == 0 {
-                        wire.send_without_response(Api::Produce, &command.body, command.payload, purpose);
+                        connection_mut.send_without_response(
+                            Api::Produce,
+                            &command.body,
+                            command.payload,
+                            purpose,
+                        );
                     } else {
                         let api = if is_leader { Api::ProduceToLeader } else { Api::Produce };
-                        wire.send(api, &command.body, command.payload, deadline, purpose);
+                        connection_mut.send(api, &command.body, command.payload, deadline, purpose);
                     }
                 }
             }
@@ -249,8 +256,8 @@ impl ClientCore {
             for shard in due {
                 let lane = Lane::Fetch(key, shard);
                 self.links.want(now, lane);
-                let Some((_, wire)) = self.links.ready(lane) else { continue };
-                if wire.waiting() > 0 {
+                let Some((_, connection_mut)) = self.links.ready(lane) else { continue };
+                if connection_mut.waiting() > 0 {
                     continue;
                 }
                 let epoch_of = |partition| self.cluster.epoch_on(now, shard, partition);
@@ -259,7 +266,7 @@ impl ClientCore {
                         now.saturating_add(consumer.fetch_wait()).saturating_add(self.config.request_timeout);
                     let span = super::fetch_span::begin(parts.len());
                     let purpose = Purpose::Fetch { consumer: key, shard, parts, sent_at: now, span };
-                    wire.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
+                    connection_mut.send(Api::Fetch, &body, Vec::new(), deadline, purpose);
                 }
             }
         }

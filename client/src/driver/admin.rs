@@ -10,7 +10,7 @@ use ringmain_wire::native::messages::{
 };
 use tokio::sync::oneshot;
 
-use super::{Client, Forget, Phase};
+use super::{CancelGuard, Client, Phase};
 use crate::core::{Answer, ENDS_PARTITIONS_MAX, PartitionEnds, Request};
 use crate::error::ClientError;
 
@@ -163,7 +163,7 @@ impl Client {
                     state.ends.insert(id, sender);
                     Ok(id)
                 })?;
-                requests.push((partitions, receiver, Forget { shared: self.shared(), id }));
+                requests.push((partitions, receiver, CancelGuard { shared: self.shared(), id }));
             }
         }
         let mut found = BTreeMap::new();

@@ -12,19 +12,19 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 
-use super::connecting::first_of;
+use super::connecting::connect_first;
 use super::encryption::Stream;
 use super::{Phase, Shared};
 use crate::core::{ConnectionId, Effect, Endpoint};
 use crate::security::Tls;
 
 /// A connection's task and the channel to it.
-struct Line {
+struct ConnectionTask {
     segments: mpsc::UnboundedSender<Vec<Bytes>>,
     task: AbortHandle,
 }
 
-impl Drop for Line {
+impl Drop for ConnectionTask {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -38,9 +38,9 @@ const CLOSED: &str = "closed by the other side";
 const READ_BYTES: usize = 64 * 1024;
 
 /// Closes the client on drop, which also covers the runtime shutting down first.
-struct Ending<'a>(&'a Shared);
+struct CloseGuard<'a>(&'a Shared);
 
-impl Drop for Ending<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0.close();
     }
@@ -48,7 +48,7 @@ impl Drop for Ending<'_> {
 
 /// Performs effects until the client is closed.
 pub(super) async fn carry(shared: Arc<Shared>) {
-    let _ending = Ending(&shared);
+    let _ending = CloseGuard(&shared);
     let mut lines = BTreeMap::new();
     loop {
         let (deadline, has_room) = {
@@ -58,17 +58,17 @@ pub(super) async fn carry(shared: Arc<Shared>) {
             }
             let now = shared.now();
             while let Some(effect) = state.core.poll_effect(now) {
-                carry_out(&shared, &mut lines, effect);
+                perform_effect(&shared, &mut lines, effect);
             }
-            state.hand_out();
-            if let Some(rejected) = shared.turned_away.as_ref().filter(|_| state.core.is_turned_away()) {
+            state.deliver_outcomes();
+            if let Some(rejected) = shared.turned_away.as_ref().filter(|_| state.core.is_rejected()) {
                 rejected.send_if_modified(|is_reported| !core::mem::replace(is_reported, true));
             }
             (state.core.deadline(now), state.core.take_producer_room())
         };
         shared.changed.notify_waiters();
         if has_room {
-            shared.room.notify_waiters();
+            shared.capacity_freed.notify_waiters();
         }
         // A deadline beyond the clock's range is treated as no deadline.
         match deadline.and_then(|deadline| shared.epoch.checked_add(deadline)) {
@@ -81,13 +81,14 @@ pub(super) async fn carry(shared: Arc<Shared>) {
     }
 }
 
-fn carry_out(shared: &Arc<Shared>, lines: &mut BTreeMap<ConnectionId, Line>, effect: Effect) {
+fn perform_effect(shared: &Arc<Shared>, lines: &mut BTreeMap<ConnectionId, ConnectionTask>, effect: Effect) {
     match effect {
         Effect::Connect { connection, endpoint } => {
             lines.retain(|_, line| !line.task.is_finished());
             let (segments, receiver) = mpsc::unbounded_channel();
-            let task = tokio::spawn(hold(Arc::clone(shared), connection, endpoint, receiver)).abort_handle();
-            lines.insert(connection, Line { segments, task });
+            let task = tokio::spawn(run_connection(Arc::clone(shared), connection, endpoint, receiver))
+                .abort_handle();
+            lines.insert(connection, ConnectionTask { segments, task });
         }
         Effect::Send { connection, segments } => {
             if let Some(line) = lines.get(&connection) {
@@ -100,7 +101,7 @@ fn carry_out(shared: &Arc<Shared>, lines: &mut BTreeMap<ConnectionId, Line>, eff
 }
 
 /// Establishes one connection and relays bytes in both directions until it ends.
-async fn hold(
+async fn run_connection(
     shared: Arc<Shared>,
     connection: ConnectionId,
     endpoint: Endpoint,
@@ -141,10 +142,11 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Tls>) -> io::Result<Stream> {
         Ok(address) => vec![SocketAddr::new(address, endpoint.port)],
         Err(_) => {
             let (host, port) = (endpoint.host.clone(), endpoint.port);
-            apart(move || Ok((host.as_str(), port).to_socket_addrs()?.collect::<Vec<_>>())).await?
+            resolve_on_thread(move || Ok((host.as_str(), port).to_socket_addrs()?.collect::<Vec<_>>()))
+                .await?
         }
     };
-    let stream = first_of(addresses, TcpStream::connect).await?;
+    let stream = connect_first(addresses, TcpStream::connect).await?;
     stream.set_nodelay(true)?;
     Stream::new(stream, &endpoint.host, tls).await
 }
@@ -168,7 +170,9 @@ async fn relay(
 }
 
 /// Runs a name lookup on its own thread. A lookup cannot be cancelled, and a runtime that shuts down waits for all work on its own threads.
-async fn apart<T: Send + 'static>(look_up: impl FnOnce() -> io::Result<T> + Send + 'static) -> io::Result<T> {
+async fn resolve_on_thread<T: Send + 'static>(
+    look_up: impl FnOnce() -> io::Result<T> + Send + 'static,
+) -> io::Result<T> {
     let (sender, found) = oneshot::channel();
     let thread = std::thread::Builder::new().name("ringmain-lookup".to_owned());
     // The caller may have stopped waiting.
@@ -253,7 +257,7 @@ mod tests {
     fn a_runtime_ends_while_a_name_is_looked_up() {
         let (answer, answered) = std::sync::mpsc::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let hanging = apart(move || answered.recv().map_err(io::Error::other));
+        let hanging = resolve_on_thread(move || answered.recv().map_err(io::Error::other));
         runtime.block_on(async {
             tokio::time::timeout(Duration::from_millis(10), hanging).await.unwrap_err();
         });

@@ -8,7 +8,7 @@ use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints};
 use ringmain_wire::native::messages::{TopicMetadata, TopicSize, TopicSizesResponse};
 use tokio::sync::oneshot;
 
-use super::{Client, Forget, Phase};
+use super::{CancelGuard, Client, Phase};
 use crate::Endpoint;
 use crate::core::Inquiry;
 use crate::error::ClientError;
@@ -86,10 +86,10 @@ impl Client {
                 return Err(ClientError::Closed);
             }
             let id = state.core.inquire(now, inquiry, self.shared().request_timeout);
-            state.inquiries.insert(id, sender);
+            state.admin_requests.insert(id, sender);
             Ok(id)
         })?;
-        let _forget = Forget { shared: self.shared(), id };
+        let _forget = CancelGuard { shared: self.shared(), id };
         let body = receiver.await.unwrap_or(Err(ClientError::Closed))?;
         Ok(frame::decode(&body)?)
     }

@@ -8,13 +8,13 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 /// If an address has not responded within this time, the next one is tried concurrently.
-const NEXT_AFTER: Duration = Duration::from_millis(250);
+const CONNECT_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Returns the first connection that `connect` establishes to one of the addresses.
 ///
 /// # Errors
 /// Returns the last error if all addresses fail.
-pub(super) async fn first_of<T, F>(
+pub(super) async fn connect_first<T, F>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<T>
@@ -39,7 +39,7 @@ where
                 Some(Err(error)) => problem = io::Error::other(error),
                 None => return Err(problem),
             },
-            () = sleep(NEXT_AFTER), if !is_last => {}
+            () = sleep(CONNECT_ATTEMPT_DELAY), if !is_last => {}
         }
     }
 }
@@ -84,9 +84,9 @@ mod tests {
                 port => Ok(port),
             }
         };
-        assert_eq!(first_of(three.clone(), connect).await.unwrap(), 3);
-        let refused = first_of(three[1..2].to_vec(), connect).await.unwrap_err();
+        assert_eq!(connect_first(three.clone(), connect).await.unwrap(), 3);
+        let refused = connect_first(three[1..2].to_vec(), connect).await.unwrap_err();
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        assert!(first_of(Vec::new(), connect).await.is_err());
+        assert!(connect_first(Vec::new(), connect).await.is_err());
     }
 }

@@ -41,7 +41,7 @@ use crate::core::{
     RequestId,
 };
 use crate::error::ClientError;
-use crate::security::{Logins, Security, Tls};
+use crate::security::{ScramSessions, Security, Tls};
 
 pub use self::consumer::{Consumer, Start};
 pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
@@ -55,7 +55,7 @@ pub use self::records::Records;
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 use self::clock::WallClock;
-use self::group::Attendance;
+use self::group::MemberState;
 use self::receipt::Receipts;
 
 /// The default port on which `ringmain serve` listens for clients.
@@ -64,9 +64,9 @@ pub const PORT_DEFAULT: u16 = 7092;
 /// A client of one cluster. Cheap to clone. The connections close when the last clone and all its producers and consumers are dropped.
 #[derive(Clone, Debug)]
 pub struct Client {
-    lifetime: Arc<Lifetime>,
+    lifetime: Arc<ShutdownGuard>,
     /// How long this handle retries group requests while no coordinator is available.
-    group_patience: Duration,
+    group_retry_timeout: Duration,
     tracer: spans::Tracer,
 }
 
@@ -113,18 +113,18 @@ impl Client {
         let request_timeout = config.request_timeout;
         let mut core = ClientCore::new(config, bootstrap, seed());
         if let Some(login) = security.login() {
-            core.log_in(Logins::new(login.clone(), &secret()?));
+            core.log_in(ScramSessions::new(login.clone(), &secret()?));
         }
-        if let Some(voucher) = security.voucher() {
-            core.vouch(voucher.request.clone());
+        if let Some(impersonation) = security.impersonation() {
+            core.impersonate(impersonation.request.clone());
         }
         let shared = Arc::new(Shared {
             state: Mutex::new(State {
                 core,
                 phase: Phase::Connecting,
-                answers: BTreeMap::new(),
+                responses: BTreeMap::new(),
                 ends: BTreeMap::new(),
-                inquiries: BTreeMap::new(),
+                admin_requests: BTreeMap::new(),
                 group_responses: BTreeMap::new(),
                 members: BTreeMap::new(),
                 receipts: BTreeMap::new(),
@@ -132,16 +132,16 @@ impl Client {
             }),
             work: Notify::new(),
             changed: Notify::new(),
-            room: Notify::new(),
+            capacity_freed: Notify::new(),
             epoch: Instant::now(),
             request_timeout,
             tls: security.tls().cloned(),
-            turned_away: security.voucher().map(|voucher| voucher.turned_away.clone()),
+            turned_away: security.impersonation().map(|impersonation| impersonation.turned_away.clone()),
         });
         tokio::spawn(carrier::carry(Arc::clone(&shared)));
         let client = Self {
-            lifetime: Arc::new(Lifetime { shared }),
-            group_patience: request_timeout,
+            lifetime: Arc::new(ShutdownGuard { shared }),
+            group_retry_timeout: request_timeout,
             tracer: spans::Tracer::default(),
         };
         client
@@ -176,7 +176,7 @@ impl Client {
     /// request times out (30 s by default), in case another node takes over.
     #[must_use]
     pub fn with_group_patience(self, patience: Duration) -> Self {
-        Self { group_patience: patience, ..self }
+        Self { group_retry_timeout: patience, ..self }
     }
 
     /// Sends a request and waits up to `timeout` for its response.
@@ -197,10 +197,10 @@ impl Client {
                 return Err(ClientError::Closed);
             }
             let id = ask(&mut state.core, now);
-            state.answers.insert(id, sender);
+            state.responses.insert(id, sender);
             Ok(id)
         })?;
-        let _forget = Forget { shared: self.shared(), id };
+        let _forget = CancelGuard { shared: self.shared(), id };
         receiver.await.unwrap_or(Err(ClientError::Closed))
     }
 
@@ -210,17 +210,17 @@ impl Client {
 }
 
 /// Discards a request when its caller stops waiting.
-struct Forget<'a> {
+struct CancelGuard<'a> {
     shared: &'a Shared,
     id: RequestId,
 }
 
-impl Drop for Forget<'_> {
+impl Drop for CancelGuard<'_> {
     fn drop(&mut self) {
         let mut state = self.shared.lock();
-        let was_waiting = state.answers.remove(&self.id).is_some()
+        let was_waiting = state.responses.remove(&self.id).is_some()
             || state.ends.remove(&self.id).is_some()
-            || state.inquiries.remove(&self.id).is_some()
+            || state.admin_requests.remove(&self.id).is_some()
             || state.group_responses.remove(&self.id).is_some();
         if was_waiting {
             state.core.forget(self.id);
@@ -237,7 +237,7 @@ struct Shared {
     /// Wakes callers that are waiting for an outcome.
     changed: Notify,
     /// Wakes callers that are waiting for space in a producer's buffer.
-    room: Notify,
+    capacity_freed: Notify,
     epoch: Instant,
     request_timeout: Duration,
     /// The TLS settings of all connections.
@@ -250,11 +250,11 @@ struct Shared {
 struct State {
     core: ClientCore,
     phase: Phase,
-    answers: BTreeMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
+    responses: BTreeMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
     ends: BTreeMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
-    inquiries: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
+    admin_requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
     group_responses: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
-    members: BTreeMap<ConsumerKey, Attendance>,
+    members: BTreeMap<ConsumerKey, MemberState>,
     receipts: BTreeMap<ProducerKey, Receipts>,
     wall_clock: WallClock,
 }
@@ -289,18 +289,19 @@ impl Shared {
     fn close(&self) {
         // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = self.state.lock() {
-            let State { core, phase, answers, ends, inquiries, group_responses, receipts, .. } = &mut *state;
+            let State { core, phase, responses, ends, admin_requests, group_responses, receipts, .. } =
+                &mut *state;
             *phase = Phase::Closed;
-            answers.clear();
+            responses.clear();
             ends.clear();
-            inquiries.clear();
+            admin_requests.clear();
             group_responses.clear();
             for (&producer, receipts) in receipts {
                 core.close_producer(producer).into_iter().for_each(|delivery| receipts.deliver(delivery));
             }
         }
         self.changed.notify_waiters();
-        self.room.notify_waiters();
+        self.capacity_freed.notify_waiters();
     }
 
     /// Waits until `check` returns a value, calling it again after every change.
@@ -331,7 +332,7 @@ impl Shared {
 
 impl State {
     /// Delivers outcomes to the callers that are waiting for them.
-    fn hand_out(&mut self) {
+    fn deliver_outcomes(&mut self) {
         while let Some(event) = self.core.poll_event() {
             match event {
                 Event::Ready => self.phase = Phase::Ready,
@@ -341,7 +342,7 @@ impl State {
                     }
                 }
                 Event::Answered { request, outcome } => {
-                    if let Some(waiting) = self.answers.remove(&request) {
+                    if let Some(waiting) = self.responses.remove(&request) {
                         // A dropped receiver means that the caller no longer needs the outcome.
                         drop(waiting.send(outcome));
                     }
@@ -353,8 +354,8 @@ impl State {
                 drop(waiting.send(outcome));
             }
         }
-        while let Some((request, outcome)) = self.core.poll_inquiry() {
-            if let Some(waiting) = self.inquiries.remove(&request) {
+        while let Some((request, outcome)) = self.core.poll_admin_response() {
+            if let Some(waiting) = self.admin_requests.remove(&request) {
                 drop(waiting.send(outcome));
             }
         }
@@ -364,7 +365,7 @@ impl State {
                     tracing::warn!(%endpoint, "the connection is lost: {reason}; trying again");
                 }
                 Outage::Ended { endpoint } => tracing::info!(%endpoint, "connected again"),
-                Outage::Roundabout { node, endpoint, reason } => {
+                Outage::Rerouted { node, endpoint, reason } => {
                     tracing::warn!(
                         %endpoint,
                         "node {node} cannot be reached: {reason}; records of the partitions that it leads take longer, through another node"
@@ -387,11 +388,11 @@ impl State {
 
 /// Stops the driver task when the last handle is dropped.
 #[derive(Debug)]
-struct Lifetime {
+struct ShutdownGuard {
     shared: Arc<Shared>,
 }
 
-impl Drop for Lifetime {
+impl Drop for ShutdownGuard {
     fn drop(&mut self) {
         self.shared.command(|state, _| state.phase = Phase::Closed);
     }

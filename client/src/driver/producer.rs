@@ -8,14 +8,14 @@ use std::time::Duration;
 use ringmain_wire::ids::TimestampMs;
 
 use super::receipt::{PendingDelivery, Receipts};
-use super::warning::complain;
+use super::warning::log_warning;
 use super::{Client, Phase, Shared, State, since_epoch};
 use crate::core::{
     AppendError, Appended, ClientCore, ProduceRecord, ProducerConfig, ProducerIdentity, ProducerKey,
     RecordTag,
 };
 use crate::error::ClientError;
-use crate::progress::{METADATA, ROOM};
+use crate::progress::{BUFFER_SPACE, METADATA};
 
 /// Sends records. Cheap to clone; clones share the buffer, ordering, producer ID and flush errors: only the first clone to flush gets a
 /// failure. If that matters, keep the futures from [`Producer::send`] or use separate producers.
@@ -81,7 +81,7 @@ impl Producer {
     /// # Errors
     /// Those of [`Producer::send`].
     pub async fn post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), ClientError> {
-        self.take_in_span(topic, record, |_, _| ()).await
+        self.enqueue_in_span(topic, record, |_, _| ()).await
     }
 
     /// Appends a record to the buffer, waiting while it is full, and returns a future for its outcome.
@@ -98,7 +98,7 @@ impl Producer {
         topic: &str,
         record: &ProduceRecord<'_>,
     ) -> Result<PendingDelivery, ClientError> {
-        self.take_in_span(topic, record, |state, taken| self.receipt(state, taken)).await
+        self.enqueue_in_span(topic, record, |state, taken| self.receipt(state, taken)).await
     }
 
     /// Appends a record to the buffer if that is possible without waiting.
@@ -106,11 +106,15 @@ impl Producer {
     /// # Errors
     /// [`AppendError::Full`] and [`AppendError::AwaitingMetadata`] are temporary; see [`Producer::send`], which waits.
     pub fn try_send(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<PendingDelivery, AppendError> {
-        self.try_take_in_span(topic, record, |state, taken| self.receipt(state, taken))
+        self.try_enqueue_in_span(topic, record, |state, taken| self.receipt(state, taken))
     }
 
     /// Like [`Producer::try_send`], for callers that do not need the record's outcome.
-    pub(crate) fn try_post(&self, topic: &str, record: &ProduceRecord<'_>) -> Result<(), AppendError> {
+    pub(crate) fn try_send_untracked(
+        &self,
+        topic: &str,
+        record: &ProduceRecord<'_>,
+    ) -> Result<(), AppendError> {
         self.try_take(topic, record, |_, _| ())
     }
 
@@ -131,7 +135,7 @@ impl Producer {
                     return Some(Err(ClientError::Closed));
                 }
                 // Deliver the outcomes that the core already has before returning.
-                state.hand_out();
+                state.deliver_outcomes();
                 let failure = || state.receipts.get_mut(&key).and_then(Receipts::take_failure);
                 state.core.is_flushed(key, mark).then(failure).map(|failure| failure.map_or(Ok(()), Err))
             })
@@ -152,7 +156,7 @@ impl Producer {
         &self,
         topic: &str,
         record: &ProduceRecord<'_>,
-        then: impl Fn(&mut State, Taken) -> T,
+        then: impl Fn(&mut State, Enqueued) -> T,
     ) -> Result<T, ClientError> {
         // Appending never waits while there is space, so without this a busy loop would starve the driver task.
         tokio::task::coop::consume_budget().await;
@@ -166,7 +170,7 @@ impl Producer {
         shared.command(|state, now| state.core.begin_waiting(now, self.handle.delivery_timeout))?;
         let taken = async {
             loop {
-                let notify = if is_full { &shared.room } else { &shared.changed };
+                let notify = if is_full { &shared.capacity_freed } else { &shared.changed };
                 let check = |state: &mut State| match self.append(state, topic, record) {
                     Ok(taken) => Some(Ok(then(state, taken))),
                     Err(AppendError::Full) if is_full => None,
@@ -184,7 +188,7 @@ impl Producer {
         let taken = tokio::time::timeout(self.handle.delivery_timeout, taken).await;
         shared.work.notify_one();
         taken.unwrap_or_else(|_| {
-            let waited_for = if is_full { ROOM } else { METADATA };
+            let waited_for = if is_full { BUFFER_SPACE } else { METADATA };
             let error = ClientError::TimedOut { waited_for: waited_for.to_owned() };
             shared.command(|state, now| state.core.handle_not_taken(now, &error));
             Err(error)
@@ -195,7 +199,7 @@ impl Producer {
         &self,
         topic: &str,
         record: &ProduceRecord<'_>,
-        then: impl Fn(&mut State, Taken) -> T,
+        then: impl Fn(&mut State, Enqueued) -> T,
     ) -> Result<T, AppendError> {
         let shared = self.shared();
         let mut is_due = true;
@@ -218,7 +222,7 @@ impl Producer {
         state: &mut State,
         topic: &str,
         record: &ProduceRecord<'_>,
-    ) -> Result<Taken, AppendError> {
+    ) -> Result<Enqueued, AppendError> {
         if matches!(state.phase, Phase::Closed) {
             return Err(AppendError::Refused(ClientError::Closed));
         }
@@ -228,10 +232,10 @@ impl Producer {
             .unwrap_or_else(|| state.wall_clock.at(now, || (since_epoch(), self.shared().now())));
         let record = ProduceRecord { timestamp: Some(timestamp), ..*record };
         let appended = state.core.append(now, key, topic, &record, UNTAGGED)?;
-        Ok(Taken { appended, timestamp })
+        Ok(Enqueued { appended, timestamp })
     }
 
-    fn receipt(&self, state: &mut State, taken: Taken) -> PendingDelivery {
+    fn receipt(&self, state: &mut State, taken: Enqueued) -> PendingDelivery {
         let receipts = state.receipts.get_mut(&self.handle.key).expect("kept as long as the handle");
         receipts.wait(taken.appended, taken.timestamp)
     }
@@ -242,7 +246,7 @@ impl Producer {
 }
 
 /// A record that was appended to the buffer.
-struct Taken {
+struct Enqueued {
     appended: Appended,
     timestamp: TimestampMs,
 }
@@ -253,8 +257,8 @@ const UNTAGGED: RecordTag = RecordTag(0);
 impl Drop for Handle {
     fn drop(&mut self) {
         let (records, lost) = self.client.shared().command(|state, _| {
-            state.hand_out();
-            let lost = state.receipts.get_mut(&self.key).and_then(Receipts::take_lost);
+            state.deliver_outcomes();
+            let lost = state.receipts.get_mut(&self.key).and_then(Receipts::take_untracked_failures);
             let abandoned = state.core.close_producer(self.key);
             let records: usize = abandoned.iter().map(|delivery| delivery.records.len()).sum();
             if let Some(mut receipts) = state.receipts.remove(&self.key) {
@@ -264,11 +268,11 @@ impl Drop for Handle {
         });
         if let Some((lost, error)) = lost {
             let records = if lost == 1 { "record was" } else { "records were" };
-            complain(&format!("{lost} posted {records} not stored: {error}; flush and close report it"));
+            log_warning(&format!("{lost} posted {records} not stored: {error}; flush and close report it"));
         }
         if records > 0 {
             let ending = if records == 1 { "" } else { "s" };
-            complain(&format!(
+            log_warning(&format!(
                 "a producer was dropped with {records} record{ending} that had no outcome yet: flush or close it first"
             ));
         }

@@ -33,7 +33,7 @@ pub struct PendingDelivery {
     place: u32,
     timestamp: TimestampMs,
     /// The index of this future's waker in the receipt, once it is registered.
-    waiting_at: Option<usize>,
+    waker_index: Option<usize>,
     /// Whether this future has reported its failure.
     has_reported: bool,
 }
@@ -59,9 +59,9 @@ pub(super) struct Receipts {
     /// Batches that failed since the last flush, oldest first. Some that a flush would never report are pruned.
     failed: Vec<Arc<Receipt>>,
     /// The length of `failed` after the last pruning.
-    failed_kept: usize,
+    failed_len_after_prune: usize,
     /// The number of posted records, which have no future, that failed since the last flush.
-    lost: usize,
+    untracked_failures: usize,
     pub(super) spans: super::spans::OpenSpans,
 }
 
@@ -86,8 +86,8 @@ impl PendingDelivery {
             }
             None => {
                 let waker = waker?;
-                let waiting_at = *self.waiting_at.get_or_insert(state.waiting.len());
-                match state.waiting.get_mut(waiting_at) {
+                let waker_index = *self.waker_index.get_or_insert(state.waiting.len());
+                match state.waiting.get_mut(waker_index) {
                     Some(known) => known.clone_from(waker),
                     None => state.waiting.push(waker.clone()),
                 }
@@ -115,7 +115,7 @@ impl Receipts {
     /// Returns the future for a record that was just appended.
     pub(super) fn wait(&mut self, appended: Appended, timestamp: TimestampMs) -> PendingDelivery {
         let receipt = Arc::clone(self.batches.entry(appended.batch).or_default());
-        PendingDelivery { receipt, place: appended.place, timestamp, waiting_at: None, has_reported: false }
+        PendingDelivery { receipt, place: appended.place, timestamp, waker_index: None, has_reported: false }
     }
 
     /// Delivers the outcome of a batch to all its futures.
@@ -126,7 +126,7 @@ impl Receipts {
             Some(receipt) => receipt,
             None if unreported == 0 => return,
             None => {
-                self.lost += unreported;
+                self.untracked_failures += unreported;
                 Arc::default()
             }
         };
@@ -145,7 +145,7 @@ impl Receipts {
     /// Keeps a failed batch, pruning the list to about twice the number for which the program holds futures.
     fn keep_failed(&mut self, receipt: Arc<Receipt>) {
         self.failed.push(receipt);
-        if self.failed.len() > 2 * self.failed_kept {
+        if self.failed.len() > 2 * self.failed_len_after_prune {
             // A failure without a future stays unreported, so a flush never looks past it. Read the count first: a future reports before it
             // is dropped.
             let mut is_final = false;
@@ -155,13 +155,13 @@ impl Receipts {
                 is_final |= stays && has_no_future;
                 stays
             });
-            self.failed_kept = self.failed.len();
+            self.failed_len_after_prune = self.failed.len();
         }
     }
 
     /// Takes the first failure since the last call that no future has reported.
     pub(super) fn take_failure(&mut self) -> Option<ClientError> {
-        (self.lost, self.failed_kept) = (0, 0);
+        (self.untracked_failures, self.failed_len_after_prune) = (0, 0);
         std::mem::take(&mut self.failed).into_iter().find_map(|receipt| {
             let state = receipt.lock();
             state.outcome.clone().filter(|_| state.unreported > 0)?.err()
@@ -169,9 +169,9 @@ impl Receipts {
     }
 
     /// Takes the number of posted records that failed since the last flush, and the first error.
-    pub(super) fn take_lost(&mut self) -> Option<(usize, ClientError)> {
-        let lost = self.lost;
-        self.take_failure().filter(|_| lost > 0).map(|failure| (lost, failure))
+    pub(super) fn take_untracked_failures(&mut self) -> Option<(usize, ClientError)> {
+        let untracked_failures = self.untracked_failures;
+        self.take_failure().filter(|_| untracked_failures > 0).map(|failure| (untracked_failures, failure))
     }
 }
 

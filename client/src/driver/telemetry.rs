@@ -43,7 +43,8 @@ impl Record {
     /// Returns the context that the producer sent in the headers: W3C's and whatever the global propagator extracts. Empty if there is
     /// none.
     pub fn trace_context(&self) -> Context {
-        Read(self.headers.iter().map(|(name, value)| (&name[..], value.as_deref()))).over(&Context::new())
+        Read(self.headers.iter().map(|(name, value)| (&name[..], value.as_deref())))
+            .extend_context(&Context::new())
     }
 
     /// Starts a `kafka.consume` span for processing this record, as a child of [its context](Record::trace_context). `group` is the
@@ -70,7 +71,7 @@ impl Record {
 #[derive(Debug)]
 pub(super) struct ProduceSpan {
     context: Context,
-    written: Written,
+    written: HeaderInjector,
 }
 
 impl ProduceSpan {
@@ -78,12 +79,12 @@ impl ProduceSpan {
         let mut parent = Context::current();
         if !parent.span().span_context().is_valid() {
             // A forwarded record, for example to a dead-letter topic, stays in its trace.
-            parent = Read(record.headers.iter().copied()).over(&parent);
+            parent = Read(record.headers.iter().copied()).extend_context(&parent);
         }
         let span =
             tracer.build_with_context(builder("kafka.produce", SpanKind::Producer, "send", topic), &parent);
         let context = parent.with_span(span);
-        let mut written = Written::default();
+        let mut written = HeaderInjector::default();
         get_text_map_propagator(|propagator| propagator.inject_context(&context, &mut written));
         written.add_w3c(context.span().span_context());
         Self { context, written }
@@ -135,9 +136,9 @@ fn place(partition: PartitionIndex, offset: Option<Offset>) -> impl Iterator<Ite
 
 /// Headers to add to a record. One with an empty value is not sent, and removes the record's own header of that name.
 #[derive(Debug, Default)]
-struct Written(Vec<(String, String)>);
+struct HeaderInjector(Vec<(String, String)>);
 
-impl Written {
+impl HeaderInjector {
     fn add_w3c(&mut self, span: &SpanContext) {
         if span.is_valid() {
             let parent = TraceParent {
@@ -151,7 +152,7 @@ impl Written {
     }
 }
 
-impl Injector for Written {
+impl Injector for HeaderInjector {
     fn set(&mut self, key: &str, value: String) {
         self.0.retain(|(name, _)| name != key);
         self.0.push((key.to_owned(), value));
@@ -163,10 +164,10 @@ struct Read<I>(I);
 
 impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
     /// Returns `context` extended with the context in these headers.
-    fn over(&self, context: &Context) -> Context {
+    fn extend_context(&self, context: &Context) -> Context {
         let text =
             |(name, value): (_, Option<_>)| Some((str::from_utf8(name).ok()?, str::from_utf8(value?).ok()));
-        let texts = Texts(self.0.clone().filter_map(text).collect());
+        let texts = TextHeaders(self.0.clone().filter_map(text).collect());
         let context = get_text_map_propagator(|propagator| propagator.extract_with_context(context, &texts));
         let Some(parent) = texts.get(TRACEPARENT).and_then(|value| TraceParent::parse(value.as_bytes()))
         else {
@@ -186,9 +187,9 @@ impl<'a, I: Iterator<Item = (&'a [u8], Option<&'a [u8]>)> + Clone> Read<I> {
 }
 
 /// A record's headers as text, for propagators. A value that is not valid UTF-8 is `None`.
-struct Texts<'a>(Vec<(&'a str, Option<&'a str>)>);
+struct TextHeaders<'a>(Vec<(&'a str, Option<&'a str>)>);
 
-impl Extractor for Texts<'_> {
+impl Extractor for TextHeaders<'_> {
     fn get(&self, key: &str) -> Option<&str> {
         self.0.iter().rev().find(|(name, _)| *name == key)?.1
     }

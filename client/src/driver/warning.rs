@@ -6,8 +6,8 @@ use tracing::dispatcher::get_default;
 use tracing::subscriber::NoSubscriber;
 
 /// Logs a warning, or writes it to stderr if the program has no `tracing` subscriber.
-pub(super) fn complain(message: &str) {
-    if has_log() {
+pub(super) fn log_warning(message: &str) {
+    if has_subscriber() {
         tracing::warn!("{message}");
     } else {
         // If stderr fails, there is nowhere left to report to.
@@ -15,7 +15,7 @@ pub(super) fn complain(message: &str) {
     }
 }
 
-fn has_log() -> bool {
+fn has_subscriber() -> bool {
     get_default(|log| !log.is::<NoSubscriber>())
 }
 
@@ -25,7 +25,7 @@ mod tests {
 
     #[test]
     fn a_program_without_a_log_is_told_from_one_that_has_one() {
-        assert!(!has_log());
-        tracing::subscriber::with_default(tracing_subscriber::fmt().finish(), || assert!(has_log()));
+        assert!(!has_subscriber());
+        tracing::subscriber::with_default(tracing_subscriber::fmt().finish(), || assert!(has_subscriber()));
     }
 }

@@ -36,7 +36,7 @@ pub struct AwaitsChallenge {
     password: Vec<u8>,
     nonce: String,
     /// The signed part of the first message.
-    opening: String,
+    client_first_bare: String,
 }
 
 /// An exchange that is waiting for the server's response to the proof.
@@ -49,13 +49,13 @@ pub struct AwaitsOutcome {
 impl AwaitsChallenge {
     /// Starts an exchange. `nonce` must be unique and unpredictable, and consist of printable characters other than a comma.
     pub fn new(mechanism: Mechanism, user: &str, password: &[u8], nonce: String) -> Self {
-        let opening = format!("n={},r={nonce}", escape(user));
-        Self { mechanism, password: password.to_vec(), nonce, opening }
+        let client_first_bare = format!("n={},r={nonce}", escape(user));
+        Self { mechanism, password: password.to_vec(), nonce, client_first_bare }
     }
 
     /// Returns the client's first message.
     pub fn message(&self) -> String {
-        format!("{NO_BINDING}{}", self.opening)
+        format!("{NO_BINDING}{}", self.client_first_bare)
     }
 
     /// Computes the response to the server's first message. This takes milliseconds.
@@ -77,7 +77,7 @@ impl AwaitsChallenge {
             .ok_or(ScramError::Iterations(iterations))?;
         let salted = SaltedPassword::derive(self.mechanism, &self.password, &salt, rounds);
         let response = format!("c={NO_BINDING_ENCODED},r={nonce}");
-        let login = format!("{},{message},{response}", self.opening);
+        let login = format!("{},{message},{response}", self.client_first_bare);
         let proof = mask(self.mechanism, &salted.stored_key(), &login, &salted.client_key());
         let server_key = self.mechanism.signing_key(&salted.server_key());
         Ok((AwaitsOutcome { server_key, login }, format!("{response},p={}", encode(&proof))))
@@ -110,9 +110,9 @@ fn read(message: &[u8]) -> Result<&str, ScramError> {
 impl fmt::Debug for AwaitsChallenge {
     /// Omits the password.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { mechanism, opening, .. } = self;
+        let Self { mechanism, client_first_bare, .. } = self;
         let mut out = out.debug_struct("AwaitsChallenge");
-        out.field("mechanism", mechanism).field("opening", opening).finish_non_exhaustive()
+        out.field("mechanism", mechanism).field("opening", client_first_bare).finish_non_exhaustive()
     }
 }
 

@@ -9,25 +9,25 @@ use super::encode;
 /// A generator of unpredictable, unique nonces.
 pub struct Nonces {
     key: hmac::Key,
-    made: u64,
+    counter: u64,
 }
 
 impl Nonces {
     /// Creates a generator. `secret` must be freshly drawn for each one.
     pub fn new(secret: &[u8; 32]) -> Self {
-        Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret), made: 0 }
+        Self { key: hmac::Key::new(hmac::HMAC_SHA256, secret), counter: 0 }
     }
 
     /// Returns the next nonce.
     pub fn draw(&mut self) -> String {
-        self.made += 1;
-        encode(hmac::sign(&self.key, &self.made.to_le_bytes()).as_ref())
+        self.counter += 1;
+        encode(hmac::sign(&self.key, &self.counter.to_le_bytes()).as_ref())
     }
 }
 
 impl fmt::Debug for Nonces {
     /// Omits the key.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("Nonces").field("made", &self.made).finish_non_exhaustive()
+        out.debug_struct("Nonces").field("made", &self.counter).finish_non_exhaustive()
     }
 }

@@ -29,12 +29,12 @@ impl fmt::Debug for Login {
 
 /// Starts the SCRAM exchanges of one client's connections.
 #[derive(Debug)]
-pub(crate) struct Logins {
+pub(crate) struct ScramSessions {
     login: Login,
     nonces: Nonces,
 }
 
-impl Logins {
+impl ScramSessions {
     /// Creates the state for one client. `secret` must differ between clients.
     pub(crate) fn new(login: Login, secret: &[u8; 32]) -> Self {
         Self { login, nonces: Nonces::new(secret) }

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use crate::error::ClientError;
 
 pub use self::login::Login;
-pub(crate) use self::login::Logins;
+pub(crate) use self::login::ScramSessions;
 pub use self::pem::text_of;
 pub use self::problem::TlsProblem;
 
@@ -29,7 +29,7 @@ pub use self::problem::TlsProblem;
 pub struct Security {
     tls: Option<Tls>,
     login: Option<Login>,
-    voucher: Option<ImpersonationAuth>,
+    impersonation: Option<ImpersonationAuth>,
 }
 
 /// The caller that a node's gateway impersonates.
@@ -61,12 +61,12 @@ impl Security {
     #[doc(hidden)]
     #[must_use]
     pub fn speaking_for(self, request: VouchRequest, turned_away: watch::Sender<bool>) -> Self {
-        Self { voucher: Some(ImpersonationAuth { request, turned_away }), ..self }
+        Self { impersonation: Some(ImpersonationAuth { request, turned_away }), ..self }
     }
 
     /// Returns the caller that the connections impersonate, if any.
-    pub(crate) const fn voucher(&self) -> Option<&ImpersonationAuth> {
-        self.voucher.as_ref()
+    pub(crate) const fn impersonation(&self) -> Option<&ImpersonationAuth> {
+        self.impersonation.as_ref()
     }
 
     /// Returns the credentials of the connections, if any.
@@ -99,7 +99,7 @@ impl Tls {
     /// [`ErrorCode::InvalidConfig`] if the file cannot be read or has no certificates.
     pub fn trusting_file(path: impl AsRef<Path>) -> Result<Self, ClientError> {
         let (name, bytes) = read(path.as_ref())?;
-        Self::trusting(pem::certificates(&name, &bytes)?, &name)
+        Self::with_roots(pem::certificates(&name, &bytes)?, &name)
     }
 
     /// Trusts only the authorities whose certificates are in the given PEM data.
@@ -108,7 +108,7 @@ impl Tls {
     /// [`ErrorCode::InvalidConfig`] if the data has no certificates.
     pub fn trusting_pem(certificates: &[u8]) -> Result<Self, ClientError> {
         let name = "what is to be trusted";
-        Self::trusting(pem::certificates(name, certificates)?, name)
+        Self::with_roots(pem::certificates(name, certificates)?, name)
     }
 
     /// Trusts the authorities that this host trusts, as browsers do. The variables `SSL_CERT_FILE` and `SSL_CERT_DIR` override them.
@@ -120,7 +120,7 @@ impl Tls {
         if let (true, Some(error)) = (found.certs.is_empty(), found.errors.first()) {
             return Err(invalid(format!("the authorities that this host trusts cannot be read: {error}")));
         }
-        Self::trusting(found.certs, "the store of this host")
+        Self::with_roots(found.certs, "the store of this host")
     }
 
     /// Adds a client certificate, for brokers that require one. Both files are PEM. The first has the client's own certificate, followed by
@@ -134,7 +134,12 @@ impl Tls {
         key: impl AsRef<Path>,
     ) -> Result<Self, ClientError> {
         let ((name, certificate), (key_name, key)) = (read(certificate.as_ref())?, read(key.as_ref())?);
-        self.showing(pem::certificates(&name, &certificate)?, pem::key(&key_name, &key)?, &name, &key_name)
+        self.with_client_certificate(
+            pem::certificates(&name, &certificate)?,
+            pem::key(&key_name, &key)?,
+            &name,
+            &key_name,
+        )
     }
 
     /// Adds a client certificate and its key from PEM data.
@@ -143,7 +148,12 @@ impl Tls {
     /// [`ErrorCode::InvalidConfig`] if either is missing or the key does not match the certificate.
     pub fn with_certificate_pem(self, certificate: &[u8], key: &[u8]) -> Result<Self, ClientError> {
         let (name, key_name) = ("the client's certificate", "its key");
-        self.showing(pem::certificates(name, certificate)?, pem::key(key_name, key)?, name, key_name)
+        self.with_client_certificate(
+            pem::certificates(name, certificate)?,
+            pem::key(key_name, key)?,
+            name,
+            key_name,
+        )
     }
 
     /// Wraps a rustls configuration, for other crates of this workspace that have their own trust rules. May change with any release of
@@ -176,7 +186,7 @@ impl Tls {
         }
     }
 
-    fn trusting(certificates: Vec<CertificateDer<'static>>, name: &str) -> Result<Self, ClientError> {
+    fn with_roots(certificates: Vec<CertificateDer<'static>>, name: &str) -> Result<Self, ClientError> {
         let mut trusted = RootCertStore::empty();
         // Host stores contain some certificates that can no longer be parsed.
         let (added, _) = trusted.add_parsable_certificates(certificates);
@@ -188,7 +198,7 @@ impl Tls {
         Ok(Self { trusted, has_certificate: false, config: Arc::new(config) })
     }
 
-    fn showing(
+    fn with_client_certificate(
         self,
         certificates: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,

@@ -13,7 +13,7 @@ pub(super) fn certificates(name: &str, bytes: &[u8]) -> Result<Vec<CertificateDe
     let text = lines(bytes);
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&text).collect();
     match found {
-        Ok(found) if found.is_empty() => Err(invalid(lacks(name, bytes, &text))),
+        Ok(found) if found.is_empty() => Err(invalid(explain_missing(name, bytes, &text))),
         Ok(found) => Ok(found),
         Err(error) => Err(invalid(format!("a certificate in {name} is damaged: {error}"))),
     }
@@ -36,7 +36,7 @@ pub(super) fn key(name: &str, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Cl
 }
 
 /// Returns a message that explains why no certificate was found.
-fn lacks(name: &str, bytes: &[u8], text: &[u8]) -> String {
+fn explain_missing(name: &str, bytes: &[u8], text: &[u8]) -> String {
     // The first bytes of a DER certificate longer than 127 bytes.
     if let [0x30, 0x81..=0x83, ..] = bytes {
         let convert = format!("openssl x509 -inform der -in {name} -out ca.pem");

@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 use crate::error::Fault;
 
 /// The webpki error for an authority's certificate used as an end-entity certificate. rustls has no variant for it.
-const AUTHORITY_SHOWN: &str = "CaUsedAsEndEntity";
+const CA_USED_AS_END_ENTITY: &str = "CaUsedAsEndEntity";
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 /// The reason a TLS connection failed.
@@ -81,7 +81,7 @@ impl TlsProblem {
             CertificateError::NotValidYetContext { time, not_before } => Self::NotYetValid {
                 days: not_before.as_secs().saturating_sub(time.as_secs()) / SECONDS_PER_DAY,
             },
-            CertificateError::Other(error) if error.to_string() == AUTHORITY_SHOWN => Self::Authority,
+            CertificateError::Other(error) if error.to_string() == CA_USED_AS_END_ENTITY => Self::Authority,
             other => Self::Other { reason: other.to_string() },
         }
     }

@@ -4,13 +4,13 @@ use core::time::Duration;
 
 /// A kind of task. At most one of each kind runs at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum WorkKind {
     Seal,
     Scrub,
     Compaction,
 }
 
-impl Work {
+impl WorkKind {
     pub(super) const ALL: [Self; 3] = [Self::Seal, Self::Scrub, Self::Compaction];
 
     pub(super) const fn name(self) -> &'static str {
@@ -40,7 +40,7 @@ pub(super) trait Executor {
     fn run(&self, main: impl Future<Output = ()>);
 
     /// Spawns a task. Called from the future that was passed to [`run`](Self::run).
-    fn spawn(&self, work: Work, task: impl Future<Output = ()> + 'static);
+    fn spawn(&self, work: WorkKind, task: impl Future<Output = ()> + 'static);
 
     /// Returns the handle through which tasks wait.
     fn waiting(&self) -> Self::Waiting;

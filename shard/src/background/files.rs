@@ -45,7 +45,7 @@ impl JobFile {
                 let (path, flags) =
                     (data_directory.join(path), if self.direct_io { libc::O_DIRECT } else { 0 });
                 let opened = waiting.call(move || open(&path, mode, flags)).await;
-                self.open = Some(Arc::new(opened.map_err(|error| reason(&error, opening_error))?));
+                self.open = Some(Arc::new(opened.map_err(|error| to_file_error(&error, opening_error))?));
                 Ok(FileOutcome::Done)
             }
             FileOperation::Read { position, length, .. } => {
@@ -53,25 +53,28 @@ impl JobFile {
                 let read = waiting.call(move || {
                     read_whole(length as usize, |offset, buffer| file.read_at(buffer, position + offset))
                 });
-                let read = read.await.map_err(|error| reason(&error, opening_error))?;
+                let read = read.await.map_err(|error| to_file_error(&error, opening_error))?;
                 Ok(FileOutcome::Read(read))
             }
             FileOperation::Write { position, bytes, .. } => {
                 let file = self.file();
                 let written = waiting.call(move || file.write_all_at(&bytes, position)).await;
-                written.map_err(|error| reason(&error, file_error))?;
+                written.map_err(|error| to_file_error(&error, file_error))?;
                 Ok(FileOutcome::Done)
             }
             FileOperation::Sync { .. } => {
                 let file = self.file();
-                waiting.call(move || file.sync_data()).await.map_err(|error| reason(&error, file_error))?;
+                waiting
+                    .call(move || file.sync_data())
+                    .await
+                    .map_err(|error| to_file_error(&error, file_error))?;
                 Ok(FileOutcome::Done)
             }
             FileOperation::SyncDirectory { path } => {
                 let path = data_directory.join(path);
                 let synced =
                     waiting.call(move || File::open(path).and_then(|directory| directory.sync_all())).await;
-                synced.map_err(|error| reason(&error, opening_error))?;
+                synced.map_err(|error| to_file_error(&error, opening_error))?;
                 Ok(FileOutcome::Done)
             }
             FileOperation::Close { .. } => {
@@ -116,7 +119,7 @@ fn read_whole(length: usize, read: impl Fn(u64, &mut [u8]) -> io::Result<usize>)
 }
 
 /// Converts an IO error to a `FileError`. `meaning` maps the error number for this kind of operation.
-fn reason(error: &io::Error, meaning: impl Fn(i32) -> FileError) -> FileError {
+fn to_file_error(error: &io::Error, meaning: impl Fn(i32) -> FileError) -> FileError {
     meaning(error.raw_os_error().unwrap_or(libc::EIO))
 }
 

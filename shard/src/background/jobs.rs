@@ -5,8 +5,8 @@ use core::time::Duration;
 
 use super::executor::Waiting;
 use super::files::JobFile;
-use super::worker::{LOOK_EVERY, Outbox};
-use super::{BackgroundConfig, Orders};
+use super::worker::{Outbox, POLL_INTERVAL};
+use super::{BackgroundConfig, ControlFlags};
 use crate::compaction::{Compaction, CompactionRequest};
 use crate::effect::FileId;
 use crate::inspection::{Inspected, Inspection, InspectionRequest};
@@ -14,7 +14,7 @@ use crate::inspection::{Inspected, Inspection, InspectionRequest};
 /// Runs one inspection to completion, throttled to the requested rate.
 pub(super) async fn inspect(
     request: InspectionRequest,
-    orders: &Orders,
+    orders: &ControlFlags,
     config: &BackgroundConfig,
     waiting: &impl Waiting,
 ) -> Inspected {
@@ -29,7 +29,7 @@ pub(super) async fn inspect(
         let Some(operation) = inspection.poll() else { break };
         let outcome = file.perform(&config.data_directory, operation, waiting).await;
         inspection.handle(outcome);
-        pause_after(bytes, bytes_per_second, waiting, || orders.is_cancelled(kind)).await;
+        throttle(bytes, bytes_per_second, waiting, || orders.is_cancelled(kind)).await;
     }
     inspection.finish()
 }
@@ -37,7 +37,7 @@ pub(super) async fn inspect(
 /// Runs one compaction to completion, throttled to the requested rate. Each written segment is reported immediately.
 pub(super) async fn compact(
     request: CompactionRequest,
-    orders: &Orders,
+    orders: &ControlFlags,
     config: &BackgroundConfig,
     results: &RefCell<Outbox>,
     waiting: &impl Waiting,
@@ -57,14 +57,14 @@ pub(super) async fn compact(
             let file = usize::from(operation.file() == Some(files[1]));
             let outcome = open[file].perform(&config.data_directory, operation, waiting).await;
             compaction.handle(outcome);
-            pause_after(bytes, bytes_per_second, waiting, || orders.is_compaction_cancelled()).await;
+            throttle(bytes, bytes_per_second, waiting, || orders.is_compaction_cancelled()).await;
         }
         while let Some(compacted) = compaction.poll_news() {
             while results.borrow().is_full() {
                 if orders.is_stopping() {
                     return;
                 }
-                waiting.sleep(LOOK_EVERY).await;
+                waiting.sleep(POLL_INTERVAL).await;
             }
             results.borrow_mut().send_compacted(compacted);
         }
@@ -75,7 +75,7 @@ pub(super) async fn compact(
 }
 
 /// Sleeps for the time that `bytes` take at the given rate, unless cancelled, and then yields to other tasks.
-async fn pause_after(
+async fn throttle(
     bytes: u64,
     bytes_per_second: u64,
     waiting: &impl Waiting,
@@ -84,7 +84,7 @@ async fn pause_after(
     let nanoseconds = bytes.saturating_mul(1_000_000_000) / bytes_per_second;
     let mut pause = Duration::from_nanos(nanoseconds);
     while pause > Duration::ZERO && !is_cancelled() {
-        let slice = pause.min(LOOK_EVERY);
+        let slice = pause.min(POLL_INTERVAL);
         waiting.sleep(slice).await;
         pause -= slice;
     }

@@ -23,16 +23,16 @@ use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::{Builder, JoinHandle};
 
-pub use priority::become_idle;
+pub use priority::set_idle_priority;
 use ringmain_wire::ids::PartitionId;
 use rtrb::{Consumer, Producer, RingBuffer};
 
-use crate::compaction::{Compacted, CompactionEvent, CompactionRequest, Obstacle};
+use crate::compaction::{Compacted, CompactionError, CompactionEvent, CompactionRequest};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Unsound};
 use crate::ring::Doorbell;
 
 /// The capacity of the inspection request and result queues: one of each kind.
-const QUEUE_ROOM: usize = 2;
+const QUEUE_CAPACITY: usize = 2;
 /// The maximum number of compacted segments that the event loop has not yet received. At the limit, compaction waits.
 const COMPACTED_QUEUE_CAPACITY: usize = 2;
 
@@ -60,11 +60,11 @@ pub struct Background {
     doorbell: Doorbell,
     thread: Option<Thread>,
     /// Inspections that were submitted and whose results have not been returned yet.
-    under_way: Vec<InspectionRequest>,
+    in_flight: Vec<InspectionRequest>,
     /// Pending results from a thread that has died or could not be started.
     ended: VecDeque<Inspected>,
     /// The partition being compacted, one at a time. `compacted` holds its pending results if the thread is gone.
-    compacts: Option<PartitionId>,
+    compacting: Option<PartitionId>,
     compacted: VecDeque<Compacted>,
 }
 
@@ -75,28 +75,28 @@ struct Thread {
     results: Consumer<Inspected>,
     compactions: Producer<Box<CompactionRequest>>,
     compacted: Consumer<Compacted>,
-    orders: Arc<Orders>,
+    orders: Arc<ControlFlags>,
     /// Disconnects when the thread exits. Nothing is ever sent.
     end: mpsc::Receiver<Infallible>,
     handle: JoinHandle<()>,
 }
 
 /// How long to wait for the thread to exit.
-const END_AT_MOST: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Control flags that the event loop sets for the thread.
 #[derive(Debug, Default)]
-struct Orders {
+struct ControlFlags {
     cancelled: [AtomicBool; 2],
     compaction_cancelled: AtomicBool,
     stop: AtomicBool,
     /// Set in the other direction, by the thread, when it has exited.
-    is_over: AtomicBool,
+    has_exited: AtomicBool,
 }
 
-impl Orders {
+impl ControlFlags {
     fn is_cancelled(&self, kind: InspectionKind) -> bool {
-        self.cancelled[place(kind)].load(Ordering::Acquire) || self.is_stopping()
+        self.cancelled[kind_index(kind)].load(Ordering::Acquire) || self.is_stopping()
     }
 
     fn is_compaction_cancelled(&self) -> bool {
@@ -107,8 +107,8 @@ impl Orders {
         self.stop.load(Ordering::Acquire)
     }
 
-    fn is_over(&self) -> bool {
-        self.is_over.load(Ordering::Acquire)
+    fn has_exited(&self) -> bool {
+        self.has_exited.load(Ordering::Acquire)
     }
 }
 
@@ -119,9 +119,9 @@ impl Background {
             config,
             doorbell,
             thread: None,
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             ended: VecDeque::new(),
-            compacts: None,
+            compacting: None,
             compacted: VecDeque::new(),
         }
     }
@@ -131,12 +131,12 @@ impl Background {
     /// # Panics
     /// Panics if an inspection of the same kind is running.
     pub fn inspect(&mut self, request: InspectionRequest) {
-        let is_first = self.under_way.iter().all(|under_way| under_way.kind != request.kind);
+        let is_first = self.in_flight.iter().all(|in_flight| in_flight.kind != request.kind);
         assert!(is_first, "one inspection of a kind at a time");
-        self.bury();
-        self.under_way.push(request.clone());
+        self.reap_thread();
+        self.in_flight.push(request.clone());
         let handed_over = self.with_thread(|thread| {
-            thread.orders.cancelled[place(request.kind)].store(false, Ordering::Release);
+            thread.orders.cancelled[kind_index(request.kind)].store(false, Ordering::Release);
             thread.requests.push(request.clone()).expect("there is room for one of each kind");
         });
         if let Err(error) = handed_over {
@@ -149,7 +149,7 @@ impl Background {
     /// Cancels the inspection of the given kind.
     pub fn cancel(&mut self, kind: InspectionKind) {
         if let Some(thread) = &self.thread {
-            thread.orders.cancelled[place(kind)].store(true, Ordering::Release);
+            thread.orders.cancelled[kind_index(kind)].store(true, Ordering::Release);
         }
     }
 
@@ -158,17 +158,17 @@ impl Background {
     /// # Panics
     /// Panics if a compaction is running.
     pub fn compact(&mut self, request: Box<CompactionRequest>) {
-        assert_eq!(self.compacts, None, "one compaction at a time");
-        self.bury();
+        assert_eq!(self.compacting, None, "one compaction at a time");
+        self.reap_thread();
         let partition = request.partition;
-        self.compacts = Some(partition);
+        self.compacting = Some(partition);
         let handed_over = self.with_thread(|thread| {
             thread.orders.compaction_cancelled.store(false, Ordering::Release);
             assert!(thread.compactions.push(request).is_ok(), "there is room for the only one");
         });
         if let Err(error) = handed_over {
             tracing::warn!(name = self.config.name, %error, "nothing is compacted for now");
-            let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
+            let news = CompactionEvent::Ended(Err(CompactionError::Unavailable));
             self.compacted.push_back(Compacted { partition, news });
             self.doorbell.ring();
         }
@@ -183,20 +183,20 @@ impl Background {
 
     /// Returns the compaction's next progress report.
     pub fn poll_compacted(&mut self) -> Option<Compacted> {
-        self.bury();
+        self.reap_thread();
         let next = || self.thread.as_mut()?.compacted.pop().ok();
         let compacted = self.compacted.pop_front().or_else(next)?;
         if matches!(compacted.news, CompactionEvent::Ended(_)) {
-            self.compacts = None;
+            self.compacting = None;
         }
         Some(compacted)
     }
 
     /// Returns the next completed inspection.
     pub fn poll(&mut self) -> Option<Inspected> {
-        self.bury();
+        self.reap_thread();
         let ended = self.ended.pop_front().or_else(|| self.thread.as_mut()?.results.pop().ok())?;
-        self.under_way.retain(|request| *request != ended.request);
+        self.in_flight.retain(|request| *request != ended.request);
         Some(ended)
     }
 
@@ -204,7 +204,7 @@ impl Background {
     fn with_thread(&mut self, hand_over: impl FnOnce(&mut Thread)) -> io::Result<()> {
         let mut thread = match self.thread.take() {
             Some(thread) => thread,
-            None => self.start(QUEUE_ROOM)?,
+            None => self.start(QUEUE_CAPACITY)?,
         };
         hand_over(&mut thread);
         thread.handle.thread().unpark();
@@ -213,11 +213,11 @@ impl Background {
     }
 
     fn start(&self, results_capacity: usize) -> io::Result<Thread> {
-        let (requests, requested) = RingBuffer::new(QUEUE_ROOM);
+        let (requests, requested) = RingBuffer::new(QUEUE_CAPACITY);
         let (results, ended) = RingBuffer::new(results_capacity);
         let (compactions, to_compact) = RingBuffer::new(1);
         let (compacted_there, compacted) = RingBuffer::new(COMPACTED_QUEUE_CAPACITY);
-        let orders = Arc::new(Orders::default());
+        let orders = Arc::new(ControlFlags::default());
         let (alive, end) = mpsc::channel();
         let doorbell = self.doorbell.clone();
         let worker = worker::Worker {
@@ -232,14 +232,14 @@ impl Background {
     }
 
     /// Cleans up after a thread that exited unexpectedly. Collects its results and fails its pending work, which would otherwise never end.
-    fn bury(&mut self) {
-        let Some(mut thread) = self.thread.take_if(|thread| thread.orders.is_over()) else { return };
+    fn reap_thread(&mut self) {
+        let Some(mut thread) = self.thread.take_if(|thread| thread.orders.has_exited()) else { return };
         // Run the next thread without io_uring, since that executor may have lacked a resource such as a helper thread.
         self.config.on_ring = false;
         while let Ok(inspected) = thread.results.pop() {
             self.ended.push_back(inspected);
         }
-        for request in &self.under_way {
+        for request in &self.in_flight {
             if self.ended.iter().all(|ended| ended.request != *request) {
                 let result = Err(Unsound::Unavailable);
                 self.ended.push_back(Inspected { request: request.clone(), result });
@@ -249,8 +249,8 @@ impl Background {
             self.compacted.push_back(compacted);
         }
         let has_ended = |compacted: &Compacted| matches!(compacted.news, CompactionEvent::Ended(_));
-        if let Some(partition) = self.compacts.filter(|_| !self.compacted.iter().any(has_ended)) {
-            let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
+        if let Some(partition) = self.compacting.filter(|_| !self.compacted.iter().any(has_ended)) {
+            let news = CompactionEvent::Ended(Err(CompactionError::Unavailable));
             self.compacted.push_back(Compacted { partition, news });
         }
     }
@@ -261,7 +261,7 @@ impl Drop for Background {
         let Some(Thread { orders, end, handle, .. }) = self.thread.take() else { return };
         orders.stop.store(true, Ordering::Release);
         handle.thread().unpark();
-        match end.recv_timeout(END_AT_MOST) {
+        match end.recv_timeout(EXIT_TIMEOUT) {
             Err(RecvTimeoutError::Disconnected) => {
                 // The thread has already logged any problem itself.
                 let _ = handle.join();
@@ -278,7 +278,7 @@ impl Drop for Background {
     }
 }
 
-const fn place(kind: InspectionKind) -> usize {
+const fn kind_index(kind: InspectionKind) -> usize {
     match kind {
         InspectionKind::Seal => 0,
         InspectionKind::Scrub => 1,

@@ -5,7 +5,7 @@ use std::io;
 
 use glommio::{Latency, LocalExecutor, LocalExecutorBuilder, Placement, Shares, TaskQueueHandle};
 
-use super::executor::{Executor, Waiting, Work};
+use super::executor::{Executor, Waiting, WorkKind};
 use crate::ring::check_background_executor;
 
 /// The memory registered with the kernel. This is the executor's minimum, because files are read into our own buffers.
@@ -14,12 +14,12 @@ const IO_MEMORY_BYTES: usize = 64 << 10;
 const RING_DEPTH: usize = 8;
 
 /// The executor, with a queue for each kind of work.
-pub(super) struct OnRing {
+pub(super) struct UringExecutor {
     executor: LocalExecutor,
-    queues: [TaskQueueHandle; Work::ALL.len()],
+    queues: [TaskQueueHandle; WorkKind::ALL.len()],
 }
 
-impl OnRing {
+impl UringExecutor {
     /// # Errors
     /// Returns an error if the host denies io_uring or the memory for it.
     pub(super) fn make(name: &str) -> io::Result<Self> {
@@ -27,36 +27,36 @@ impl OnRing {
         // This thread and those that it starts inherit the CPU affinity of the shard's thread.
         let builder = LocalExecutorBuilder::new(Placement::Unbound).name(name);
         let executor = builder.io_memory(IO_MEMORY_BYTES).ring_depth(RING_DEPTH).make()?;
-        let make_queue = |work: Work| {
+        let make_queue = |work: WorkKind| {
             let shares = Shares::Static(work.shares() as usize);
             glommio::executor().create_task_queue(shares, Latency::NotImportant, work.name())
         };
-        let queues = executor.run(async { Work::ALL.map(make_queue) });
+        let queues = executor.run(async { WorkKind::ALL.map(make_queue) });
         Ok(Self { executor, queues })
     }
 }
 
-impl Executor for OnRing {
-    type Waiting = RingWaiting;
+impl Executor for UringExecutor {
+    type Waiting = UringWaiting;
 
     fn run(&self, main: impl Future<Output = ()>) {
         self.executor.run(main);
     }
 
-    fn spawn(&self, work: Work, task: impl Future<Output = ()> + 'static) {
+    fn spawn(&self, work: WorkKind, task: impl Future<Output = ()> + 'static) {
         let queue = self.queues[work as usize];
         glommio::spawn_local_into(task, queue).expect("the queue was made with the executor").detach();
     }
 
-    fn waiting(&self) -> RingWaiting {
-        RingWaiting
+    fn waiting(&self) -> UringWaiting {
+        UringWaiting
     }
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct RingWaiting;
+pub(super) struct UringWaiting;
 
-impl Waiting for RingWaiting {
+impl Waiting for UringWaiting {
     async fn sleep(&self, span: Duration) {
         glommio::timer::sleep(span).await;
     }

@@ -7,24 +7,24 @@ use core::time::Duration;
 use std::rc::Rc;
 use std::thread;
 
-use super::executor::{Executor, Waiting, Work};
+use super::executor::{Executor, Waiting, WorkKind};
 use crate::ring::monotonic;
 use crate::time::Mono;
 
 /// An executor without wakers. Whenever a task waits, it specifies the time at which to resume it.
 #[derive(Default)]
-pub(super) struct Plain {
+pub(super) struct PlainExecutor {
     tasks: RefCell<Vec<Task>>,
-    turns: Cell<Turns>,
-    goes_on: PlainWaiting,
+    scheduler: Cell<Scheduler>,
+    resume_at: PlainWaiting,
 }
 
 struct Task {
-    turn: Turn,
+    schedule: TaskSchedule,
     future: Pin<Box<dyn Future<Output = ()>>>,
 }
 
-impl Executor for Plain {
+impl Executor for PlainExecutor {
     type Waiting = PlainWaiting;
 
     fn run(&self, main: impl Future<Output = ()>) {
@@ -33,36 +33,36 @@ impl Executor for Plain {
         loop {
             let now = monotonic();
             if main_resumes_at <= now {
-                match self.goes_on.poll(main.as_mut()) {
-                    Some(goes_on) => main_resumes_at = goes_on,
+                match self.resume_at.poll(main.as_mut()) {
+                    Some(resume_at) => main_resumes_at = resume_at,
                     None => return,
                 }
             }
-            let next = self.turns.get().next(self.tasks.borrow().iter().map(|task| &task.turn), now);
+            let next = self.scheduler.get().next(self.tasks.borrow().iter().map(|task| &task.schedule), now);
             match next {
                 Ok(index) => self.run_task(index, now),
-                Err(goes_on) => thread::park_timeout(goes_on.min(main_resumes_at).since(now)),
+                Err(resume_at) => thread::park_timeout(resume_at.min(main_resumes_at).since(now)),
             }
         }
     }
 
-    fn spawn(&self, work: Work, task: impl Future<Output = ()> + 'static) {
-        let turn = Turn { shares: work.shares(), used: 0, goes_on: Mono::default() };
-        self.tasks.borrow_mut().push(Task { turn, future: Box::pin(task) });
+    fn spawn(&self, work: WorkKind, task: impl Future<Output = ()> + 'static) {
+        let schedule = TaskSchedule { shares: work.shares(), vruntime: 0, resume_at: Mono::default() };
+        self.tasks.borrow_mut().push(Task { schedule, future: Box::pin(task) });
     }
 
     fn waiting(&self) -> PlainWaiting {
-        self.goes_on.clone()
+        self.resume_at.clone()
     }
 }
 
-impl Plain {
+impl PlainExecutor {
     fn run_task(&self, index: usize, began: Mono) {
         let mut task = self.tasks.borrow_mut().swap_remove(index);
-        if let Some(goes_on) = self.goes_on.poll(task.future.as_mut()) {
-            let mut turns = self.turns.get();
-            turns.end(&mut task.turn, monotonic().since(began), goes_on);
-            self.turns.set(turns);
+        if let Some(resume_at) = self.resume_at.poll(task.future.as_mut()) {
+            let mut scheduler = self.scheduler.get();
+            scheduler.end(&mut task.schedule, monotonic().since(began), resume_at);
+            self.scheduler.set(scheduler);
             self.tasks.borrow_mut().push(task);
         }
     }
@@ -110,37 +110,45 @@ impl Waiting for PlainWaiting {
 
 /// The scheduling state of a task.
 #[derive(Clone, Copy, Debug)]
-struct Turn {
+struct TaskSchedule {
     shares: u32,
     /// The task's virtual run time, in nanoseconds per share.
-    used: u64,
-    goes_on: Mono,
+    vruntime: u64,
+    resume_at: Mono,
 }
 
 /// A fair scheduler that picks the task with the lowest virtual run time.
 #[derive(Clone, Copy, Debug, Default)]
-struct Turns {
+struct Scheduler {
     /// The virtual run time of the last task when it was picked. A task with less was sleeping and gets no credit for that.
-    used: u64,
+    vruntime: u64,
 }
 
-impl Turns {
+impl Scheduler {
     /// Returns the index of the next task to run or, if none is due, the time at which one will be.
-    fn next<'turn>(self, turns: impl Iterator<Item = &'turn Turn>, now: Mono) -> Result<usize, Mono> {
-        let mut goes_on = Mono(u64::MAX);
-        let due = turns.enumerate().filter(|(_, turn)| {
-            goes_on = goes_on.min(turn.goes_on);
-            turn.goes_on <= now
+    fn next<'turn>(
+        self,
+        scheduler: impl Iterator<Item = &'turn TaskSchedule>,
+        now: Mono,
+    ) -> Result<usize, Mono> {
+        let mut resume_at = Mono(u64::MAX);
+        let due = scheduler.enumerate().filter(|(_, schedule)| {
+            resume_at = resume_at.min(schedule.resume_at);
+            schedule.resume_at <= now
         });
-        let next = due.min_by_key(|(_, turn)| turn.used.max(self.used)).map(|(index, _)| index);
-        next.ok_or(goes_on)
+        let next =
+            due.min_by_key(|(_, schedule)| schedule.vruntime.max(self.vruntime)).map(|(index, _)| index);
+        next.ok_or(resume_at)
     }
 
-    fn end(&mut self, turn: &mut Turn, took: Duration, goes_on: Mono) {
-        self.used = self.used.max(turn.used);
+    fn end(&mut self, schedule: &mut TaskSchedule, took: Duration, resume_at: Mono) {
+        self.vruntime = self.vruntime.max(schedule.vruntime);
         let nanoseconds = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        *turn =
-            Turn { used: self.used.saturating_add(nanoseconds / u64::from(turn.shares)), goes_on, ..*turn };
+        *schedule = TaskSchedule {
+            vruntime: self.vruntime.saturating_add(nanoseconds / u64::from(schedule.shares)),
+            resume_at,
+            ..*schedule
+        };
     }
 }
 
@@ -151,16 +159,16 @@ mod tests {
     /// The duration of each turn.
     const TOOK: Duration = Duration::from_millis(1);
 
-    fn turn(work: Work) -> Turn {
-        Turn { shares: work.shares(), used: 0, goes_on: Mono::default() }
+    fn schedule(work: WorkKind) -> TaskSchedule {
+        TaskSchedule { shares: work.shares(), vruntime: 0, resume_at: Mono::default() }
     }
 
     /// Runs `count` turns and returns how many each task got.
-    fn count(turns: &mut Turns, tasks: &mut [Turn], count: usize) -> Vec<usize> {
+    fn count(scheduler: &mut Scheduler, tasks: &mut [TaskSchedule], count: usize) -> Vec<usize> {
         let mut counts = vec![0; tasks.len()];
         for _ in 0..count {
-            let index = turns.next(tasks.iter(), Mono(1)).expect("all of them want to go on");
-            turns.end(&mut tasks[index], TOOK, Mono::default());
+            let index = scheduler.next(tasks.iter(), Mono(1)).expect("all of them want to go on");
+            scheduler.end(&mut tasks[index], TOOK, Mono::default());
             counts[index] += 1;
         }
         counts
@@ -168,21 +176,21 @@ mod tests {
 
     #[test]
     fn each_kind_gets_its_fraction_and_no_credit_for_time_spent_waiting() {
-        let mut turns = Turns::default();
-        let mut tasks = [turn(Work::Seal), turn(Work::Scrub), turn(Work::Compaction)];
-        assert_eq!(count(&mut turns, &mut tasks, 600), [400, 100, 100]);
-        tasks[0].goes_on = Mono(2);
-        assert_eq!(count(&mut turns, &mut tasks, 600), [0, 300, 300]);
-        tasks[0].goes_on = Mono(1);
-        let [seal, ..] = count(&mut turns, &mut tasks, 600)[..] else { panic!("there are three") };
+        let mut scheduler = Scheduler::default();
+        let mut tasks = [schedule(WorkKind::Seal), schedule(WorkKind::Scrub), schedule(WorkKind::Compaction)];
+        assert_eq!(count(&mut scheduler, &mut tasks, 600), [400, 100, 100]);
+        tasks[0].resume_at = Mono(2);
+        assert_eq!(count(&mut scheduler, &mut tasks, 600), [0, 300, 300]);
+        tasks[0].resume_at = Mono(1);
+        let [seal, ..] = count(&mut scheduler, &mut tasks, 600)[..] else { panic!("there are three") };
         assert!((400..=402).contains(&seal), "{seal}");
     }
 
     #[test]
     fn wait_time_is_known_while_all_tasks_wait() {
-        let waits = |goes_on| Turn { goes_on: Mono(goes_on), ..turn(Work::Seal) };
-        let turns = Turns::default();
-        assert_eq!(turns.next([waits(9), waits(7)].iter(), Mono(6)), Err(Mono(7)));
-        assert_eq!(turns.next([waits(9), waits(7)].iter(), Mono(7)), Ok(1));
+        let waits = |resume_at| TaskSchedule { resume_at: Mono(resume_at), ..schedule(WorkKind::Seal) };
+        let scheduler = Scheduler::default();
+        assert_eq!(scheduler.next([waits(9), waits(7)].iter(), Mono(6)), Err(Mono(7)));
+        assert_eq!(scheduler.next([waits(9), waits(7)].iter(), Mono(7)), Ok(1));
     }
 }

@@ -13,22 +13,22 @@ use std::thread;
 
 use rtrb::{Consumer, Producer};
 
-use super::executor::{Executor, Waiting, Work};
-use super::on_ring::OnRing;
-use super::plain::Plain;
-use super::{BackgroundConfig, Orders, jobs, priority};
+use super::executor::{Executor, Waiting, WorkKind};
+use super::on_ring::UringExecutor;
+use super::plain::PlainExecutor;
+use super::{BackgroundConfig, ControlFlags, jobs, priority};
 use crate::compaction::{Compacted, CompactionRequest};
 use crate::inspection::{Inspected, InspectionKind, InspectionRequest};
 use crate::ring::Doorbell;
 
 /// The interval at which new requests and control flags are checked while a request is running.
-pub(super) const LOOK_EVERY: Duration = Duration::from_millis(10);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The state that is moved into the background thread.
 pub(super) struct Worker {
     pub(super) requests: Requests,
     pub(super) outbox: Outbox,
-    pub(super) orders: Arc<Orders>,
+    pub(super) orders: Arc<ControlFlags>,
     /// Dropped when the thread has ended.
     pub(super) alive: mpsc::Sender<Infallible>,
 }
@@ -50,10 +50,10 @@ impl Worker {
         }
         if config.is_idle {
             // Do this first, so that every thread that an executor starts inherits the priority.
-            priority::step_back(&config.name);
+            priority::lower_priority(&config.name);
         }
         if config.on_ring {
-            match OnRing::make(&config.name) {
+            match UringExecutor::make(&config.name) {
                 Ok(executor) => return self.work_on(&executor, config),
                 Err(error) => tracing::debug!(
                     name = config.name,
@@ -62,7 +62,7 @@ impl Worker {
                 ),
             }
         }
-        self.work_on(&Plain::default(), config);
+        self.work_on(&PlainExecutor::default(), config);
     }
 
     fn work_on(self, executor: &impl Executor, config: &BackgroundConfig) {
@@ -79,7 +79,7 @@ impl Worker {
 
 /// A guard that signals the thread's exit, however it occurs.
 struct ExitGuard {
-    orders: Arc<Orders>,
+    orders: Arc<ControlFlags>,
     doorbell: Doorbell,
     /// Dropped last.
     _alive: mpsc::Sender<Infallible>,
@@ -87,7 +87,7 @@ struct ExitGuard {
 
 impl Drop for ExitGuard {
     fn drop(&mut self) {
-        self.orders.is_over.store(true, Ordering::Release);
+        self.orders.has_exited.store(true, Ordering::Release);
         self.doorbell.ring();
     }
 }
@@ -100,7 +100,7 @@ pub(super) struct Requests {
 
 impl Requests {
     /// Parks until there is a request. Returns `false` if the thread must stop.
-    fn wait(&self, orders: &Orders) -> bool {
+    fn wait(&self, orders: &ControlFlags) -> bool {
         while self.inspections.is_empty() && self.compactions.is_empty() && !orders.is_stopping() {
             thread::park();
         }
@@ -136,7 +136,7 @@ impl Outbox {
 async fn serve<E: Executor>(
     executor: &E,
     requests: &mut Requests,
-    orders: &Arc<Orders>,
+    orders: &Arc<ControlFlags>,
     outbox: &Rc<RefCell<Outbox>>,
     config: &Rc<BackgroundConfig>,
 ) {
@@ -147,7 +147,7 @@ async fn serve<E: Executor>(
             under_way.set(under_way.get() + 1);
             let (under_way, orders, waiting) = (under_way.clone(), orders.clone(), waiting.clone());
             let (outbox, config) = (outbox.clone(), config.clone());
-            executor.spawn(Work::Compaction, async move {
+            executor.spawn(WorkKind::Compaction, async move {
                 jobs::compact(*request, &orders, &config, &outbox, &waiting).await;
                 under_way.set(under_way.get() - 1);
             });
@@ -157,8 +157,8 @@ async fn serve<E: Executor>(
             let (under_way, orders, waiting) = (under_way.clone(), orders.clone(), waiting.clone());
             let (outbox, config) = (outbox.clone(), config.clone());
             let work = match request.kind {
-                InspectionKind::Seal => Work::Seal,
-                InspectionKind::Scrub => Work::Scrub,
+                InspectionKind::Seal => WorkKind::Seal,
+                InspectionKind::Scrub => WorkKind::Scrub,
             };
             executor.spawn(work, async move {
                 let inspected = jobs::inspect(request, &orders, &config, &waiting).await;
@@ -169,6 +169,6 @@ async fn serve<E: Executor>(
         if under_way.get() == 0 {
             break;
         }
-        waiting.sleep(LOOK_EVERY).await;
+        waiting.sleep(POLL_INTERVAL).await;
     }
 }

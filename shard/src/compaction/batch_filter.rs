@@ -15,7 +15,7 @@ pub const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// Records the last offset of every key, and then filters records against those offsets.
 #[derive(Debug)]
-pub(super) struct Sieve {
+pub(super) struct RecordFilter {
     keys: KeyTable,
     /// The keys of all records from the end of the previous pass up to this offset are recorded.
     upto: Offset,
@@ -25,7 +25,7 @@ pub(super) struct Sieve {
     /// The offset after the last tombstone that was removed because it expired.
     forgotten_upto: Offset,
     /// Whether a batch with unreadable keys was retained. It may contain the key of any later tombstone.
-    has_unread: bool,
+    has_unreadable: bool,
     now: TimestampMs,
     /// The expiry time for tombstones that this pass is the first to see.
     delete_horizon: TimestampMs,
@@ -33,12 +33,12 @@ pub(super) struct Sieve {
     stays: Vec<bool>,
     aborted: AbortedSet,
     /// Producers whose current transaction has retained records, so that its marker must also be retained.
-    unmarked: BTreeSet<ProducerId>,
+    awaiting_marker: BTreeSet<ProducerId>,
 }
 
 /// What remains of a batch after filtering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Left {
+pub(super) enum Retained {
     /// The whole batch, unchanged.
     Whole,
     /// Some records, which were appended to the output buffer.
@@ -47,7 +47,7 @@ pub(super) enum Left {
     Nothing,
 }
 
-impl Sieve {
+impl RecordFilter {
     pub(super) fn new(request: &CompactionRequest, records: u64) -> Self {
         let retention = i64::try_from(request.delete_retention_ms).unwrap_or(i64::MAX);
         Self {
@@ -57,12 +57,12 @@ impl Sieve {
             log_start: request.log_start,
             deletions_upto: request.deletions_upto,
             forgotten_upto: Offset::ZERO,
-            has_unread: false,
+            has_unreadable: false,
             now: request.now,
             delete_horizon: TimestampMs(request.now.get().saturating_add(retention)),
             stays: Vec::new(),
             aborted: request.aborted.clone(),
-            unmarked: BTreeSet::new(),
+            awaiting_marker: BTreeSet::new(),
         }
     }
 
@@ -96,43 +96,43 @@ impl Sieve {
     }
 
     /// Filters a batch. If only part of it remains, appends the rewritten batch to `out`.
-    pub(super) fn sift(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
+    pub(super) fn filter_batch(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Retained {
         if header.records == 0 || header.next_offset() <= self.log_start || self.aborted.has(header) {
-            return Left::Nothing;
+            return Retained::Nothing;
         }
-        if header.is_control() && self.unmarked.remove(&header.producer) {
-            return Left::Whole;
+        if header.is_control() && self.awaiting_marker.remove(&header.producer) {
+            return Retained::Whole;
         }
-        let left = self.sift_records(header, batch, out);
-        if header.is_transactional() && !header.is_control() && left != Left::Nothing {
-            self.unmarked.insert(header.producer);
+        let left = self.filter_records(header, batch, out);
+        if header.is_transactional() && !header.is_control() && left != Retained::Nothing {
+            self.awaiting_marker.insert(header.producer);
         }
         left
     }
 
     /// Filters the records of a batch. A marker whose transaction has no records left is treated as a tombstone: it is removed once all
     /// replicas have it and the retention time has passed.
-    fn sift_records(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Left {
+    fn filter_records(&mut self, header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) -> Retained {
         let Some(reader) = opened(batch) else {
-            self.has_unread |= !header.is_control();
-            return Left::Whole;
+            self.has_unreadable |= !header.is_control();
+            return Retained::Whole;
         };
         // Only trust a horizon set by an earlier pass, because a producer may have set the bit.
         let horizon = header.delete_horizon().filter(|_| header.next_offset() <= self.compacted_upto);
-        let are_tombstones_due = !self.has_unread && horizon.is_some_and(|horizon| horizon <= self.now);
+        let are_tombstones_due = !self.has_unreadable && horizon.is_some_and(|horizon| horizon <= self.now);
         let mut keeps_tombstone = false;
         self.stays.clear();
         for record in &reader {
             let Ok(record) = record else {
-                self.has_unread = true;
-                return Left::Whole;
+                self.has_unreadable = true;
+                return Retained::Whole;
             };
             let key = record.key.filter(|_| !header.is_control());
             let is_tombstone = header.is_control() || key.is_some() && record.value.is_none();
             let is_due = is_tombstone && are_tombstones_due && record.offset < self.deletions_upto;
-            let is_replaced = || key.is_some_and(|key| self.keys.is_replaced(key, record.offset));
+            let is_superseded = || key.is_some_and(|key| self.keys.is_superseded(key, record.offset));
             let is_indexed = record.offset < self.upto;
-            let stays = !(is_indexed && (is_due || is_replaced()));
+            let stays = !(is_indexed && (is_due || is_superseded()));
             keeps_tombstone |= stays && is_tombstone;
             if is_indexed && is_due {
                 self.forgotten_upto = record.offset.plus(1);
@@ -142,13 +142,13 @@ impl Sieve {
         let is_first = keeps_tombstone && horizon.is_none() && header.next_offset() <= self.upto;
         let new_horizon = is_first.then_some(self.delete_horizon);
         if !self.stays.contains(&true) {
-            return Left::Nothing;
+            return Retained::Nothing;
         }
         if new_horizon.is_none() && !self.stays.contains(&false) {
-            return Left::Whole;
+            return Retained::Whole;
         }
         match retain(&reader, &self.stays, new_horizon, out) {
-            Ok(()) => Left::Part,
+            Ok(()) => Retained::Part,
             Err(error) => unreachable!("a batch was read and then could not be: {error}"),
         }
     }

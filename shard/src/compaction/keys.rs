@@ -14,7 +14,7 @@ pub const KEYS_MAX: usize = (1 << 21) / 8 * 7;
 pub(super) struct KeyTable {
     secret: u64,
     keys_max: usize,
-    latest: HashMap<Digest, Offset, BuildHasherDefault<FirstHalf>>,
+    latest: HashMap<Digest, Offset, BuildHasherDefault<DigestHasher>>,
 }
 
 /// A 128-bit hash of a key. With two million keys, one table in 10^26 has a collision.
@@ -47,7 +47,7 @@ impl KeyTable {
     }
 
     /// Returns whether a record after `offset` has this key.
-    pub(super) fn is_replaced(&self, key: &[u8], offset: Offset) -> bool {
+    pub(super) fn is_superseded(&self, key: &[u8], offset: Offset) -> bool {
         self.latest.get(&self.digest(key)).is_some_and(|&latest| latest > offset)
     }
 
@@ -65,9 +65,9 @@ impl KeyTable {
 
 /// A hasher that returns the first half of a digest, which needs no further hashing.
 #[derive(Clone, Copy, Debug, Default)]
-struct FirstHalf(Option<u64>);
+struct DigestHasher(Option<u64>);
 
-impl Hasher for FirstHalf {
+impl Hasher for DigestHasher {
     fn write(&mut self, _: &[u8]) {
         unreachable!("digests are written as numbers");
     }
@@ -91,7 +91,7 @@ mod tests {
         assert!(table.note(b"a", Offset(0)) && table.note(b"", Offset(1)));
         assert!(!table.note(b"c", Offset(2)));
         assert!(table.note(b"a", Offset(3)));
-        let replaced = |key: &[u8]| (0..4).filter(|&at| table.is_replaced(key, Offset(at))).count();
+        let replaced = |key: &[u8]| (0..4).filter(|&at| table.is_superseded(key, Offset(at))).count();
         assert_eq!((replaced(b"a"), replaced(b""), replaced(b"c")), (3, 1, 0));
     }
 }

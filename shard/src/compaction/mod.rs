@@ -85,12 +85,12 @@ pub enum CompactionEvent {
     /// A group's output and its directory entry are durable, so it can replace its sources. More may follow.
     Written(Box<Replacement>),
     /// The compaction has ended. This is always the last event.
-    Ended(Result<(), Obstacle>),
+    Ended(Result<(), CompactionError>),
 }
 
 /// The reason why a compaction ended early. Segments reported earlier remain valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum CompactionError {
     /// A segment is damaged.
     Damaged {
         /// Its file, relative to the data directory.

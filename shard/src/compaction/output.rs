@@ -11,7 +11,7 @@ use super::DECOMPRESSED_BYTES_MAX;
 /// The size of a write, unless a single batch is larger.
 const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum number of offsets that one batch can cover.
-const BLANK_OFFSETS_MAX: i64 = 1 << 31;
+const EMPTY_BATCH_OFFSETS_MAX: i64 = 1 << 31;
 
 /// A segment being written.
 #[derive(Debug, Default)]
@@ -34,10 +34,10 @@ struct Gap {
 
 impl Output {
     /// Skips a batch that has no remaining records, adding its offsets to the gap.
-    pub(super) fn pass(&mut self, header: &BatchHeader) {
+    pub(super) fn skip_batch(&mut self, header: &BatchHeader) {
         let (base, end, epoch) = (header.base_offset, header.next_offset(), header.leader_epoch);
         match &mut self.gap {
-            Some(gap) if gap.epoch == epoch && end.get() - gap.base.get() <= BLANK_OFFSETS_MAX => {
+            Some(gap) if gap.epoch == epoch && end.get() - gap.base.get() <= EMPTY_BATCH_OFFSETS_MAX => {
                 gap.end = end;
             }
             _ => {

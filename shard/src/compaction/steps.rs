@@ -5,12 +5,12 @@ use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchHeader, emptied};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-use super::batch_filter::{Left, Sieve};
+use super::batch_filter::{RecordFilter, Retained};
 use super::output::Output;
-use super::{Compacted, CompactionEvent, CompactionRequest, Obstacle, Replacement};
+use super::{Compacted, CompactionError, CompactionEvent, CompactionRequest, Replacement};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
-use crate::inspection::walk::{Progress, Walk};
+use crate::inspection::walk::{Progress, SegmentScanner};
 
 /// The state of one partition's compaction.
 #[derive(Debug)]
@@ -19,11 +19,11 @@ pub struct Compaction {
     /// The ids of the source file and the target file.
     files: [FileId; 2],
     step: Step,
-    sieve: Sieve,
+    record_filter: RecordFilter,
     /// The indexes of the current group and of the current source in it.
-    place: (usize, usize),
+    cursor: (usize, usize),
     /// The reader of the current source.
-    walk: Walk,
+    walk: SegmentScanner,
     /// The output of the current group. `None` while keys are being recorded.
     output: Option<Output>,
     /// A scratch buffer for a rewritten batch.
@@ -33,7 +33,7 @@ pub struct Compaction {
     is_cancelled: bool,
     /// Whether each of the two files is open.
     is_open: [bool; 2],
-    result: Option<Result<(), Obstacle>>,
+    result: Option<Result<(), CompactionError>>,
 }
 
 /// The next or current operation.
@@ -51,7 +51,7 @@ enum Step {
     CloseTarget,
     SyncDirectory,
     /// The result is known. Close the files that are still open.
-    CloseLeft,
+    CloseRemaining,
     Done,
 }
 
@@ -68,12 +68,12 @@ impl Compaction {
         let end = last.expect("a compaction has segments").end;
         let new = end.get() - request.compacted_upto.get();
         let mut compaction = Self {
-            sieve: Sieve::new(&request, u64::try_from(new).unwrap_or_default()),
-            walk: Walk::of(request.groups[0].sources[0], request.epochs.clone()),
+            record_filter: RecordFilter::new(&request, u64::try_from(new).unwrap_or_default()),
+            walk: SegmentScanner::of(request.groups[0].sources[0], request.epochs.clone()),
             request,
             files,
             step: Step::Done,
-            place: (0, 0),
+            cursor: (0, 0),
             output: None,
             batch: Vec::new(),
             written: None,
@@ -81,7 +81,7 @@ impl Compaction {
             is_open: [false; 2],
             result: None,
         };
-        compaction.step = compaction.note_from((0, 0));
+        compaction.step = compaction.scan_keys_from((0, 0));
         compaction
     }
 
@@ -103,7 +103,7 @@ impl Compaction {
     pub fn poll(&mut self) -> Option<FileOperation> {
         // Once done, the result may already have been reported, and the compaction must not end twice.
         if self.is_cancelled && self.result.is_none() && self.step != Step::Done {
-            self.step = self.end(Err(Obstacle::Cancelled));
+            self.step = self.end(Err(CompactionError::Cancelled));
         }
         let [source, target] = self.files;
         Some(match self.step {
@@ -126,7 +126,7 @@ impl Compaction {
             Step::SyncDirectory => {
                 FileOperation::SyncDirectory { path: partition_directory(self.request.partition) }
             }
-            Step::CloseLeft => {
+            Step::CloseRemaining => {
                 let open = self.is_open.iter().position(|is_open| *is_open);
                 FileOperation::Close { file: self.files[open.expect("something is left open")] }
             }
@@ -148,7 +148,7 @@ impl Compaction {
                 Step::ReadSource
             }
             Step::ReadSource => match outcome {
-                FileOutcome::Read(bytes) => self.handle_piece(&bytes),
+                FileOutcome::Read(bytes) => self.handle_chunk(&bytes),
                 other => unreachable!("a read gave {other:?}"),
             },
             Step::CloseSource => {
@@ -168,10 +168,10 @@ impl Compaction {
                 Step::SyncDirectory
             }
             Step::SyncDirectory => self.finish_group(),
-            Step::CloseLeft => {
+            Step::CloseRemaining => {
                 let open = self.is_open.iter().position(|is_open| *is_open);
                 self.is_open[open.expect("something was closed")] = false;
-                self.close_left()
+                self.close_remaining()
             }
             Step::Done => unreachable!("nothing is under way"),
         };
@@ -187,13 +187,13 @@ impl Compaction {
         Some(Compacted { partition: self.request.partition, news })
     }
 
-    fn handle_piece(&mut self, bytes: &[u8]) -> Step {
-        let Self { walk, sieve, output, batch, request, .. } = self;
+    fn handle_chunk(&mut self, bytes: &[u8]) -> Step {
+        let Self { walk, record_filter, output, batch, request, .. } = self;
         let mut has_capacity = true;
         let progress = match output {
             None => walk.handle_read(bytes, &mut |header, batch| {
-                has_capacity =
-                    has_capacity && (header.next_offset() <= sieve.upto() || sieve.note(header, batch));
+                has_capacity = has_capacity
+                    && (header.next_offset() <= record_filter.upto() || record_filter.note(header, batch));
             }),
             Some(output) => walk.handle_read(bytes, &mut |header, original| {
                 batch.clear();
@@ -201,20 +201,20 @@ impl Compaction {
                     let emptied = request.aborted.has(header).then(|| emptied(header));
                     return output.push(emptied.as_ref().map_or(original, |emptied| emptied));
                 }
-                match sieve.sift(header, original, batch) {
-                    Left::Whole => output.push(original),
-                    Left::Part => output.push(batch),
-                    Left::Nothing if is_remembered(header, &request.remembered) => {
+                match record_filter.filter_batch(header, original, batch) {
+                    Retained::Whole => output.push(original),
+                    Retained::Part => output.push(batch),
+                    Retained::Nothing if may_be_resent(header, &request.remembered) => {
                         output.push(&emptied(header));
                     }
-                    Left::Nothing => output.pass(header),
+                    Retained::Nothing => output.skip_batch(header),
                 }
             }),
         };
         match progress {
             Progress::Damaged { position, reason } => {
                 let path = self.source_path();
-                self.end(Err(Obstacle::Damaged { path, position, reason }))
+                self.end(Err(CompactionError::Damaged { path, position, reason }))
             }
             // The key table is full, so reading further is pointless.
             _ if !has_capacity => Step::CloseSource,
@@ -228,11 +228,11 @@ impl Compaction {
 
     /// Returns the step that follows the current source.
     fn next_source(&mut self) -> Step {
-        let (group, source) = self.place;
+        let (group, source) = self.cursor;
         let next = (group, source + 1);
         if self.output.is_none() {
-            let is_full = self.sieve.upto() < self.source().end;
-            return if is_full { self.begin_group(0) } else { self.note_from(next) };
+            let is_full = self.record_filter.upto() < self.source().end;
+            return if is_full { self.begin_group(0) } else { self.scan_keys_from(next) };
         }
         if next.1 < self.request.groups[group].sources.len() {
             self.read(next);
@@ -245,8 +245,8 @@ impl Compaction {
         Step::Write { is_last: true }
     }
 
-    /// Starts recording the keys of the next uncompacted source from `place` on, or starts writing if there is none.
-    fn note_from(&mut self, (mut group, mut source): (usize, usize)) -> Step {
+    /// Starts recording the keys of the next uncompacted source from `cursor` on, or starts writing if there is none.
+    fn scan_keys_from(&mut self, (mut group, mut source): (usize, usize)) -> Step {
         while let Some(current_group) = self.request.groups.get(group) {
             match current_group.sources.get(source) {
                 Some(extent) if extent.end > self.request.compacted_upto => {
@@ -262,7 +262,7 @@ impl Compaction {
 
     /// Starts rewriting a group if any of its records are covered by the key table.
     fn begin_group(&mut self, group: usize) -> Step {
-        if !self.is_judged(group) {
+        if !self.is_covered(group) {
             return self.end(Ok(()));
         }
         self.read((group, 0));
@@ -270,14 +270,14 @@ impl Compaction {
         Step::OpenTarget
     }
 
-    fn is_judged(&self, group: usize) -> bool {
+    fn is_covered(&self, group: usize) -> bool {
         let group = self.request.groups.get(group);
-        group.is_some_and(|group| group.sources[0].base < self.sieve.upto())
+        group.is_some_and(|group| group.sources[0].base < self.record_filter.upto())
     }
 
     /// Completes the current group, whose output is now durable.
     fn finish_group(&mut self) -> Step {
-        let (group, _) = self.place;
+        let (group, _) = self.cursor;
         let (bytes, index) = self.output.take().expect("a group was written").finish();
         let sources = self.request.groups[group].sources.clone();
         let target = self.request.groups[group].target;
@@ -291,20 +291,20 @@ impl Compaction {
             revision: target.revision,
             shared: None,
         };
-        let compacted_upto = (!self.is_judged(group + 1)).then(|| self.sieve.upto());
-        let forgotten_upto = self.sieve.forgotten_upto();
+        let compacted_upto = (!self.is_covered(group + 1)).then(|| self.record_filter.upto());
+        let forgotten_upto = self.record_filter.forgotten_upto();
         self.written =
             Some(Box::new(Replacement { sources, segment, index, compacted_upto, forgotten_upto }));
         self.begin_group(group + 1)
     }
 
-    fn read(&mut self, place: (usize, usize)) {
-        self.place = place;
-        self.walk = Walk::of(*self.source(), self.request.epochs.clone());
+    fn read(&mut self, cursor: (usize, usize)) {
+        self.cursor = cursor;
+        self.walk = SegmentScanner::of(*self.source(), self.request.epochs.clone());
     }
 
     fn source(&self) -> &SegmentExtent {
-        let (group, source) = self.place;
+        let (group, source) = self.cursor;
         &self.request.groups[group].sources[source]
     }
 
@@ -313,7 +313,7 @@ impl Compaction {
     }
 
     fn target_path(&self) -> String {
-        segment_file_name(self.request.partition, self.request.groups[self.place.0].target)
+        segment_file_name(self.request.partition, self.request.groups[self.cursor.0].target)
     }
 
     fn fail(&mut self, error: FileError) {
@@ -325,23 +325,23 @@ impl Compaction {
             // The file is closed even if closing it failed.
             Step::CloseSource => self.is_open[SOURCE] = false,
             Step::CloseTarget => self.is_open[TARGET] = false,
-            Step::CloseLeft => self.is_open = [false; 2],
+            Step::CloseRemaining => self.is_open = [false; 2],
             _ => {}
         }
-        self.step = self.end(Err(Obstacle::Failed { path, error }));
+        self.step = self.end(Err(CompactionError::Failed { path, error }));
     }
 
-    fn end(&mut self, result: Result<(), Obstacle>) -> Step {
+    fn end(&mut self, result: Result<(), CompactionError>) -> Step {
         self.result.get_or_insert(result);
-        self.close_left()
+        self.close_remaining()
     }
 
-    fn close_left(&self) -> Step {
-        if self.is_open.contains(&true) { Step::CloseLeft } else { Step::Done }
+    fn close_remaining(&self) -> Step {
+        if self.is_open.contains(&true) { Step::CloseRemaining } else { Step::Done }
     }
 }
 
 /// Returns whether the producer may resend this batch. Replicas built from this log must then know about it.
-fn is_remembered(header: &BatchHeader, remembered: &[Offset]) -> bool {
+fn may_be_resent(header: &BatchHeader, remembered: &[Offset]) -> bool {
     header.is_idempotent() && remembered.binary_search(&header.base_offset).is_ok()
 }

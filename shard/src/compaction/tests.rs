@@ -143,7 +143,7 @@ impl Log {
             let SegmentName { base, revision, .. } = sources[0].name();
             CompactionGroup {
                 sources: sources.to_vec(),
-                target: SegmentName { base, revision: revision + 1, is_shared: false },
+                target: SegmentName { base, revision: revision + 1, is_linked: false },
             }
         });
         CompactionRequest {
@@ -165,7 +165,7 @@ impl Log {
     }
 
     /// Runs a compaction and installs its result.
-    fn compact(&mut self, request: CompactionRequest) -> Result<(), Obstacle> {
+    fn compact(&mut self, request: CompactionRequest) -> Result<(), CompactionError> {
         let before = self.compacted_upto;
         let now = request.now.get();
         let mut compaction = Compaction::new(request, [FileId(1), FileId(2)]);
@@ -366,7 +366,7 @@ fn damage_ends_a_compaction_before_anything_is_replaced() {
     let path = segment_file_name(PartitionId::default(), Offset(0));
     log.files.by_path.get_mut(&path).unwrap()[70] ^= 1;
     let result = log.compact(log.request(0, 100, 1));
-    assert!(matches!(result, Err(Obstacle::Damaged { position: 0, .. })), "{result:?}");
+    assert!(matches!(result, Err(CompactionError::Damaged { position: 0, .. })), "{result:?}");
     assert_eq!((log.extents[0].revision, log.compacted_upto), (0, Offset::ZERO));
 }
 

@@ -62,12 +62,12 @@ pub struct Inspected {
     /// The original request.
     pub request: InspectionRequest,
     /// The result of the inspection.
-    pub result: Result<Sound, Unsound>,
+    pub result: Result<Intact, Unsound>,
 }
 
 /// The result for an intact segment: every batch is as it was appended, and the index file matches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sound {
+pub struct Intact {
     /// Whether the index file was rewritten, because it was missing or damaged, predated a truncation, or had timestamps taken from batch
     /// headers.
     pub index_was_written: bool,

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use ringmain_wal::block::{aligned_zeroes, round_up};
 use ringmain_wal::segment::{INDEX_FILE_BYTES_MAX, Index, IndexDamage};
 
-use super::walk::{Progress, Walk};
-use super::{Inspected, InspectionRequest, Sound, Unsound};
+use super::walk::{Progress, SegmentScanner};
+use super::{Inspected, InspectionRequest, Intact, Unsound};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
 
@@ -17,9 +17,9 @@ pub struct Inspection {
     step: Step,
     /// The contents of the existing index file. Empty if there was none.
     index: Bytes,
-    walk: Walk,
+    walk: SegmentScanner,
     is_cancelled: bool,
-    result: Option<Result<Sound, Unsound>>,
+    result: Option<Result<Intact, Unsound>>,
 }
 
 /// The next or current operation.
@@ -44,7 +44,7 @@ impl Inspection {
     /// Creates an inspection of the requested segment. `file` is the id of the one file that is open at a time.
     pub fn new(request: InspectionRequest, file: FileId) -> Self {
         Self {
-            walk: Walk::of(request.extent, request.epochs.clone()),
+            walk: SegmentScanner::of(request.extent, request.epochs.clone()),
             request,
             file,
             step: Step::OpenIndex,
@@ -101,13 +101,13 @@ impl Inspection {
             }
             (Step::CloseIndex, _) => Step::OpenSegment,
             (Step::OpenSegment, Ok(_)) => Step::ReadSegment,
-            (Step::ReadSegment, Ok(FileOutcome::Read(bytes))) => self.handle_piece(&bytes),
+            (Step::ReadSegment, Ok(FileOutcome::Read(bytes))) => self.handle_chunk(&bytes),
             (Step::CloseSegment, Ok(_)) => Step::ReplaceIndex,
             (Step::ReplaceIndex, Ok(_)) => Step::WriteIndex,
             (Step::WriteIndex, Ok(_)) => Step::SyncIndex,
             (Step::SyncIndex, Ok(_)) => {
-                let index_damage = self.index_found().err().flatten();
-                self.result = Some(Ok(self.sound(true, index_damage)));
+                let index_damage = self.decode_index().err().flatten();
+                self.result = Some(Ok(self.intact(true, index_damage)));
                 Step::CloseLast
             }
             (Step::CloseLast, _) => Step::Done,
@@ -125,16 +125,16 @@ impl Inspection {
         Inspected { request: self.request, result: self.result.expect("it is done with a result") }
     }
 
-    fn handle_piece(&mut self, bytes: &[u8]) -> Step {
+    fn handle_chunk(&mut self, bytes: &[u8]) -> Step {
         let damage = match self.walk.handle_read(bytes, &mut |_, _| {}) {
             Progress::More => return Step::ReadSegment,
             Progress::Whole => match self.compare_index() {
-                Judgement::Agrees => {
-                    self.result = Some(Ok(self.sound(false, None)));
+                IndexComparison::Matches => {
+                    self.result = Some(Ok(self.intact(false, None)));
                     return Step::CloseLast;
                 }
-                Judgement::ToBeWritten => return Step::CloseSegment,
-                Judgement::SegmentChanged { found, sealed } => Unsound::Changed { found, sealed },
+                IndexComparison::NeedsRewrite => return Step::CloseSegment,
+                IndexComparison::SegmentChanged { found, sealed } => Unsound::Changed { found, sealed },
             },
             Progress::Damaged { position, reason } => Unsound::Damaged { position, reason },
         };
@@ -142,29 +142,29 @@ impl Inspection {
         Step::CloseLast
     }
 
-    fn sound(&self, index_was_written: bool, index_damage: Option<IndexDamage>) -> Sound {
-        Sound { index_was_written, index_damage, newest: self.walk.footer().max_timestamp }
+    fn intact(&self, index_was_written: bool, index_damage: Option<IndexDamage>) -> Intact {
+        Intact { index_was_written, index_damage, newest: self.walk.footer().max_timestamp }
     }
 
     /// Compares the index file with the scanned segment.
-    fn compare_index(&self) -> Judgement {
+    fn compare_index(&self) -> IndexComparison {
         let found = self.walk.footer();
-        match self.index_found() {
+        match self.decode_index() {
             Ok((_, footer)) if (footer.segment_bytes, footer.end) == (found.segment_bytes, found.end) => {
                 if footer.segment_crc != found.segment_crc {
-                    Judgement::SegmentChanged { found: found.segment_crc, sealed: footer.segment_crc }
-                } else if Index::has_times_of_records(&self.index) {
-                    Judgement::Agrees
+                    IndexComparison::SegmentChanged { found: found.segment_crc, sealed: footer.segment_crc }
+                } else if Index::has_record_timestamps(&self.index) {
+                    IndexComparison::Matches
                 } else {
-                    Judgement::ToBeWritten
+                    IndexComparison::NeedsRewrite
                 }
             }
-            _ => Judgement::ToBeWritten,
+            _ => IndexComparison::NeedsRewrite,
         }
     }
 
     /// Decodes the existing index file. The error is `None` if there is no index.
-    fn index_found(&self) -> Result<(Index, ringmain_wal::segment::IndexFooter), Option<IndexDamage>> {
+    fn decode_index(&self) -> Result<(Index, ringmain_wal::segment::IndexFooter), Option<IndexDamage>> {
         // A file that was created but not written before a crash is empty or all zeroes.
         if self.index.iter().all(|&byte| byte == 0) {
             return Err(None);
@@ -197,9 +197,9 @@ impl Inspection {
 }
 
 /// The result of comparing an index file with its segment.
-enum Judgement {
-    Agrees,
-    ToBeWritten,
+enum IndexComparison {
+    Matches,
+    NeedsRewrite,
     /// The index and all batches are intact, but they disagree.
     SegmentChanged {
         found: u32,

@@ -70,7 +70,7 @@ impl Files {
         Self { contents: BTreeMap::from([(request.path(), file)]), ..Self::default() }
     }
 
-    fn inspect(&mut self, request: &InspectionRequest) -> Result<Sound, Unsound> {
+    fn inspect(&mut self, request: &InspectionRequest) -> Result<Intact, Unsound> {
         let mut inspection = Inspection::new(request.clone(), FileId(9));
         self.operations = 0;
         loop {
@@ -127,12 +127,12 @@ impl Files {
     }
 }
 
-fn written(request: &InspectionRequest, index_damage: Option<IndexDamage>) -> Result<Sound, Unsound> {
-    Ok(Sound { index_was_written: true, index_damage, newest: request.extent.max_timestamp })
+fn written(request: &InspectionRequest, index_damage: Option<IndexDamage>) -> Result<Intact, Unsound> {
+    Ok(Intact { index_was_written: true, index_damage, newest: request.extent.max_timestamp })
 }
 
-fn agrees(request: &InspectionRequest) -> Result<Sound, Unsound> {
-    Ok(Sound { index_was_written: false, index_damage: None, newest: request.extent.max_timestamp })
+fn agrees(request: &InspectionRequest) -> Result<Intact, Unsound> {
+    Ok(Intact { index_was_written: false, index_damage: None, newest: request.extent.max_timestamp })
 }
 
 #[test]
@@ -203,7 +203,7 @@ fn index_damage_is_reported_and_repaired() {
         files.contents.get_mut(&request.index_path()).unwrap()[place] ^= 4;
         let result = files.inspect(&request);
         assert!(
-            matches!(result, Ok(Sound { index_was_written: true, index_damage: Some(_), .. })),
+            matches!(result, Ok(Intact { index_was_written: true, index_damage: Some(_), .. })),
             "byte {place}: {result:?}"
         );
         assert_eq!(files.contents[&request.index_path()], index);

@@ -13,21 +13,21 @@ use super::InspectionDamage;
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 use crate::effect::{FileId, FileOperation};
 use crate::event::{FileError, FileOutcome};
-use crate::gathering::{Gathering, Wanted};
+use crate::gathering::{GatherRead, Wanted};
 use crate::partition::epochs::EpochTable;
 
 /// The size of a read, unless a batch is larger.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// The maximum size of a batch. One that claims to be larger is damaged.
 const BATCH_BYTES_MAX: usize = 64 << 20;
 
 /// The progress of verifying a segment.
 #[derive(Debug)]
-pub(crate) struct Walk {
+pub(crate) struct SegmentScanner {
     extent: SegmentExtent,
     epochs: EpochTable,
     /// Bytes from `position` on that were read but not yet verified: the start of a batch.
-    unproved: Vec<u8>,
+    unverified: Vec<u8>,
     /// The end of the verified data, in bytes from the start of the segment.
     position: u64,
     /// The offset after the last verified batch.
@@ -41,7 +41,7 @@ pub(crate) struct Walk {
     /// For a linked segment, the locations of its batches in the file, once known.
     part: Option<Arc<Part>>,
     /// For a linked segment, the read of the next chunk and the number of its in-flight operation.
-    gathering: Option<(Gathering, usize)>,
+    gathering: Option<(GatherRead, usize)>,
 }
 
 /// The result of processing a chunk.
@@ -55,13 +55,13 @@ pub(crate) enum Progress {
     Damaged { position: u64, reason: InspectionDamage },
 }
 
-impl Walk {
+impl SegmentScanner {
     /// Starts verifying a segment whose leader epochs are `epochs`.
     pub(crate) fn of(extent: SegmentExtent, epochs: EpochTable) -> Self {
         Self {
             extent,
             epochs,
-            unproved: Vec::new(),
+            unverified: Vec::new(),
             position: 0,
             expected: extent.base,
             crc: 0,
@@ -84,7 +84,7 @@ impl Walk {
         let Some(shared) = self.extent.shared else { return FileOperation::Read { file, position, length } };
         let wanted = Wanted { partition, base: self.extent.base, shared, position, length };
         let (gathering, number) =
-            self.gathering.get_or_insert_with(|| (Gathering::new(wanted, self.part.take()), 0));
+            self.gathering.get_or_insert_with(|| (GatherRead::new(wanted, self.part.take()), 0));
         let (next, operation) = gathering.poll(file).expect("what has not ended has more to read");
         *number = next;
         operation
@@ -103,10 +103,10 @@ impl Walk {
 
     /// Returns the position and length in bytes of the next block-aligned read.
     fn next_read(&self) -> (u64, u32) {
-        let end = self.position + self.unproved.len() as u64;
+        let end = self.position + self.unverified.len() as u64;
         let position = end - end % BLOCK_BYTES as u64;
         let before = (end - position) as usize;
-        let wanted = PIECE_BYTES.max(before + self.needed_bytes.saturating_sub(self.unproved.len()));
+        let wanted = CHUNK_BYTES.max(before + self.needed_bytes.saturating_sub(self.unverified.len()));
         let left = usize::try_from(self.extent.bytes - position).unwrap_or(usize::MAX);
         let length = round_up(wanted.min(left));
         (position, u32::try_from(length).expect("a piece is a batch and a block at most"))
@@ -119,16 +119,16 @@ impl Walk {
         visit: &mut dyn FnMut(&BatchHeader, &[u8]),
     ) -> Progress {
         let (position, length) = self.next_read();
-        let before = (self.position + self.unproved.len() as u64 - position) as usize;
+        let before = (self.position + self.unverified.len() as u64 - position) as usize;
         let wanted = u64::from(length).min(self.extent.bytes - position) as usize;
         let is_cut_short = read.len() < wanted;
-        self.unproved.extend_from_slice(read.get(before..wanted.min(read.len())).unwrap_or_default());
-        let unproved = core::mem::take(&mut self.unproved);
-        let (verified_bytes, progress) = self.prove(&unproved, is_cut_short, visit);
-        self.crc = crc32c::crc32c_append(self.crc, &unproved[..verified_bytes]);
+        self.unverified.extend_from_slice(read.get(before..wanted.min(read.len())).unwrap_or_default());
+        let unverified = core::mem::take(&mut self.unverified);
+        let (verified_bytes, progress) = self.verify(&unverified, is_cut_short, visit);
+        self.crc = crc32c::crc32c_append(self.crc, &unverified[..verified_bytes]);
         self.position += verified_bytes as u64;
-        self.unproved = unproved;
-        self.unproved.drain(..verified_bytes);
+        self.unverified = unverified;
+        self.unverified.drain(..verified_bytes);
         progress
     }
 
@@ -148,7 +148,7 @@ impl Walk {
     }
 
     /// Verifies the batches at the front of `bytes`. Returns their total size and the progress.
-    fn prove(
+    fn verify(
         &mut self,
         bytes: &[u8],
         is_cut_short: bool,
@@ -162,7 +162,7 @@ impl Walk {
             };
             let position = self.position + batch.range.start as u64;
             if batch.header.next_offset() > self.extent.end {
-                return (verified_bytes, misplaced(&batch.header, position));
+                return (verified_bytes, overrun_damage(&batch.header, position));
             }
             if let Some(reason) = self.epoch_damage(&batch.header) {
                 return (verified_bytes, Progress::Damaged { position, reason });
@@ -213,7 +213,7 @@ fn damaged(position: u64, reason: SegmentDamage) -> Progress {
 }
 
 /// Returns the damage for a batch that extends past the segment's end. A segment ends at a batch boundary even after truncation.
-fn misplaced(header: &BatchHeader, position: u64) -> Progress {
+fn overrun_damage(header: &BatchHeader, position: u64) -> Progress {
     let error = BatchError::OffsetRange {
         base_offset: header.base_offset.get(),
         last_offset_delta: header.last_offset_delta,

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use ringmain_wire::ids::ShardId;
 
 use super::pending_senders::PendingSenders;
-use super::queue::{Entrance, Exit, way};
+use super::queue::{Receiver, Sender, channel};
 use super::sleep::SleepFlag;
 
 /// Creates the mailboxes of `shards` shards, ordered by id. Each queue holds at least `capacity` messages.
@@ -20,23 +20,23 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
     assert!(count > 0, "a node has at least one shard");
 
     let flags: Arc<[SleepFlag]> = (0..count).map(|_| SleepFlag::awake()).collect();
-    let knocks: Arc<[PendingSenders]> = (0..count).map(|_| PendingSenders::none(shards)).collect();
+    let signals: Arc<[PendingSenders]> = (0..count).map(|_| PendingSenders::none(shards)).collect();
     let mut mailboxes: Vec<Mailbox<M>> = (0..count)
         .map(|shard| Mailbox {
             shard: ShardId(shard),
             outgoing: (0..count).map(|_| None).collect(),
             incoming: (0..count).map(|_| None).collect(),
             flags: Arc::clone(&flags),
-            mailed: Vec::with_capacity(shards),
-            knocks: Arc::clone(&knocks),
-            line: VecDeque::with_capacity(shards),
-            is_in_line: vec![false; shards],
-            turns_left: 0,
+            wake_candidates: Vec::with_capacity(shards),
+            signals: Arc::clone(&signals),
+            ready_senders: VecDeque::with_capacity(shards),
+            is_ready_sender: vec![false; shards],
+            checks_left: 0,
         })
         .collect();
     for from in 0..shards {
         for to in (0..shards).filter(|&to| to != from) {
-            let (sender, receiver) = way(capacity);
+            let (sender, receiver) = channel(capacity);
             mailboxes[from].outgoing[to] = Some(sender);
             mailboxes[to].incoming[from] = Some(receiver);
         }
@@ -48,20 +48,20 @@ pub fn mesh<M>(shards: usize, capacity: usize) -> Vec<Mailbox<M>> {
 pub struct Mailbox<M> {
     shard: ShardId,
     /// Indexed by receiver. `None` for this shard.
-    outgoing: Vec<Option<Entrance<M>>>,
+    outgoing: Vec<Option<Sender<M>>>,
     /// Indexed by sender. `None` for this shard.
-    incoming: Vec<Option<Exit<M>>>,
+    incoming: Vec<Option<Receiver<M>>>,
     flags: Arc<[SleepFlag]>,
     /// The shards that were sent a message and that [`Mailbox::next_wake`] has not checked since.
-    mailed: Vec<ShardId>,
+    wake_candidates: Vec<ShardId>,
     /// Indexed by receiver.
-    knocks: Arc<[PendingSenders]>,
+    signals: Arc<[PendingSenders]>,
     /// Senders whose queues may be non-empty. They are served round-robin, so that a busy one does not starve the others.
-    line: VecDeque<usize>,
-    /// Whether each sender is in `line`.
-    is_in_line: Vec<bool>,
-    /// The number of queue checks left before newly signalled senders are added to `line`.
-    turns_left: usize,
+    ready_senders: VecDeque<usize>,
+    /// Whether each sender is in `ready_senders`.
+    is_ready_sender: Vec<bool>,
+    /// The number of queue checks left before newly signalled senders are added to `ready_senders`.
+    checks_left: usize,
 }
 
 impl<M> Mailbox<M> {
@@ -89,9 +89,9 @@ impl<M> Mailbox<M> {
             return Err(SendError::Gone(mail));
         }
         sender.push(mail).map_err(SendError::Full)?;
-        self.knocks[index].knock(usize::from(self.shard.get()));
-        if !self.mailed.contains(&to) {
-            self.mailed.push(to);
+        self.signals[index].signal(usize::from(self.shard.get()));
+        if !self.wake_candidates.contains(&to) {
+            self.wake_candidates.push(to);
         }
         Ok(())
     }
@@ -99,7 +99,7 @@ impl<M> Mailbox<M> {
     /// Returns the next shard that must be woken because it was asleep when its message was sent. Call this until it returns `None`, after
     /// the last [`send`](Self::send) of an iteration. A shard is returned only once per sleep.
     pub fn next_wake(&mut self) -> Option<ShardId> {
-        while let Some(to) = self.mailed.pop() {
+        while let Some(to) = self.wake_candidates.pop() {
             if self.flags[usize::from(to.get())].should_wake() {
                 return Some(to);
             }
@@ -110,24 +110,24 @@ impl<M> Mailbox<M> {
     /// Returns the next message and its sender, serving the senders round-robin.
     pub fn receive(&mut self) -> Option<(ShardId, M)> {
         loop {
-            if self.turns_left == 0 {
-                self.knocks[usize::from(self.shard.get())].take(|from| {
-                    if !core::mem::replace(&mut self.is_in_line[from], true) {
-                        self.line.push_back(from);
+            if self.checks_left == 0 {
+                self.signals[usize::from(self.shard.get())].take(|from| {
+                    if !core::mem::replace(&mut self.is_ready_sender[from], true) {
+                        self.ready_senders.push_back(from);
                     }
                 });
-                self.turns_left = self.line.len();
+                self.checks_left = self.ready_senders.len();
             }
-            let from = self.line.pop_front()?;
-            self.turns_left -= 1;
-            if let Some(mail) = self.incoming[from].as_mut().and_then(Exit::pop) {
-                self.line.push_back(from);
+            let from = self.ready_senders.pop_front()?;
+            self.checks_left -= 1;
+            if let Some(mail) = self.incoming[from].as_mut().and_then(Receiver::pop) {
+                self.ready_senders.push_back(from);
                 return Some((
                     ShardId(u16::try_from(from).expect("the mesh has at most u16::MAX shards")),
                     mail,
                 ));
             }
-            self.is_in_line[from] = false;
+            self.is_ready_sender[from] = false;
         }
     }
 
@@ -135,7 +135,7 @@ impl<M> Mailbox<M> {
     pub fn has_mail(&self) -> bool {
         let has_some =
             |&from: &usize| self.incoming[from].as_ref().is_some_and(|receiver| !receiver.is_empty());
-        self.knocks[usize::from(self.shard.get())].is_any() || self.line.iter().any(has_some)
+        self.signals[usize::from(self.shard.get())].is_any() || self.ready_senders.iter().any(has_some)
     }
 
     /// Announces that the shard is about to sleep. Check [`has_mail`](Self::has_mail) afterwards and sleep only if there is no mail.

@@ -18,7 +18,7 @@ impl PendingSenders {
         Self((0..shards.div_ceil(BITS)).map(|_| Word::default()).collect())
     }
 
-    pub(super) fn knock(&self, from: usize) {
+    pub(super) fn signal(&self, from: usize) {
         self.0[from / BITS].0.fetch_or(1 << (from % BITS), Ordering::Release);
     }
 

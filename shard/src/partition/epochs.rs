@@ -59,7 +59,7 @@ impl EpochTable {
 
     /// Repairs the table, given that the batch at `offset` was appended in `epoch`. Conflicting rows belong to truncated data, or rows have
     /// been lost.
-    pub fn correct(&mut self, epoch: LeaderEpoch, offset: Offset) {
+    pub fn repair(&mut self, epoch: LeaderEpoch, offset: Offset) {
         if self.at(offset) == Some(epoch) {
             return;
         }
@@ -151,7 +151,7 @@ mod tests {
         ];
         for (before, after) in cases {
             let mut table = rows(before);
-            table.correct(LeaderEpoch(4), Offset(5));
+            table.repair(LeaderEpoch(4), Offset(5));
             assert_eq!(table, rows(after), "{before:?}");
         }
     }

@@ -57,7 +57,7 @@ impl Partition {
         let Some(offsets) = offsets else { return Vec::new() };
         let aborted = transactions.aborted_within(offsets);
         if isolation == Isolation::Committed {
-            *pieces = blanked(pieces, &aborted.collect());
+            *pieces = blank_aborted(pieces, &aborted.collect());
             return Vec::new();
         }
         let mut aborted: Vec<AbortedTransaction> = aborted.collect();
@@ -85,7 +85,7 @@ impl Partition {
 }
 
 /// Returns the batches with markers and aborted batches replaced by empty ones.
-fn blanked(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
+fn blank_aborted(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
     let mut visible = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let (mut kept_from, mut position) = (0, 0);

@@ -20,16 +20,16 @@ use std::collections::VecDeque;
 
 use crate::reason::Reason;
 use bytes::Bytes;
-use ringmain_wal::state::{PartitionState, RememberedBatch, SegmentExtent};
+use ringmain_wal::state::{PartitionState, RecentBatch, SegmentExtent};
 use ringmain_wire::batch::{BatchHeader, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use self::epochs::EpochTable;
-use self::needed::Needed;
+use self::needed::ReplayNeeds;
 use self::producers::{NewProducerPolicy, PRODUCER_STATE_BYTES_MAX, ProducerTable, SequenceCheck};
 use self::replicated::Replicated;
 use self::segments::Segments;
-use self::tail::{Carried, LogPlace, Tail, TailBatch};
+use self::tail::{Carried, LogPosition, Tail, TailBatch};
 use self::transactions::Transactions;
 use crate::replica::position::Position;
 
@@ -60,13 +60,13 @@ pub struct Partition {
     /// The newest records. Those below `flushed_end` are only cached for readers.
     tail: Tail,
     /// The newest batches, whose commit group has not been submitted yet, oldest first.
-    gathering: VecDeque<Gathered>,
+    gathering: VecDeque<UnsubmittedBatch>,
     producers: ProducerTable,
     /// The producer table as of `flushed_end`, from which truncation rebuilds `producers`.
     producers_flushed: ProducerTable,
     /// `None` until the partition's first transaction.
     transactions: Option<Box<Transactions>>,
-    needed: Needed,
+    needed: ReplayNeeds,
     /// Incremented on every truncation and when an open segment is removed. Operations started under an older value are stale.
     truncations: u64,
     /// Recovery could not prove the partition contiguous. The log records this permanently.
@@ -78,10 +78,10 @@ pub struct Partition {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Gathered {
+struct UnsubmittedBatch {
     header: BatchHeader,
     base_offset: Offset,
-    place: LogPlace,
+    place: LogPosition,
 }
 
 /// The location of the records from a given offset on.
@@ -104,7 +104,7 @@ pub enum Admission {
         leader_epoch: LeaderEpoch,
     },
     /// The batch was already appended.
-    Duplicate(RememberedBatch),
+    Duplicate(RecentBatch),
     /// Reject the batch.
     Refused(Reason),
 }
@@ -128,7 +128,7 @@ impl Partition {
             producers: ProducerTable::default(),
             producers_flushed: ProducerTable::default(),
             transactions: None,
-            needed: Needed::default(),
+            needed: ReplayNeeds::default(),
             truncations: 0,
             damaged: false,
             incomplete: false,
@@ -199,7 +199,7 @@ impl Partition {
     }
 
     /// Returns the oldest log position that replay needs for this partition, or `None` if the log holds nothing of it.
-    pub fn needed_place(&self) -> Option<LogPlace> {
+    pub fn oldest_needed_position(&self) -> Option<LogPosition> {
         let mut places = self.tail.from(self.flushed_durably).map(|batch| batch.place);
         // Uncommitted batches may have been relogged after newer ones.
         let in_tail = if self.is_replicated() { places.min() } else { places.next() };
@@ -208,7 +208,7 @@ impl Partition {
     }
 
     /// Returns the log position of the last durable state.
-    pub fn state_place(&self) -> Option<LogPlace> {
+    pub fn state_position(&self) -> Option<LogPosition> {
         self.needed.state()
     }
 
@@ -219,7 +219,7 @@ impl Partition {
     }
 
     /// Returns whether any appended batch is in a commit group that has not been submitted yet.
-    pub fn is_gathering(&self) -> bool {
+    pub fn has_unsubmitted(&self) -> bool {
         !self.gathering.is_empty()
     }
 
@@ -272,7 +272,7 @@ impl Partition {
             return Admission::Refused(Reason::NotLeader);
         }
         // The producer's sequence state is gone, so a duplicate could not be detected.
-        if self.transactions().open_of(header.producer).is_some() && self.producers.has_forgotten(header) {
+        if self.transactions().open_of(header.producer).is_some() && self.producers.is_untracked(header) {
             return Admission::Refused(Reason::UnknownProducer);
         }
         match self.producers.check(header, newcomers) {
@@ -285,13 +285,13 @@ impl Partition {
     }
 
     /// Records that a batch was appended to this partition in the open commit group, which is at `place`.
-    pub fn appended(&mut self, header: &BatchHeader, place: LogPlace) {
+    pub fn appended(&mut self, header: &BatchHeader, place: LogPosition) {
         let base_offset = self.end;
         if !self.is_replicated() {
             self.epochs.record(self.leader_epoch, base_offset);
         }
         self.producers.record(header, base_offset);
-        self.gathering.push_back(Gathered { header: *header, base_offset, place });
+        self.gathering.push_back(UnsubmittedBatch { header: *header, base_offset, place });
         self.end = base_offset.plus(header.offsets());
     }
 
@@ -347,7 +347,7 @@ impl Partition {
         }
         let within_tail = self.tail.from(offset).next().map(|batch| batch.base_offset);
         let within_gathering = || {
-            let holds = |batch: &&Gathered| batch.base_offset.plus(batch.header.offsets()) > offset;
+            let holds = |batch: &&UnsubmittedBatch| batch.base_offset.plus(batch.header.offsets()) > offset;
             self.gathering.iter().find(holds).map(|batch| batch.base_offset)
         };
         Some(within_tail.or_else(within_gathering).unwrap_or(self.end).max(self.log_start))
@@ -358,7 +358,7 @@ impl Partition {
     ///
     /// The high watermark is lowered with the end. On a single node only tests and operators truncate. In a cluster a follower does, above
     /// the committed offset.
-    pub fn truncate(&mut self, cut: Offset, place: LogPlace) -> Vec<SegmentExtent> {
+    pub fn truncate(&mut self, cut: Offset, place: LogPosition) -> Vec<SegmentExtent> {
         self.needed.note(place);
         self.truncations += 1;
         if let Some(batch) = self.tail.from(cut).next()
@@ -406,7 +406,7 @@ impl Partition {
 
     /// Drops the records below `offset`, which the entry at `place` has made the durable log start. Producer state is kept. Returns the
     /// segments whose files can be removed, and the dropped in-memory batches.
-    pub fn move_log_start(&mut self, offset: Offset, place: LogPlace) -> (Vec<SegmentExtent>, Tail) {
+    pub fn move_log_start(&mut self, offset: Offset, place: LogPosition) -> (Vec<SegmentExtent>, Tail) {
         self.needed.note(place);
         self.note_log_start_epoch(offset.min(self.high_watermark));
         self.log_start = self.log_start.max(offset.min(self.high_watermark));
@@ -487,14 +487,14 @@ impl Partition {
     }
 
     /// Records that its [state](Self::state) was written to the log at `place`.
-    pub fn state_logging(&mut self, place: LogPlace) {
+    pub fn state_logging(&mut self, place: LogPosition) {
         self.needed.logging(place, self.flushed_end);
         self.transactions.iter_mut().for_each(|transactions| transactions.settle(self.flushed_end));
     }
 
     /// Records that the state at `place` is durable. `truncations` is the value of [`truncations`](Self::truncations) when the state was
     /// written.
-    pub fn state_logged(&mut self, place: LogPlace, flushed_end: Offset, truncations: u64) {
+    pub fn state_logged(&mut self, place: LogPosition, flushed_end: Offset, truncations: u64) {
         self.needed.logged(place);
         // After a truncation, only the next state describes what is left.
         if truncations == self.truncations {
@@ -513,7 +513,7 @@ impl Partition {
     }
 
     /// Evicts the batches that are durably flushed and are at or before `place` in the log.
-    pub fn evict(&mut self, place: LogPlace) {
+    pub fn evict(&mut self, place: LogPosition) {
         self.tail.evict(place, self.flushed_durably);
     }
 
@@ -540,7 +540,7 @@ impl Partition {
         if offset < self.log_start || offset > self.high_watermark {
             return Err(Reason::OffsetOutOfRange);
         }
-        if self.tail.begins_by(offset) || self.in_memory_from() <= offset {
+        if self.tail.starts_at_or_before(offset) || self.in_memory_from() <= offset {
             return Ok(Located::Tail);
         }
         Ok(self.segments.at(offset).map_or(Located::Tail, |extent| Located::Segment(*extent)))

@@ -5,46 +5,46 @@
 
 use ringmain_wire::ids::Offset;
 
-use super::tail::LogPlace;
+use super::tail::LogPosition;
 
 /// The log positions that a partition needs, apart from those of its tail's batches.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Needed {
+pub(super) struct ReplayNeeds {
     /// The position of the last durable state.
-    state: Option<LogPlace>,
+    state: Option<LogPosition>,
     /// The oldest entry that neither this state nor a batch in the tail accounts for.
-    changed: Option<LogPlace>,
+    changed: Option<LogPosition>,
     /// A state that is in the log but not durable yet.
-    logging: Option<Logging>,
+    logging: Option<PendingState>,
 }
 
 #[derive(Clone, Debug)]
-struct Logging {
-    place: LogPlace,
+struct PendingState {
+    place: LogPosition,
     flushed_end: Offset,
     /// The oldest entry that this state does not cover.
-    changed: Option<LogPlace>,
+    changed: Option<LogPosition>,
 }
 
-impl Needed {
+impl ReplayNeeds {
     /// Returns the oldest needed position.
-    pub(super) fn oldest(&self) -> Option<LogPlace> {
+    pub(super) fn oldest(&self) -> Option<LogPosition> {
         [self.state, self.changed].into_iter().flatten().min()
     }
 
     /// Returns the position of the last durable state.
-    pub(super) fn state(&self) -> Option<LogPlace> {
+    pub(super) fn state(&self) -> Option<LogPosition> {
         self.state
     }
 
     /// Records that the entry at `place` changed the partition.
-    pub(super) fn note(&mut self, place: LogPlace) {
+    pub(super) fn note(&mut self, place: LogPosition) {
         self.note_batch(place, Offset(i64::MAX));
     }
 
     /// Records that the batch at `place`, which ends at `next_offset`, has left the tail but is still needed for replay.
-    pub(super) fn note_batch(&mut self, place: LogPlace, next_offset: Offset) {
-        let oldest = |noted: Option<LogPlace>| Some(noted.map_or(place, |noted| noted.min(place)));
+    pub(super) fn note_batch(&mut self, place: LogPosition, next_offset: Offset) {
+        let oldest = |noted: Option<LogPosition>| Some(noted.map_or(place, |noted| noted.min(place)));
         self.changed = oldest(self.changed);
         if let Some(logging) = self.logging.as_mut().filter(|logging| next_offset > logging.flushed_end) {
             logging.changed = oldest(logging.changed);
@@ -52,12 +52,12 @@ impl Needed {
     }
 
     /// Records that a state covering everything so far, flushed up to `flushed_end`, was written to the log at `place`.
-    pub(super) fn logging(&mut self, place: LogPlace, flushed_end: Offset) {
-        self.logging = Some(Logging { place, flushed_end, changed: None });
+    pub(super) fn logging(&mut self, place: LogPosition, flushed_end: Offset) {
+        self.logging = Some(PendingState { place, flushed_end, changed: None });
     }
 
     /// Records that the state being logged, or one found by replay, is durable.
-    pub(super) fn logged(&mut self, place: LogPlace) {
+    pub(super) fn logged(&mut self, place: LogPosition) {
         // One commit group may contain two states. The first notification covers both.
         if self.state.replace(place) == Some(place) {
             return;

@@ -4,12 +4,12 @@ use core::ops::Range;
 use std::collections::{BTreeMap, VecDeque};
 
 use crate::reason::Reason;
-use ringmain_wal::state::{ProducerSnapshot, RememberedBatch};
+use ringmain_wal::state::{ProducerSnapshot, RecentBatch};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence};
 
 /// The number of batches tracked per producer: as many as a producer may have in flight (KIP-98).
-pub const BATCHES_REMEMBERED: usize = 5;
+pub const TRACKED_BATCHES_MAX: usize = 5;
 
 /// The maximum number of producers tracked per partition. Their state is kept in memory and logged in every flush cycle, so it must be
 /// bounded. Beyond the limit, the producers that appended least recently are evicted, and only their late resends can be stored twice.
@@ -17,10 +17,10 @@ pub const BATCHES_REMEMBERED: usize = 5;
 pub const PRODUCERS_MAX: usize = 16_384;
 
 /// The maximum size in bytes of one producer in a logged state: id, epoch, batch count and batches.
-pub const PRODUCER_STATE_BYTES_MAX: usize = 14 + BATCHES_REMEMBERED * 24;
+pub const PRODUCER_STATE_BYTES_MAX: usize = 14 + TRACKED_BATCHES_MAX * 24;
 
 /// The number of producers evicted at once, which amortizes the cost of selecting them.
-const PRODUCERS_EVICTED_AT_ONCE: usize = PRODUCERS_MAX / 8;
+const EVICTION_BATCH_SIZE: usize = PRODUCERS_MAX / 8;
 
 /// The producer state of one partition. It is derived from the batches in the log and outlives their deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct ProducerTable {
 struct ProducerState {
     epoch: ProducerEpoch,
     /// Oldest first, never empty.
-    batches: VecDeque<RememberedBatch>,
+    batches: VecDeque<RecentBatch>,
 }
 
 /// The sequences at which a producer that is unknown to the partition may start.
@@ -51,7 +51,7 @@ pub enum SequenceCheck {
     /// The batch is the next in sequence. Append it.
     InOrder,
     /// The batch was already appended. Return the original response once that batch is durable.
-    Duplicate(RememberedBatch),
+    Duplicate(RecentBatch),
     /// Reject the batch.
     Refused(Reason),
 }
@@ -69,7 +69,7 @@ impl ProducerTable {
 
     /// Returns the approximate memory usage in bytes.
     pub fn bytes(&self) -> usize {
-        let batches = BATCHES_REMEMBERED * size_of::<RememberedBatch>();
+        let batches = TRACKED_BATCHES_MAX * size_of::<RecentBatch>();
         self.producers.len() * (size_of::<(ProducerId, ProducerState)>() + batches)
     }
 
@@ -99,7 +99,7 @@ impl ProducerTable {
     }
 
     /// Returns whether a batch has a sequence but its producer is not tracked.
-    pub(super) fn has_forgotten(&self, header: &BatchHeader) -> bool {
+    pub(super) fn is_untracked(&self, header: &BatchHeader) -> bool {
         has_sequence(header) && !self.producers.contains_key(&header.producer)
     }
 
@@ -108,7 +108,7 @@ impl ProducerTable {
         if !has_sequence(header) {
             return;
         }
-        let batch = RememberedBatch {
+        let batch = RecentBatch {
             first: header.base_sequence,
             last: last_sequence(header),
             base_offset,
@@ -117,7 +117,7 @@ impl ProducerTable {
         self.remember(header.producer, header.producer_epoch, batch);
     }
 
-    fn remember(&mut self, producer: ProducerId, epoch: ProducerEpoch, batch: RememberedBatch) {
+    fn remember(&mut self, producer: ProducerId, epoch: ProducerEpoch, batch: RecentBatch) {
         let state = self
             .producers
             .entry(producer)
@@ -126,12 +126,12 @@ impl ProducerTable {
             state.epoch = epoch;
             state.batches.clear();
         }
-        if state.batches.len() == BATCHES_REMEMBERED {
+        if state.batches.len() == TRACKED_BATCHES_MAX {
             state.batches.pop_front();
         }
         state.batches.push_back(batch);
         if self.producers.len() > PRODUCERS_MAX {
-            self.keep_latest(PRODUCERS_MAX + 1 - PRODUCERS_EVICTED_AT_ONCE);
+            self.keep_latest(PRODUCERS_MAX + 1 - EVICTION_BATCH_SIZE);
         }
     }
 
@@ -167,7 +167,7 @@ impl ProducerTable {
     }
 
     /// Merges in the batches that `other` tracks within `offsets`. These must be above all batches in this table.
-    pub fn absorb(&mut self, other: &Self, offsets: Range<Offset>) {
+    pub fn merge(&mut self, other: &Self, offsets: Range<Offset>) {
         for (&producer, state) in &other.producers {
             for batch in state.batches.iter().filter(|batch| offsets.contains(&batch.base_offset)) {
                 self.remember(producer, state.epoch, *batch);
@@ -204,7 +204,7 @@ impl ProducerState {
             // All batches since the producer's first one here are tracked. This one is older, so it is not known to be stored.
             let is_older =
                 self.batches.front().is_some_and(|first| header.base_sequence.is_before(first.first));
-            let is_unknown = is_older && self.batches.len() < BATCHES_REMEMBERED;
+            let is_unknown = is_older && self.batches.len() < TRACKED_BATCHES_MAX;
             SequenceCheck::Refused(if is_unknown {
                 Reason::UnknownProducer
             } else {
@@ -313,11 +313,11 @@ mod tests {
         table.record(&header(0, 0, 1, 1), Offset(max));
         assert_eq!(table.len(), PRODUCERS_MAX);
         table.record(&header(max, 0, 0, 1), Offset(max + 1));
-        assert_eq!(table.len(), PRODUCERS_MAX + 1 - PRODUCERS_EVICTED_AT_ONCE);
+        assert_eq!(table.len(), PRODUCERS_MAX + 1 - EVICTION_BATCH_SIZE);
         let check = |producer, sequence| table.check(&header(producer, 0, sequence, 1), AtZero);
         assert_eq!([check(0, 2), check(max, 1)], [SequenceCheck::InOrder; 2]);
         let unknown = SequenceCheck::Refused(Reason::UnknownProducer);
-        let last_forgotten = PRODUCERS_EVICTED_AT_ONCE as i64;
+        let last_forgotten = EVICTION_BATCH_SIZE as i64;
         assert_eq!([check(1, 1), check(last_forgotten, 1)], [unknown; 2]);
         assert_eq!(check(last_forgotten + 1, 1), SequenceCheck::InOrder);
         assert_eq!(ProducerTable::restored(table.snapshot()), table);

@@ -10,7 +10,7 @@ use super::Partition;
 use super::epochs::EpochTable;
 use super::producers::ProducerTable;
 use super::segments::Segments;
-use super::tail::{LogPlace, TailBatch};
+use super::tail::{LogPosition, TailBatch};
 use super::transactions::Transactions;
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
 
@@ -22,7 +22,7 @@ impl Partition {
         leader_epoch: LeaderEpoch,
         bytes: Bytes,
         charge: usize,
-        place: LogPlace,
+        place: LogPosition,
     ) {
         let base_offset = self.end;
         if !self.is_replicated() {
@@ -48,7 +48,7 @@ impl Partition {
 
     /// Applies a replayed state. Everything below its flushed end is in segments. Batches replayed so far either continue from there or are
     /// below it.
-    pub(crate) fn replayed_state(&mut self, state: PartitionState, place: LogPlace) {
+    pub(crate) fn replayed_state(&mut self, state: PartitionState, place: LogPosition) {
         let PartitionState {
             log_start,
             flushed_end,
@@ -77,7 +77,7 @@ impl Partition {
         self.segments = Segments::closed(segments, compacted_upto);
         self.segments.drop_below(self.log_start);
         self.producers_flushed = ProducerTable::restored(producers);
-        self.producers_flushed.absorb(&self.producers, flushed_end..flushed_upto);
+        self.producers_flushed.merge(&self.producers, flushed_end..flushed_upto);
         self.rebuild_producers();
         if transactions.is_some() || self.transactions.is_some() {
             let known = self.transactions.get_or_insert_with(|| Box::new(Transactions::new()));
@@ -103,7 +103,7 @@ impl Partition {
     }
 
     /// Records that a batch in the tail was relogged at `place`.
-    pub(crate) fn replayed_again(&mut self, offset: Offset, bytes: Bytes, charge: usize, place: LogPlace) {
+    pub(crate) fn replayed_relog(&mut self, offset: Offset, bytes: Bytes, charge: usize, place: LogPosition) {
         self.tail.carry(offset, super::tail::Carried { bytes, charge, place });
     }
 

@@ -5,7 +5,7 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
 use super::Partition;
-use super::tail::{LogPlace, TailBatch};
+use super::tail::{LogPosition, TailBatch};
 use crate::replica::position::{LogShape, Position};
 
 /// Sizes in bytes of the parts of a logged state: the replication fields, and one epoch's voter set.
@@ -43,7 +43,7 @@ enum Leadership {
 
 impl Replicated {
     /// Records the voters of `epoch` if they changed. Epochs are many and changes are few, and every logged state contains the list.
-    fn name_voters(&mut self, epoch: LeaderEpoch, voters: Voters) {
+    fn record_voters(&mut self, epoch: LeaderEpoch, voters: Voters) {
         if !voters.0.is_empty() && self.voters.last().is_none_or(|(_, last)| *last != voters) {
             self.voters.push((epoch, voters));
         }
@@ -139,7 +139,7 @@ impl Partition {
     }
 
     /// Converts a partition to a replicated one while it is serving. It counts as led here until it is elected.
-    pub(crate) fn replicate_held(&mut self) {
+    pub(crate) fn replicate_paused(&mut self) {
         if self.replication.is_none() {
             self.replicate();
             self.replication.iter_mut().for_each(|replicated| replicated.leadership = Leadership::Held);
@@ -147,7 +147,7 @@ impl Partition {
     }
 
     /// Records that a vote was written to the log at `place`.
-    pub(crate) fn voted(&mut self, vote: Vote, place: LogPlace) {
+    pub(crate) fn voted(&mut self, vote: Vote, place: LogPosition) {
         self.replicate();
         self.needed.note(place);
         if let Some(replicated) = &mut self.replication {
@@ -157,13 +157,19 @@ impl Partition {
 
     /// Records that the start of `epoch` was written to the log at `place`, after all existing records. If `leads` is set, this replica
     /// accepts records.
-    pub(crate) fn epoch_started(&mut self, epoch: LeaderEpoch, voters: Voters, leads: bool, place: LogPlace) {
+    pub(crate) fn epoch_started(
+        &mut self,
+        epoch: LeaderEpoch,
+        voters: Voters,
+        leads: bool,
+        place: LogPosition,
+    ) {
         self.replicate();
         self.needed.note(place);
         self.epochs.begin(epoch, self.end);
         self.leader_epoch = epoch;
         if let Some(replicated) = &mut self.replication {
-            replicated.name_voters(epoch, voters);
+            replicated.record_voters(epoch, voters);
             replicated.leadership = if leads { Leadership::Here } else { Leadership::Elsewhere };
         }
     }
@@ -185,7 +191,7 @@ impl Partition {
 
     /// Drops everything after `position`, which must be in the log. The cut entry is at `place`. Returns the segments whose files are
     /// obsolete once that entry is durable.
-    pub(crate) fn cut(&mut self, position: Position, place: LogPlace) -> Vec<SegmentExtent> {
+    pub(crate) fn cut(&mut self, position: Position, place: LogPosition) -> Vec<SegmentExtent> {
         let mut epochs = self.epochs.clone();
         epochs.cut(position.epoch);
         let obsolete = self.truncate(position.offset, place);
@@ -220,7 +226,7 @@ impl Partition {
             // The log may have lost the start of an epoch but not the batches appended in it.
             for batch in self.tail.batches() {
                 if let Ok(header) = BatchHeader::parse(&batch.bytes) {
-                    self.epochs.correct(header.leader_epoch, batch.base_offset);
+                    self.epochs.repair(header.leader_epoch, batch.base_offset);
                 }
             }
         }
@@ -247,7 +253,7 @@ impl Partition {
     }
 
     /// Resets the partition to `state`, which is in the log at `place`. Returns the previous partition.
-    pub(crate) fn restarted(&mut self, state: PartitionState, place: LogPlace) -> Self {
+    pub(crate) fn restarted(&mut self, state: PartitionState, place: LogPosition) -> Self {
         let mut fresh = Self::new_replica(self.id);
         fresh.truncations = self.truncations + 1;
         fresh.replayed_state(state, place);
@@ -296,7 +302,7 @@ impl Partition {
     }
 
     /// Returns the uncommitted batches written at or before `place`. The log must keep them, by relogging them if necessary.
-    pub(crate) fn uncommitted_since(&self, place: LogPlace) -> impl Iterator<Item = &TailBatch> {
+    pub(crate) fn uncommitted_since(&self, place: LogPosition) -> impl Iterator<Item = &TailBatch> {
         let from = self.high_watermark.max(self.flushed_end);
         let batches = self.tail.from(from).filter(move |batch| batch.next_offset > from);
         batches.take_while(move |batch| self.is_replicated() && batch.place <= place)
@@ -327,7 +333,7 @@ impl Partition {
         epoch: LeaderEpoch,
         offset: Offset,
         voters: Voters,
-        place: LogPlace,
+        place: LogPosition,
     ) {
         self.replicate();
         self.needed.note(place);
@@ -337,7 +343,7 @@ impl Partition {
         if let Some(replicated) = &mut self.replication
             && replicated.voters.last().is_none_or(|&(last, _)| last < epoch)
         {
-            replicated.name_voters(epoch, voters);
+            replicated.record_voters(epoch, voters);
         }
     }
 
@@ -355,7 +361,7 @@ impl Partition {
             forgotten_upto: state.forgotten_upto,
             ..Replicated::default()
         };
-        state.voters.into_iter().for_each(|(epoch, voters)| replicated.name_voters(epoch, voters));
+        state.voters.into_iter().for_each(|(epoch, voters)| replicated.record_voters(epoch, voters));
         self.replication = Some(Box::new(replicated));
     }
 

@@ -19,7 +19,7 @@ pub struct Segments {
     compacted_upto: Offset,
     /// The bases of segments whose newest timestamp comes from an earlier run and is unverified. An older version may have taken it from
     /// batch headers, where some producers leave it unset.
-    doubted: BTreeSet<Offset>,
+    unverified: BTreeSet<Offset>,
 }
 
 /// What is known about the age of a segment's records.
@@ -28,7 +28,7 @@ pub struct SegmentAge<'a> {
     /// The segment. At least one record has its newest timestamp.
     pub extent: &'a SegmentExtent,
     /// Whether the segment may contain newer records than that timestamp.
-    pub is_doubted: bool,
+    pub is_unverified: bool,
     /// The creation time of the next segment, by which all records of this one had arrived.
     pub followed: Option<TimestampMs>,
 }
@@ -36,8 +36,8 @@ pub struct SegmentAge<'a> {
 impl Segments {
     /// Creates the list from segments found by replay, all of them closed.
     pub fn closed(extents: Vec<SegmentExtent>, compacted_upto: Offset) -> Self {
-        let doubted = extents.iter().map(|extent| extent.base).collect();
-        Self { extents, is_last_open: false, strays: Vec::new(), compacted_upto, doubted }
+        let unverified = extents.iter().map(|extent| extent.base).collect();
+        Self { extents, is_last_open: false, strays: Vec::new(), compacted_upto, unverified }
     }
 
     /// Returns all segments.
@@ -81,7 +81,7 @@ impl Segments {
         let followed = self.extents.iter().skip(1).map(|next| Some(next.created)).chain([None]);
         self.extents.iter().zip(followed).map(|(extent, followed)| SegmentAge {
             extent,
-            is_doubted: self.doubted.contains(&extent.base),
+            is_unverified: self.unverified.contains(&extent.base),
             followed,
         })
     }
@@ -92,7 +92,7 @@ impl Segments {
             self.extents.iter_mut().find(|extent| (extent.name(), extent.end) == (seen.name(), seen.end));
         if let Some(extent) = proved {
             extent.max_timestamp = newest;
-            self.doubted.remove(&seen.base);
+            self.unverified.remove(&seen.base);
         }
     }
 
@@ -129,7 +129,7 @@ impl Segments {
             return false;
         }
         self.extents.splice(index..end, [compacted]);
-        self.doubted.retain(|base| sources.iter().all(|source| source.base != *base));
+        self.unverified.retain(|base| sources.iter().all(|source| source.base != *base));
         true
     }
 
@@ -148,7 +148,7 @@ impl Segments {
         self.compacted_upto = self.compacted_upto.min(cut);
         let kept = self.extents.partition_point(|extent| extent.base < cut);
         let obsolete = self.extents.split_off(kept);
-        self.doubted.split_off(&cut);
+        self.unverified.split_off(&cut);
         if let Some(last) = self.extents.last_mut()
             && last.end > cut
         {
@@ -164,8 +164,8 @@ impl Segments {
     pub(super) fn drop_below(&mut self, log_start: Offset) -> Vec<SegmentExtent> {
         let gone = self.extents.partition_point(|extent| extent.end <= log_start);
         self.is_last_open &= gone < self.extents.len();
-        self.doubted =
-            self.extents.get(gone).map_or_else(BTreeSet::new, |left| self.doubted.split_off(&left.base));
+        self.unverified =
+            self.extents.get(gone).map_or_else(BTreeSet::new, |left| self.unverified.split_off(&left.base));
         self.extents.drain(..gone).collect()
     }
 }

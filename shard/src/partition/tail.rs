@@ -7,11 +7,11 @@ use ringmain_wal::group::{Generation, Sequence};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
 /// The number of newest batches that are scanned linearly before falling back to a binary search.
-const NEWEST: usize = 8;
+const LINEAR_SCAN_MAX: usize = 8;
 
 /// The position of an entry across all logs that ever held its partition. View: node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LogPlace {
+pub struct LogPosition {
     /// The generation (run of the node) that wrote the entry.
     pub generation: Generation,
     /// The sequence number of its commit group.
@@ -39,7 +39,7 @@ pub struct TailBatch {
     /// The memory that it holds: its fraction of the commit group's buffer, including padding.
     pub charge: usize,
     /// Its position in the log.
-    pub place: LogPlace,
+    pub place: LogPosition,
     /// Its byte position in the commit group's file. `None` if it was relogged or written in an earlier run.
     pub position: Option<u32>,
     /// Its arrival time. `None` if it arrived in an earlier run.
@@ -68,17 +68,18 @@ impl Tail {
     }
 
     /// Returns whether any batch starts at or before `offset`.
-    pub fn begins_by(&self, offset: Offset) -> bool {
-        let begins_by = |batch: Option<&TailBatch>| batch.is_some_and(|batch| batch.base_offset <= offset);
-        begins_by(self.batches.back()) || begins_by(self.batches.front())
+    pub fn starts_at_or_before(&self, offset: Offset) -> bool {
+        let starts_at_or_before =
+            |batch: Option<&TailBatch>| batch.is_some_and(|batch| batch.base_offset <= offset);
+        starts_at_or_before(self.batches.back()) || starts_at_or_before(self.batches.front())
     }
 
     /// Returns the number of batches entirely below `offset`. Checks the newest first, because most lookups are for those and a binary
     /// search touches cold memory.
     fn below(&self, offset: Offset) -> usize {
-        let newest = self.batches.iter().rev().take(NEWEST);
+        let newest = self.batches.iter().rev().take(LINEAR_SCAN_MAX);
         let behind = newest.take_while(|batch| batch.next_offset > offset).count();
-        if behind < NEWEST {
+        if behind < LINEAR_SCAN_MAX {
             self.batches.len() - behind
         } else {
             self.batches.partition_point(|batch| batch.next_offset <= offset)
@@ -108,7 +109,7 @@ impl Tail {
     }
 
     /// Drops the oldest batches that are at or before `place` in the log and entirely below `offset`.
-    pub fn evict(&mut self, place: LogPlace, offset: Offset) {
+    pub fn evict(&mut self, place: LogPosition, offset: Offset) {
         while self.batches.front().is_some_and(|batch| batch.place <= place) {
             if self.pop_below(offset).is_none() {
                 return;
@@ -151,7 +152,7 @@ pub struct Carried {
     /// The memory that it holds.
     pub charge: usize,
     /// Its new position in the log.
-    pub place: LogPlace,
+    pub place: LogPosition,
 }
 
 #[cfg(test)]
@@ -160,7 +161,7 @@ mod tests {
 
     #[test]
     fn a_batch_is_found_among_the_newest_and_among_all() {
-        let (start, end) = (10, 10 + 6 * NEWEST as i64);
+        let (start, end) = (10, 10 + 6 * LINEAR_SCAN_MAX as i64);
         let mut tail = Tail::default();
         for base in (start..end).step_by(2) {
             tail.push(TailBatch {
@@ -169,7 +170,7 @@ mod tests {
                 max_timestamp: TimestampMs(0),
                 bytes: Bytes::new(),
                 charge: 1,
-                place: LogPlace::default(),
+                place: LogPosition::default(),
                 arrived: None,
                 position: None,
             });
@@ -178,7 +179,7 @@ mod tests {
             let holder = (offset < end).then(|| Offset((offset & !1).max(start)));
             let found = tail.from(Offset(offset)).next().map(|batch| batch.base_offset);
             assert_eq!(found, holder, "{offset}");
-            assert_eq!(tail.begins_by(Offset(offset)), offset >= start, "{offset}");
+            assert_eq!(tail.starts_at_or_before(Offset(offset)), offset >= start, "{offset}");
         }
         assert_eq!(Tail::default().from(Offset(0)).count(), 0);
     }

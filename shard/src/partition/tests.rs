@@ -5,8 +5,8 @@ use ringmain_wire::ids::NodeId;
 use super::testing::{batch, header};
 use super::*;
 
-fn place(sequence: u64) -> LogPlace {
-    LogPlace { generation: Generation(1), sequence: Sequence(sequence) }
+fn place(sequence: u64) -> LogPosition {
+    LogPosition { generation: Generation(1), sequence: Sequence(sequence) }
 }
 
 fn stamped(bytes: &Bytes, base_offset: Offset) -> Bytes {
@@ -153,16 +153,16 @@ fn log_state(partition: &mut Partition, sequence: u64) -> PartitionState {
 #[test]
 fn the_log_is_needed_from_the_oldest_batch_that_no_durable_state_covers() {
     let mut partition = partition(4, 4);
-    assert_eq!(partition.needed_place(), Some(place(0)));
+    assert_eq!(partition.oldest_needed_position(), Some(place(0)));
     partition.settled(extent(0, 4));
-    assert_eq!(partition.needed_place(), Some(place(0)), "no log says so yet");
+    assert_eq!(partition.oldest_needed_position(), Some(place(0)), "no log says so yet");
     partition.state_logging(place(10));
-    assert_eq!(partition.needed_place(), Some(place(0)), "not durably");
+    assert_eq!(partition.oldest_needed_position(), Some(place(0)), "not durably");
     partition.state_logged(place(10), Offset(4), 0);
-    assert_eq!(partition.needed_place(), Some(place(2)));
+    assert_eq!(partition.oldest_needed_position(), Some(place(2)));
     partition.settled(extent(4, 8));
     log_state(&mut partition, 11);
-    assert_eq!(partition.needed_place(), Some(place(11)));
+    assert_eq!(partition.oldest_needed_position(), Some(place(11)));
 }
 
 #[test]
@@ -174,9 +174,9 @@ fn truncation_and_log_start_are_needed_until_a_later_state_covers_them() {
     partition.state_logging(place(12));
     partition.move_log_start(Offset(2), place(13));
     partition.state_logged(place(12), Offset(6), partition.truncations());
-    assert_eq!(partition.needed_place(), Some(place(12)), "the cut is told of");
+    assert_eq!(partition.oldest_needed_position(), Some(place(12)), "the cut is told of");
     log_state(&mut partition, 20);
-    assert_eq!(partition.needed_place(), Some(place(20)), "the log start too");
+    assert_eq!(partition.oldest_needed_position(), Some(place(20)), "the log start too");
 }
 
 #[test]
@@ -187,9 +187,13 @@ fn batch_truncated_at_the_log_start_is_needed_until_a_later_state_ends_there() {
     partition.move_log_start(Offset(5), place(11));
     partition.truncate(partition.cut_at(Offset(0)).unwrap(), place(12));
     assert_eq!((partition.log_start(), partition.end()), (Offset(5), Offset(5)));
-    assert_eq!(partition.needed_place(), Some(place(2)), "the state does not reach as far as the cut");
+    assert_eq!(
+        partition.oldest_needed_position(),
+        Some(place(2)),
+        "the state does not reach as far as the cut"
+    );
     assert_eq!(log_state(&mut partition, 20).flushed_end, Offset(5));
-    assert_eq!(partition.needed_place(), Some(place(20)));
+    assert_eq!(partition.oldest_needed_position(), Some(place(20)));
 }
 
 #[test]

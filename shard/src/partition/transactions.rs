@@ -45,7 +45,7 @@ pub struct Transactions {
 struct Table {
     open: BTreeMap<ProducerId, OpenTransaction>,
     /// The first offsets of the open transactions.
-    firsts: BTreeSet<Offset>,
+    first_offsets: BTreeSet<Offset>,
     markers: BTreeMap<ProducerId, LastMarker>,
 }
 
@@ -153,7 +153,7 @@ impl Transactions {
             EventKind::End(_, began) => began,
             EventKind::Records(..) => None,
         });
-        ending.chain(self.current.firsts.first().copied()).min()
+        ending.chain(self.current.first_offsets.first().copied()).min()
     }
 
     /// Validates a producer's batch. `enrolled` is the position at which the coordinator confirmed that the partition belongs to the
@@ -276,7 +276,7 @@ impl Transactions {
     pub(super) fn restore(&mut self, state: TransactionsState, end: Offset) {
         let since = core::mem::replace(self, Self::new()).since;
         self.settled = Table {
-            firsts: state.open.iter().map(|open| open.first).collect(),
+            first_offsets: state.open.iter().map(|open| open.first).collect(),
             open: state.open.into_iter().map(|open| (open.producer, open)).collect(),
             markers: state.markers.into_iter().map(|last| (last.producer, last)).collect(),
         };
@@ -294,7 +294,7 @@ impl Transactions {
 
     /// Returns the maximum size of the logged state, in bytes.
     pub(super) fn state_bytes_max(&self) -> usize {
-        let [open, marker, aborted] = TransactionsState::BYTES_EACH;
+        let [open, marker, aborted] = TransactionsState::ENCODED_SIZES;
         let of = |table: &Table| table.open.len() * open + table.markers.len() * marker;
         16 + of(&self.settled) + of(&self.current) + self.aborted.len() * aborted
     }
@@ -307,7 +307,7 @@ impl Transactions {
 
 impl Table {
     const fn new() -> Self {
-        Self { open: BTreeMap::new(), firsts: BTreeSet::new(), markers: BTreeMap::new() }
+        Self { open: BTreeMap::new(), first_offsets: BTreeSet::new(), markers: BTreeMap::new() }
     }
 
     /// Applies an event. For a marker, also stores the transaction's first offset in the event.
@@ -315,7 +315,7 @@ impl Table {
         match kind {
             &mut EventKind::Records(producer, epoch) => {
                 let open = self.open.entry(producer).or_insert_with(|| {
-                    self.firsts.insert(*offset);
+                    self.first_offsets.insert(*offset);
                     OpenTransaction { producer, epoch, first: *offset }
                 });
                 open.epoch = epoch;
@@ -324,7 +324,7 @@ impl Table {
                 let producer = marker.producer;
                 *began = self.open.remove(&producer).map(|open| open.first);
                 if let Some(first) = began {
-                    self.firsts.remove(first);
+                    self.first_offsets.remove(first);
                 }
                 let before = self.markers.get(&producer).map(|last| last.decided);
                 let decided = marker.position().or(before).unwrap_or(CoordinatorPosition::NONE);

@@ -8,7 +8,7 @@ use ringmain_wire::batch::{BatchBuilder, Batches, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, ProducerSequence, TimestampMs};
 
 use super::*;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 use crate::partition::{Isolation, Partition};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(1);
@@ -50,7 +50,7 @@ fn append(partition: &mut Partition, batch: &[u8]) {
     stamp(&mut batch, partition.end(), EPOCH);
     let header = BatchHeader::parse(&batch).unwrap();
     partition.note_transactional(&header, &batch);
-    partition.appended(&header, LogPlace::default());
+    partition.appended(&header, LogPosition::default());
     partition.frozen(batch.into(), None, 0, TimestampMs(0));
 }
 
@@ -101,12 +101,12 @@ fn records_are_deleted_through_an_open_transaction() {
     let mut partition = empty();
     (0..3).for_each(|_| append(&mut partition, &records(Some(1), 0)));
     partition.advance(Offset(3));
-    let _ = partition.move_log_start(Offset(2), LogPlace::default());
+    let _ = partition.move_log_start(Offset(2), LogPosition::default());
     assert_eq!(partition.stable_end(), Offset(2));
     end(&mut partition, marker(1, 0, false, at(0, 1)));
     partition.advance(Offset(4));
     assert_eq!(shown(&partition, Isolation::Committed, 2), (vec![], vec![]));
-    let _ = partition.move_log_start(Offset(4), LogPlace::default());
+    let _ = partition.move_log_start(Offset(4), LogPosition::default());
     assert_eq!(partition.transactions().aborted_count(), 0);
 }
 
@@ -181,7 +181,7 @@ fn settle(partition: &mut Partition, end: usize) -> PartitionState {
             shared: None,
         });
     }
-    partition.state_logging(LogPlace::default());
+    partition.state_logging(LogPosition::default());
     // Drop the producer state, because these batches have no valid sequence numbers.
     PartitionState::decode(&PartitionState { producers: Vec::new(), ..partition.state() }.encode()).unwrap()
 }
@@ -205,23 +205,23 @@ proptest! {
         let mut replayed = empty();
         for (place, batch) in batches.iter().map(Some).chain([None]).enumerate() {
             if place == later {
-                replayed.replayed_state(state.clone(), LogPlace::default());
+                replayed.replayed_state(state.clone(), LogPosition::default());
             }
             if let Some(batch) = batch {
-                replayed.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPlace::default());
+                replayed.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPosition::default());
             }
         }
         prop_assert_eq!(known(&replayed), known(&whole));
 
         // Alternatively, the batches that the state covers are gone from the log.
         let mut recycled = empty();
-        recycled.replayed_state(state, LogPlace::default());
+        recycled.replayed_state(state, LogPosition::default());
         for batch in &batches[settled..] {
-            recycled.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPlace::default());
+            recycled.replayed(&BatchHeader::parse(batch).unwrap(), EPOCH, batch.clone(), 0, LogPosition::default());
         }
         prop_assert_eq!(known(&recycled), known(&whole));
 
-        let _ = whole.truncate(Offset(later as i64), LogPlace::default());
+        let _ = whole.truncate(Offset(later as i64), LogPosition::default());
         prop_assert_eq!(known(&whole), known(&of(&steps[..later])));
     }
 }

@@ -39,7 +39,7 @@ impl Partition {
         batches: &mut Vec<Bytes>,
     ) -> Result<usize, Reason> {
         self.check_readable(offset)?;
-        Ok(take(self.shown(offset), bytes_max, one_at_least, batches))
+        Ok(take(self.visible(offset), bytes_max, one_at_least, batches))
     }
 
     /// Returns the size of the non-empty batches readable from `offset`, counting no further than `enough`. Data in segments always counts
@@ -49,7 +49,7 @@ impl Partition {
             return enough;
         }
         let mut total = 0;
-        for batch in self.shown(offset) {
+        for batch in self.visible(offset) {
             if total >= enough {
                 break;
             }
@@ -67,12 +67,13 @@ impl Partition {
         self.tail.from(offset).take_while(|batch| batch.next_offset <= self.high_watermark)
     }
 
-    fn shown(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
+    fn visible(&self, offset: Offset) -> impl Iterator<Item = &TailBatch> {
         // Check the length, to avoid touching cold memory.
         let has_records = |batch: &&TailBatch| batch.bytes.len() > HEADER_BYTES;
         self.committed(offset).filter(has_records).filter(move |batch| {
             let is_behind = || {
-                BatchHeader::parse(&batch.bytes).is_ok_and(|header| reaches(&header, &batch.bytes, offset))
+                BatchHeader::parse(&batch.bytes)
+                    .is_ok_and(|header| has_record_from(&header, &batch.bytes, offset))
             };
             batch.base_offset >= offset || is_behind()
         })
@@ -104,17 +105,17 @@ pub fn with_records(batches: Bytes, offset: Offset) -> (Bytes, Offset) {
     let mut kept: Vec<&[u8]> = Vec::new();
     for (header, batch) in Batches::new(&batches).map_while(Result::ok) {
         end = header.next_offset();
-        if reaches(&header, batch, offset) {
+        if has_record_from(&header, batch, offset) {
             kept_bytes += batch.len();
             kept.push(batch);
         }
     }
-    let shown = if kept_bytes == batches.len() { batches } else { kept.concat().into() };
-    (shown, end)
+    let visible = if kept_bytes == batches.len() { batches } else { kept.concat().into() };
+    (visible, end)
 }
 
 /// Returns whether a batch has a record at or above `offset`. An undecodable batch is passed on for the reader to handle.
-fn reaches(header: &BatchHeader, batch: &[u8], offset: Offset) -> bool {
+fn has_record_from(header: &BatchHeader, batch: &[u8], offset: Offset) -> bool {
     if header.records == 0 || header.next_offset() <= offset {
         return false;
     }

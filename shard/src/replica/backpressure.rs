@@ -11,16 +11,16 @@ use super::replica_state::Role;
 
 impl Replicas {
     /// Records the size of a batch that a replica could not append for lack of capacity, or `None` if it appended everything.
-    pub(super) fn note_room(&mut self, id: PartitionId, lacking: Option<usize>) {
+    pub(super) fn note_capacity(&mut self, id: PartitionId, lacking: Option<usize>) {
         match lacking {
-            Some(bytes) => drop(self.without_room.insert(id, bytes)),
-            None => drop(self.without_room.remove(&id)),
+            Some(bytes) => drop(self.awaiting_capacity.insert(id, bytes)),
+            None => drop(self.awaiting_capacity.remove(&id)),
         }
     }
 
     /// Returns whether there is still no capacity. Reporting the missing entries would then only make the leader resend them.
-    pub(super) fn capacity_waits(&self, id: PartitionId, store: &mut Store) -> bool {
-        self.without_room.get(&id).is_some_and(|&bytes| !store.request_capacity_as_follower(id, bytes))
+    pub(super) fn is_awaiting_capacity(&self, id: PartitionId, store: &mut Store) -> bool {
+        self.awaiting_capacity.get(&id).is_some_and(|&bytes| !store.request_capacity_as_follower(id, bytes))
     }
 
     /// Applies the leader's offsets while waiting for capacity, because they may free some: only committed data is flushed, and old records
@@ -32,7 +32,7 @@ impl Replicas {
         append: &Append,
         store: &mut Store,
     ) -> bool {
-        if let Some(Role::Follower(following)) = self.copies.get(&id).map(|copy| &copy.role) {
+        if let Some(Role::Follower(following)) = self.local_replicas.get(&id).map(|copy| &copy.role) {
             apply_leader_offsets(id, append, following.proven, store);
         }
         store.partition(id).is_some_and(|partition| partition.end() < append.log_start)
@@ -41,7 +41,7 @@ impl Replicas {
     /// Responds once per round while waiting for capacity. The leader may need to confirm that it is followed, and the later report of free
     /// capacity only counts in the newest round.
     pub(super) fn acknowledge_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
-        if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
+        if let Some(Role::Follower(following)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
             && round > following.round
         {
             following.round = round;
@@ -51,16 +51,17 @@ impl Replicas {
 
     /// Reports the missing entries to the leaders of partitions that now have capacity.
     pub(super) fn report_freed_capacity(&mut self, store: &Store) {
-        if self.without_room.is_empty() {
+        if self.awaiting_capacity.is_empty() {
             return;
         }
-        let found =
-            self.without_room.extract_if(.., |&id, &mut bytes| store.has_capacity_as_follower(id, bytes));
+        let found = self
+            .awaiting_capacity
+            .extract_if(.., |&id, &mut bytes| store.has_capacity_as_follower(id, bytes));
         for id in found.map(|(id, _)| id).collect::<Vec<_>>() {
             let Some(partition) = store.partition(id).filter(|partition| !partition.is_damaged()) else {
                 continue;
             };
-            let Some(copy) = self.copies.get(&id) else { continue };
+            let Some(copy) = self.local_replicas.get(&id) else { continue };
             let Role::Follower(following) = &copy.role else { continue };
             let Some(leader) = following.leader else { continue };
             let answer = Answer::Lacks(partition.shape().end_position());
@@ -79,7 +80,7 @@ mod tests {
     use super::*;
     use crate::replica::message::Entry;
     use crate::replica::position::Position;
-    use crate::replica::replica_state::{Copy, Following};
+    use crate::replica::replica_state::{Copy, FollowerState};
     use crate::replica::testing::{ID, copy_on, follower, store};
     use crate::time::Mono;
 
@@ -111,16 +112,16 @@ mod tests {
     }
 
     /// Creates a replica on node 1 that has 9 records from node 2 and no capacity for the next.
-    fn without_room() -> (Store, Replicas) {
+    fn awaiting_capacity() -> (Store, Replicas) {
         let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
         assert_eq!(copy.1.poll_message(&copy.0), None, "nothing is durable");
-        copy.1.note_room(ID, Some(TOO_MANY_BYTES));
+        copy.1.note_capacity(ID, Some(TOO_MANY_BYTES));
         copy
     }
 
     #[test]
     fn full_replica_accepts_messages_that_may_free_capacity() {
-        let mut copy = without_room();
+        let mut copy = awaiting_capacity();
         assert_eq!(hear(&mut copy, (2, 1), append(at(20), Vec::new(), [20, 5])), None, "there is still none");
         let partition = copy.0.partition(ID).unwrap();
         assert_eq!((partition.high_watermark(), partition.log_start_logged()), (Offset(9), Offset(5)));
@@ -132,8 +133,8 @@ mod tests {
     #[test]
     fn full_replica_responds_once_per_round() {
         let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
-        copy.1.note_room(ID, Some(TOO_MANY_BYTES));
-        let Role::Follower(following) = &mut copy.1.copies.get_mut(&ID).unwrap().role else {
+        copy.1.note_capacity(ID, Some(TOO_MANY_BYTES));
+        let Role::Follower(following) = &mut copy.1.local_replicas.get_mut(&ID).unwrap().role else {
             panic!("it follows")
         };
         // Ensures that no write to the disk is pending.
@@ -146,7 +147,7 @@ mod tests {
 
     #[test]
     fn new_leader_learns_what_a_full_replica_has() {
-        let mut copy = without_room();
+        let mut copy = awaiting_capacity();
         let vote = Body::RequestVote { position: at(20), is_real: true };
         assert_eq!(hear(&mut copy, (3, 2), vote), None, "it is not durable");
         assert_eq!(copy.1.epoch(ID), Some(LeaderEpoch(2)), "it has voted");
@@ -162,14 +163,14 @@ mod tests {
         store.create_replica(id);
         let mut copy = Copy::new(me, Voters(vec![me, other]), LeaderEpoch(1));
         let leader = Some(Peer { node: other.node, shard: ShardId(0) });
-        copy.role = Role::Follower(Following { leader, round: 7, ..Following::default() });
-        replicas.copies.insert(id, copy);
+        copy.role = Role::Follower(FollowerState { leader, round: 7, ..FollowerState::default() });
+        replicas.local_replicas.insert(id, copy);
 
-        replicas.note_room(id, Some(TOO_MANY_BYTES));
+        replicas.note_capacity(id, Some(TOO_MANY_BYTES));
         replicas.handle_store(Mono(1), &mut store);
-        assert!(replicas.capacity_waits(id, &mut store) && replicas.poll_message(&store).is_none());
-        replicas.note_room(id, Some(1_000));
-        assert!(!replicas.capacity_waits(id, &mut store));
+        assert!(replicas.is_awaiting_capacity(id, &mut store) && replicas.poll_message(&store).is_none());
+        replicas.note_capacity(id, Some(1_000));
+        assert!(!replicas.is_awaiting_capacity(id, &mut store));
         replicas.handle_store(Mono(1), &mut store);
         let (to, message) = replicas.poll_message(&store).expect("it says so");
         let Body::Appended { round: 7, answer: Answer::Lacks(_) } = message.body else {

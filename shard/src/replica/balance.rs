@@ -15,9 +15,9 @@ use super::refill::LEADER_WARM_UP;
 use super::replica_state::Role;
 
 /// The interval at which a leader checks whether another replica should lead.
-const LOOKS_EVERY: Duration = Duration::from_secs(1);
+const BALANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the other node must have been reachable, and this replica leader, before a transfer. A flapping node thus causes none.
-const STEADY_FOR: Duration = Duration::from_secs(10);
+const STABLE_TIME_MIN: Duration = Duration::from_secs(10);
 /// The maximum lag of the new leader, so that the transfer does not wait long for it to catch up.
 pub(super) const TRANSFER_LAG_MAX: Duration = Duration::from_millis(200);
 /// The maximum number of leadership transfers that a shard starts at a time.
@@ -26,31 +26,37 @@ const TRANSFERS_MAX: usize = 128;
 impl Replicas {
     /// Records whether this leader should hand over to another replica.
     pub(super) fn note_leading(&mut self, id: PartitionId) {
-        let first = self.copies.get(&id).and_then(|copy| copy.wanted.0.first());
+        let first = self.local_replicas.get(&id).and_then(|copy| copy.wanted.0.first());
         // It does not matter which node is the controller.
         let is_first = first.is_none_or(|first| first.node == self.node);
-        if id != PartitionId::METADATA && (!is_first || self.unsound.contains(&id)) && self.is_leader(id) {
-            self.lent.insert(id);
+        if id != PartitionId::METADATA
+            && (!is_first || self.damaged_replicas.contains(&id))
+            && self.is_leader(id)
+        {
+            self.non_preferred.insert(id);
         } else {
-            self.lent.remove(&id);
+            self.non_preferred.remove(&id);
         }
     }
 
     /// Transfers leadership back to the preferred replicas that are ready.
     pub(super) fn check_preferred_leaders(&mut self, now: Mono, store: &mut Store) {
-        if self.lent.is_empty() || now < self.balanced_at + LOOKS_EVERY || self.is_leaving {
+        if self.non_preferred.is_empty() || now < self.balanced_at + BALANCE_INTERVAL || self.is_leaving {
             return;
         }
         self.balanced_at = now;
-        let ready = self.lent.iter().filter_map(|&id| Some((id, self.next_if_ready(now, id, store)?)));
+        let ready =
+            self.non_preferred.iter().filter_map(|&id| Some((id, self.preferred_if_ready(now, id, store)?)));
         for (id, next) in ready.take(TRANSFERS_MAX).collect::<Vec<_>>() {
-            self.give_way(now, id, next, store);
+            self.hand_over(now, id, next, store);
         }
     }
 
     /// Transfers leadership to the preferred replica now, if it is caught up.
-    pub fn prefer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+    pub fn transfer_to_preferred(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return;
+        };
         let (Role::Leader(leading), Some(&first)) = (&copy.role, copy.wanted.0.first()) else { return };
         if leading.is_confirmed
             && !self.transfers.contains_key(&id)
@@ -59,13 +65,13 @@ impl Replicas {
             && !copy.knows_damaged(now, first)
             && !self.has_full_disk(now, first.node)
         {
-            self.give_way(now, id, first, store);
+            self.hand_over(now, id, first, store);
         }
     }
 
     /// Transfers leadership to `next`.
-    pub(super) fn give_way(&mut self, now: Mono, id: PartitionId, next: ReplicaId, store: &mut Store) {
-        if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
+    pub(super) fn hand_over(&mut self, now: Mono, id: PartitionId, next: ReplicaId, store: &mut Store) {
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role) {
             // If the transfer fails, it is retried after the same waiting time.
             leading.since = now;
         }
@@ -74,15 +80,15 @@ impl Replicas {
 
     /// Returns the preferred replica if it is ready to lead. If the local replica is damaged, returns any that is caught up, because no
     /// replica can be refilled from this one.
-    fn next_if_ready(&self, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
-        let copy = self.copies.get(&id)?;
+    fn preferred_if_ready(&self, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
+        let copy = self.local_replicas.get(&id)?;
         let Role::Leader(leading) = &copy.role else { return None };
-        let (first, is_damaged) = (copy.wanted.0.first(), self.unsound.contains(&id));
+        let (first, is_damaged) = (copy.wanted.0.first(), self.damaged_replicas.contains(&id));
         let is_due = match first {
             _ if is_damaged => now >= leading.since + LEADER_WARM_UP,
             Some(first) => {
-                now >= leading.since + STEADY_FOR
-                    && self.is_steady(now, first.node)
+                now >= leading.since + STABLE_TIME_MIN
+                    && self.is_stable(now, first.node)
                     && !self.has_full_disk(now, first.node)
             }
             None => false,
@@ -101,8 +107,9 @@ impl Replicas {
     }
 
     /// Whether a node was heard all the time for a while.
-    fn is_steady(&self, now: Mono, node: NodeId) -> bool {
-        let since = self.heard.iter().filter(|(peer, _)| peer.node == node).map(|(_, heard)| heard.since);
-        since.max().is_some_and(|since| now >= since + STEADY_FOR)
+    fn is_stable(&self, now: Mono, node: NodeId) -> bool {
+        let since =
+            self.liveness.iter().filter(|(peer, _)| peer.node == node).map(|(_, liveness)| liveness.since);
+        since.max().is_some_and(|since| now >= since + STABLE_TIME_MIN)
     }
 }

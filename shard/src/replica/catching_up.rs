@@ -23,17 +23,17 @@ use super::refill::LEADER_WARM_UP;
 use super::replica_state::Role;
 
 /// The bit that is set in the tickets of catch-up reads.
-const READS_FROM: u64 = 1 << 63;
+const CATCH_UP_TICKET_BIT: u64 = 1 << 63;
 /// Added to the lag of a replica that is only being filled for a move, so that it queues behind all repairs.
-const BEHIND_REPAIRS: u64 = 1 << 63;
+const MOVE_LAG_PENALTY: u64 = 1 << 63;
 /// The maximum number of concurrent reads.
 const READS_MAX: usize = 4;
 /// The size of one chunk that is read and sent, unless a batch is larger. The shard's producers wait while a chunk is processed.
-const PIECE_BYTES: usize = 128 << 10;
+const CHUNK_BYTES: usize = 128 << 10;
 /// The fixed cost of a batch for shards and disks, expressed in bytes.
-const BYTES_OF_BATCH: u64 = 1 << 10;
+const BATCH_COST_BYTES: u64 = 1 << 10;
 /// A log write that takes longer indicates contention, so catch-up slows down.
-const SLOW_AFTER: Duration = Duration::from_millis(5);
+const SLOW_WRITE_THRESHOLD: Duration = Duration::from_millis(5);
 /// The divisor applied to the rate while log writes are slow.
 const SLOW_RATE_DIVISOR: u64 = 4;
 /// The default catch-up read rate of each shard, in bytes per second. A node that is filled from two nodes writes four times as much, to
@@ -42,18 +42,18 @@ pub const CATCH_UP_RATE_DEFAULT: u64 = 32 << 20;
 
 /// Returns the cost of `bytes` bytes in `batches` batches.
 const fn work_of(bytes: u64, batches: u64) -> u64 {
-    bytes + batches * BYTES_OF_BATCH
+    bytes + batches * BATCH_COST_BYTES
 }
 
 /// Returns the cost of everything appended since startup, including records replicated from other leaders.
-pub(super) fn appended_to(store: &Store) -> u64 {
+pub(super) fn appended_cost(store: &Store) -> u64 {
     let counters = store.counters();
     work_of(counters.batch_bytes, counters.batches)
 }
 
 /// Returns the divisor for the rate, given the start time of the oldest log write in flight.
 fn catch_up_rate_divisor(now: Mono, log_since: Option<Mono>) -> u64 {
-    let is_slow = log_since.is_some_and(|since| now.since(since) > SLOW_AFTER);
+    let is_slow = log_since.is_some_and(|since| now.since(since) > SLOW_WRITE_THRESHOLD);
     if is_slow { SLOW_RATE_DIVISOR } else { 1 }
 }
 
@@ -98,7 +98,7 @@ impl Queue {
 
 /// The segment reads for followers, and their throttle.
 #[derive(Debug)]
-pub(super) struct CatchingUp {
+pub(super) struct CatchUpReads {
     /// The reads in flight, each with whether it was charged to the throttle.
     reads: BTreeMap<Ticket, (SegmentRead, bool)>,
     begun: u64,
@@ -106,11 +106,11 @@ pub(super) struct CatchingUp {
     rate: u64,
     /// The rate at which new records arrive. A follower that receives no more than this never catches up.
     live_rate: u64,
-    live_work: u64,
+    live_cost: u64,
     /// The cost of records replicated from other leaders since startup, which are not new records.
-    copied_work: u64,
+    replicated_cost: u64,
     /// The time at which the throttle allows the next read.
-    free_at: Mono,
+    next_read_at: Mono,
     waiting: Queue,
     /// The partition that may read now.
     turn: Option<PartitionId>,
@@ -118,16 +118,16 @@ pub(super) struct CatchingUp {
     has_ended: bool,
 }
 
-impl Default for CatchingUp {
+impl Default for CatchUpReads {
     fn default() -> Self {
         Self {
             reads: BTreeMap::new(),
             begun: 0,
             rate: CATCH_UP_RATE_DEFAULT,
             live_rate: 0,
-            live_work: 0,
-            copied_work: 0,
-            free_at: Mono::default(),
+            live_cost: 0,
+            replicated_cost: 0,
+            next_read_at: Mono::default(),
             waiting: Queue::default(),
             turn: None,
             has_ended: false,
@@ -135,13 +135,13 @@ impl Default for CatchingUp {
     }
 }
 
-impl CatchingUp {
+impl CatchUpReads {
     /// Returns when a waiting follower may get its next read, or a completed read must be sent.
     pub(super) fn deadline(&self) -> Option<Mono> {
         if self.has_ended {
             return Some(Mono::default());
         }
-        (!self.waiting.order.is_empty() && self.reads.len() < READS_MAX).then_some(self.free_at)
+        (!self.waiting.order.is_empty() && self.reads.len() < READS_MAX).then_some(self.next_read_at)
     }
 
     /// Notes whether the store completed reads while followers were being served.
@@ -151,7 +151,7 @@ impl CatchingUp {
 
     /// Returns whether another read may start. An urgent read, which producers wait for, bypasses the throttle.
     fn is_free(&self, now: Mono, is_urgent: bool) -> bool {
-        (is_urgent || now >= self.free_at) && self.reads.len() < READS_MAX
+        (is_urgent || now >= self.next_read_at) && self.reads.len() < READS_MAX
     }
 
     /// Returns the next partition whose follower may get a read now.
@@ -163,33 +163,33 @@ impl CatchingUp {
 
     /// Updates the live rate. `appended` is the cost of all new records since startup.
     fn handle_live(&mut self, appended: u64, span: Duration) {
-        let work = appended.saturating_sub(core::mem::replace(&mut self.live_work, appended));
+        let work = appended.saturating_sub(core::mem::replace(&mut self.live_cost, appended));
         let span_ms = u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);
         self.live_rate = (self.live_rate + work.saturating_mul(1_000) / span_ms) / 2;
     }
 
     /// Records the cost of records replicated from another leader.
-    pub(super) const fn handle_copied(&mut self, work: u64) {
-        self.copied_work += work;
+    pub(super) const fn handle_replicated(&mut self, work: u64) {
+        self.replicated_cost += work;
     }
 
     /// Returns how long `work` takes at the rate divided by `part`.
-    fn span_of(&self, work: u64, part: u64) -> Duration {
+    fn duration_of(&self, work: u64, part: u64) -> Duration {
         let rate = (self.rate / part).max(2 * self.live_rate).max(1);
         Duration::from_nanos(work.saturating_mul(1_000_000_000) / rate)
     }
 
     /// Charges the throttle for a chunk when its read starts. Otherwise other reads would start too, and all would complete together.
-    fn handle_begun(&mut self, now: Mono, part: u64) {
-        self.free_at = self.free_at.max(now) + self.span_of(PIECE_BYTES as u64, part);
+    fn handle_read_started(&mut self, now: Mono, part: u64) {
+        self.next_read_at = self.next_read_at.max(now) + self.duration_of(CHUNK_BYTES as u64, part);
     }
 
     /// Corrects the charge to the actual cost of the read.
     fn handle_read(&mut self, work: u64, part: u64) {
-        let paid = PIECE_BYTES as u64;
-        let back = Mono(0) + self.span_of(paid.saturating_sub(work), 1);
-        let until = self.free_at + self.span_of(work.saturating_sub(paid), part);
-        self.free_at = Mono(0) + until.since(back);
+        let paid = CHUNK_BYTES as u64;
+        let back = Mono(0) + self.duration_of(paid.saturating_sub(work), 1);
+        let until = self.next_read_at + self.duration_of(work.saturating_sub(paid), part);
+        self.next_read_at = Mono(0) + until.since(back);
     }
 }
 
@@ -202,7 +202,7 @@ impl Replicas {
     /// Updates the rate of new records from what arrived since the last call.
     pub(super) fn update_live_rate(&mut self, span: Duration, store: &Store) {
         // Exclude replicated records: two nodes that fill each other would count them as new and keep accelerating.
-        self.catching_up.handle_live(appended_to(store) - self.catching_up.copied_work, span);
+        self.catching_up.handle_live(appended_cost(store) - self.catching_up.replicated_cost, span);
     }
 
     /// Starts a segment read for a follower if it is its turn, and queues it otherwise.
@@ -215,28 +215,29 @@ impl Replicas {
     ) {
         let SegmentRead { id, follower, from, .. } = read;
         self.open.insert(id);
-        let is_urgent = self.is_waited_for(now, id, follower, store);
+        let is_urgent = self.blocks_commit(now, id, follower, store);
         if self.catching_up.turn != Some(id) || !self.catching_up.is_free(now, is_urgent) {
             let lacks = |partition: &Partition| {
                 let next = from.map_or(partition.log_start(), |from| from.offset);
-                let is_arriving = self.copies.get(&id).is_some_and(|copy| {
-                    copy.is_arriving(follower, &partition.voters().unwrap_or(&copy.initial).0)
+                let is_move_target = self.local_replicas.get(&id).is_some_and(|copy| {
+                    copy.is_move_target(follower, &partition.voters().unwrap_or(&copy.initial).0)
                 });
                 let records = (partition.end().get() - next.get()).max(1).cast_unsigned();
-                if is_arriving { BEHIND_REPAIRS + records } else { records }
+                if is_move_target { MOVE_LAG_PENALTY + records } else { records }
             };
             let lacks = if is_urgent { 0 } else { store.partition(id).map_or(1, lacks) };
             self.catching_up.waiting.insert(id, lacks);
             return;
         }
         self.catching_up.begun += 1;
-        let ticket = Ticket(READS_FROM | self.catching_up.begun);
+        let ticket = Ticket(CATCH_UP_TICKET_BIT | self.catching_up.begun);
         let log_start = store.partition(id).map_or(Offset::ZERO, Partition::log_start);
         let offset = from.map_or(log_start, |from| from.offset);
-        let lag = match store.read_segment_in_chunks(ticket, id, offset, PIECE_BYTES, effects) {
+        let lag = match store.read_segment_in_chunks(ticket, id, offset, CHUNK_BYTES, effects) {
             Ok(()) => {
                 if !is_urgent {
-                    self.catching_up.handle_begun(now, catch_up_rate_divisor(now, store.writes_since()));
+                    self.catching_up
+                        .handle_read_started(now, catch_up_rate_divisor(now, store.writes_since()));
                 }
                 self.catching_up.reads.insert(ticket, (read, !is_urgent));
                 Some(Lag::Reading)
@@ -248,8 +249,10 @@ impl Replicas {
     }
 
     /// Returns whether there is no in-sync majority without this follower, so that nothing commits until it has caught up.
-    fn is_waited_for(&self, now: Mono, id: PartitionId, follower: ReplicaId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
+    fn blocks_commit(&self, now: Mono, id: PartitionId, follower: ReplicaId, store: &Store) -> bool {
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
         let Role::Leader(leading) = &copy.role else { return false };
         let Voters(voters) = self.voters(id, store);
         let keeps_up = |voter: &&ReplicaId| {
@@ -264,7 +267,7 @@ impl Replicas {
 
     /// Returns whether the ticket belongs to a catch-up read.
     pub fn waits_for(&self, ticket: Ticket) -> bool {
-        ticket.0 >= READS_FROM
+        ticket.0 >= CATCH_UP_TICKET_BIT
     }
 
     /// Handles a completed segment read by sending its batches to the follower.
@@ -279,9 +282,11 @@ impl Replicas {
         }
         self.due.insert(id);
         let Some(partition) = store.partition(id) else { return };
-        let (Ok(Found::Batches(bytes)), Some(copy)) = (read.result, self.copies.get_mut(&id)) else { return };
+        let (Ok(Found::Batches(bytes)), Some(copy)) = (read.result, self.local_replicas.get_mut(&id)) else {
+            return;
+        };
         let (me, epoch) = (copy.me, copy.epoch);
-        let is_arriving = copy.is_arriving(to, &partition.voters().unwrap_or(&copy.initial).0);
+        let is_move_target = copy.is_move_target(to, &partition.voters().unwrap_or(&copy.initial).0);
         let Role::Leader(leading) = &mut copy.role else { return };
         let follower =
             leading.followers.iter_mut().find(|follower| follower.id == to && follower.round == round);
@@ -309,15 +314,15 @@ impl Replicas {
         }
         let body = follower.append(partition, previous, entries);
         follower.handle_sent(now, end, bytes);
-        if is_arriving {
-            self.throttle.spend(now, &body);
+        if is_move_target {
+            self.throttle.charge(now, &body);
         }
         self.outbox.send(to.node, Message { partition: id, epoch, from: me, body });
     }
 
     /// Sets the follower's lag state, unless it was reset since the read began and therefore needs different data.
     fn set_lag(&mut self, SegmentRead { id, follower: of, round, .. }: SegmentRead, lag: Option<Lag>) {
-        if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
             && let Some(follower) =
                 leading.followers.iter_mut().find(|follower| follower.id == of && follower.round == round)
         {
@@ -331,8 +336,8 @@ mod tests {
     use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
 
     use super::*;
-    use crate::replica::leading::Leading;
-    use crate::replica::moves::Mandate;
+    use crate::replica::leading::LeaderState;
+    use crate::replica::moves::VoterChangePolicy;
     use crate::replica::replica_state::Copy;
     use crate::replica::testing::{ID, copy_on, follower};
 
@@ -340,13 +345,13 @@ mod tests {
     fn a_copy_that_begins_anew_does_so_whatever_was_being_read_for_it() {
         let [me, other] = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let id = PartitionId::METADATA;
-        let mut leading = Leading::new([other].into_iter(), Position::default(), Mono(0));
+        let mut leading = LeaderState::new([other].into_iter(), Position::default(), Mono(0));
         leading.replace(other);
         let mut copy = Copy::new(me, Voters(vec![me, other]), LeaderEpoch(1));
         copy.role = Role::Leader(leading);
         let mut replicas = Replicas::new(me.node, 1);
-        replicas.copies.insert(id, copy);
-        let lag = |replicas: &Replicas| match &replicas.copies[&id].role {
+        replicas.local_replicas.insert(id, copy);
+        let lag = |replicas: &Replicas| match &replicas.local_replicas[&id].role {
             Role::Leader(leading) => leading.followers[0].lags,
             role => panic!("{role:?}"),
         };
@@ -360,9 +365,9 @@ mod tests {
     #[test]
     fn old_records_are_read_at_the_rate_that_was_asked_for_or_faster_than_new_ones_come() {
         let second = Duration::from_secs(1);
-        let mut catching_up = CatchingUp { rate: 1 << 20, ..CatchingUp::default() };
+        let mut catching_up = CatchUpReads { rate: 1 << 20, ..CatchUpReads::default() };
         assert!(catching_up.is_free(Mono(0), false));
-        catching_up.handle_begun(Mono(0), 1);
+        catching_up.handle_read_started(Mono(0), 1);
         assert!(!catching_up.is_free(Mono(0) + second / 10, false), "one after the other");
         catching_up.handle_read(2 << 20, 1);
         let [one, two] = [1_u32, 2].map(|seconds| catching_up.is_free(Mono(0) + seconds * second, false));
@@ -376,12 +381,12 @@ mod tests {
             catching_up.handle_live(seconds * (8 << 20), second);
         }
         let now = Mono(0) + 9 * second;
-        catching_up.handle_begun(now, 1);
+        catching_up.handle_read_started(now, 1);
         catching_up.handle_read(16 << 20, 1);
-        let wait = catching_up.free_at.since(now);
+        let wait = catching_up.next_read_at.since(now);
         assert!((second..second + second / 100).contains(&wait), "{wait:?}");
         let now = now + 2 * second;
-        catching_up.handle_begun(now, 1);
+        catching_up.handle_read_started(now, 1);
         catching_up.handle_read(0, 1);
         assert!(catching_up.is_free(now, false), "there was nothing to be read");
     }
@@ -397,11 +402,11 @@ mod tests {
     #[test]
     fn who_lacks_least_does_not_wait_for_who_lacks_most() {
         let id = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
-        let mut catching_up = CatchingUp::default();
+        let mut catching_up = CatchUpReads::default();
         for (index, lacks) in [(1, 1_000), (2, 10), (3, 500), (1, 2_000), (3, 5)] {
             catching_up.waiting.insert(id(index), lacks);
         }
-        catching_up.free_at = Mono(9);
+        catching_up.next_read_at = Mono(9);
         assert_eq!(catching_up.next_turn(Mono(8)), None);
         let turns = core::iter::from_fn(|| catching_up.next_turn(Mono(9)));
         assert_eq!(turns.collect::<Vec<_>>(), [id(3), id(2), id(1)]);
@@ -411,13 +416,16 @@ mod tests {
     fn a_replaced_disk_is_read_for_before_a_move_that_lacks_less() {
         let [me, replaced, leaving, arriving] = [1, 2, 3, 4].map(copy_on);
         let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![me, leaving]), 9);
-        let copy = replicas.copies.get_mut(&ID).unwrap();
+        let copy = replicas.local_replicas.get_mut(&ID).unwrap();
         copy.wanted = Voters(vec![me, replaced, arriving]);
-        copy.mandate =
-            Mandate::Permit { serial: 1, moving_from: Some(vec![me, replaced, leaving]), epoch: None };
+        copy.mandate = VoterChangePolicy::Permit {
+            serial: 1,
+            moving_from: Some(vec![me, replaced, leaving]),
+            epoch: None,
+        };
         let other = PartitionId::METADATA;
         let mut first_of = |follower| {
-            replicas.catching_up = CatchingUp::default();
+            replicas.catching_up = CatchUpReads::default();
             replicas.catching_up.waiting.insert(other, 1_000_000);
             let read = SegmentRead { id: ID, follower, round: 0, from: None };
             replicas.read_for::<()>(Mono(1), read, &mut store, &mut Vec::new());
@@ -430,11 +438,11 @@ mod tests {
     fn old_records_give_way_to_a_log_that_waits_for_its_disk() {
         let now = Mono(0) + Duration::from_secs(1);
         let span = |live_rate, log_since| {
-            let mut catching_up = CatchingUp { live_rate, ..CatchingUp::default() };
+            let mut catching_up = CatchUpReads { live_rate, ..CatchUpReads::default() };
             let part = catch_up_rate_divisor(now, log_since);
-            catching_up.handle_begun(now, part);
-            catching_up.handle_read(2 * PIECE_BYTES as u64, part);
-            catching_up.free_at.since(now)
+            catching_up.handle_read_started(now, part);
+            catching_up.handle_read(2 * CHUNK_BYTES as u64, part);
+            catching_up.next_read_at.since(now)
         };
         let [usual, slow] = [Some(now), Some(Mono(0))].map(|since| span(0, since));
         assert_eq!((usual, slow), (span(0, None), SLOW_RATE_DIVISOR as u32 * usual));
@@ -444,10 +452,10 @@ mod tests {
     #[test]
     fn ten_thousand_small_batches_are_more_than_one_of_as_many_bytes() {
         let span = |batches| {
-            let mut catching_up = CatchingUp::default();
-            catching_up.handle_begun(Mono(0), 1);
+            let mut catching_up = CatchUpReads::default();
+            catching_up.handle_read_started(Mono(0), 1);
             catching_up.handle_read(work_of(1 << 20, batches), 1);
-            catching_up.free_at.since(Mono(0))
+            catching_up.next_read_at.since(Mono(0))
         };
         assert!(span(10_000) > 10 * span(1), "{:?}, {:?}", span(10_000), span(1));
     }

@@ -11,12 +11,12 @@ use crate::partition::Partition;
 use crate::store::Store;
 use crate::time::Mono;
 
-use super::leading::Leading;
+use super::leading::LeaderState;
 use super::message::{Body, Message};
 use super::position::Position;
-use super::refill::{has_vote, is_sound};
-use super::replica_state::{Following, Role, is_election_quorum};
-use super::{RANK_STEP, RETRY_AFTER, Replicas};
+use super::refill::{has_vote, is_healthy};
+use super::replica_state::{FollowerState, Role, is_election_quorum};
+use super::{ELECTION_RETRY_DELAY, ELECTION_STAGGER, Replicas};
 
 /// Partition, epoch and sender of a message.
 pub(super) type Head = (PartitionId, LeaderEpoch, ReplicaId);
@@ -34,7 +34,7 @@ impl Replicas {
         let (end, has_led) = (partition.shape().end_position(), partition.is_led_here());
         if has_led && self.may_lead() && self.is_follower(id) {
             // It was the leader until its shard paused. Skip the pre-vote, so that requests waiting for a majority keep waiting.
-            return self.stand(now, id, None, store);
+            return self.start_election(now, id, None, store);
         }
         store.step_down(id);
         if has_led {
@@ -42,12 +42,12 @@ impl Replicas {
             self.note_change(id, None);
         }
         let (can_lead, voters) = (self.can_lead(id, store), self.voters(id, store));
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, next(copy.epoch));
-        let willing = BTreeSet::from([me]);
-        let is_enough = can_lead && is_election_quorum(copy.heirs.as_ref(), &voters, &willing);
+        let pre_votes = BTreeSet::from([me]);
+        let is_enough = can_lead && is_election_quorum(copy.heirs.as_ref(), &voters, &pre_votes);
         if can_lead {
-            copy.role = Role::PreCandidate { willing };
+            copy.role = Role::PreCandidate { pre_votes };
         }
         copy.pre_votes_started += 1;
         // An election without a reachable majority takes no slot.
@@ -57,7 +57,7 @@ impl Replicas {
         }
         self.arm_for_retry(now, id);
         if is_enough {
-            return self.stand(now, id, None, store);
+            return self.start_election(now, id, None, store);
         }
         let position = if can_lead { end } else { Position::default() };
         for voter in voters.0.iter().filter(|voter| voter.node != me.node) {
@@ -74,17 +74,19 @@ impl Replicas {
     /// Returns whether this replica can lead, which also requires that it is a voter and its log is intact. A sole voter may lead with
     /// missing files, because no replica has more and the rest can be read. It then accepts no records.
     pub(super) fn can_lead(&self, id: PartitionId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
         let Voters(voters) = self.voters(id, store);
         let is_only_one = voters.len() == 1 && has_vote(partition);
         self.may_lead()
             && voters.contains(&copy.me)
-            && (is_sound(partition) || is_only_one)
+            && (is_healthy(partition) || is_only_one)
             && self.may_stand_after(id, store)
     }
 
     fn is_follower(&self, id: PartitionId) -> bool {
-        matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Follower(_)))
+        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Follower(_)))
     }
 
     /// Handles a vote or pre-vote request from another replica.
@@ -98,14 +100,17 @@ impl Replicas {
         store: &mut Store,
     ) {
         let (id, epoch, candidate) = head;
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return;
+        };
         let (me, known) = (copy.me, copy.epoch);
-        let (own, vote, is_sound) = (partition.shape().end_position(), partition.vote(), is_sound(partition));
+        let (own, vote, is_healthy) =
+            (partition.shape().end_position(), partition.vote(), is_healthy(partition));
         let is_its_leader = copy.leader().is_some_and(|leader| leader.node == peer.node);
         let has_leader = match &copy.role {
             Role::Leader(_) => true,
-            Role::Follower(Following { leader: Some(leader), .. }) => {
-                !is_its_leader && self.heard.contains_key(leader)
+            Role::Follower(FollowerState { leader: Some(leader), .. }) => {
+                !is_its_leader && self.liveness.contains_key(leader)
             }
             _ => false,
         };
@@ -114,8 +119,8 @@ impl Replicas {
         // An epoch that already has a leader needs no other.
         let lacks_leader = epoch > known || epoch == known && copy.leader().is_none();
         let granted = match is_real {
-            false => !has_leader && epoch > known && !is_behind && is_sound,
-            true => was_given || lacks_leader && vote.epoch < epoch && !is_behind && is_sound,
+            false => !has_leader && epoch > known && !is_behind && is_healthy,
+            true => was_given || lacks_leader && vote.epoch < epoch && !is_behind && is_healthy,
         };
         // The request shows that this replica's leader has stepped down. That node may be unable to receive responses, although it can
         // send.
@@ -126,7 +131,7 @@ impl Replicas {
         // This replica has the newer log. If it could not lead, it would only send a request back and get another.
         let is_better = is_behind && !has_leader && !is_standing && self.can_lead(id, store);
         if self.is_leader(id) {
-            self.handle_unheard(now, head, is_real, store);
+            self.handle_vote_request_as_leader(now, head, is_real, store);
         } else if is_left_alone || is_better {
             self.schedule_election(now, id, candidate, is_better, store);
         }
@@ -139,13 +144,19 @@ impl Replicas {
     }
 
     /// Handles a vote request on the leader, which means that the candidate is not receiving its messages.
-    fn handle_unheard(&mut self, now: Mono, (id, epoch, candidate): Head, is_real: bool, store: &mut Store) {
+    fn handle_vote_request_as_leader(
+        &mut self,
+        now: Mono,
+        (id, epoch, candidate): Head,
+        is_real: bool,
+        store: &mut Store,
+    ) {
         if is_real {
             // A majority would vote for the candidate in a newer epoch, so it does not receive from this leader, even if the leader
             // receives from all.
-            self.observe(now, id, epoch, store);
+            self.observe_epoch(now, id, epoch, store);
         }
-        if let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role) {
             leading.schedule_follower_probe(candidate.node);
             self.due.insert(id);
         }
@@ -154,7 +165,7 @@ impl Replicas {
     /// Prompts `leader` to resend messages that the local replica ignored and now accepts. A leader that gets a vote request immediately
     /// probes what is missing here. Otherwise it does so only after a delay.
     pub fn prompt_leader_resend(&mut self, id: PartitionId, leader: NodeId) {
-        let Some(copy) = self.copies.get(&id) else { return };
+        let Some(copy) = self.local_replicas.get(&id) else { return };
         let body = Body::RequestVote { position: Position::default(), is_real: false };
         let message = Message { partition: id, epoch: next(copy.epoch), from: copy.me, body };
         self.outbox.send(leader, message);
@@ -175,15 +186,15 @@ impl Replicas {
             self.forget_leader(id);
         }
         // Stagger by rank, because others may have received the request at the same time and would split the vote.
-        let after = if is_better { Duration::ZERO } else { RETRY_AFTER };
+        let after = if is_better { Duration::ZERO } else { ELECTION_RETRY_DELAY };
         let rank = self.succession_rank(store, id, candidate.node);
-        self.arm(id, now + after + RANK_STEP * rank);
+        self.arm(id, now + after + ELECTION_STAGGER * rank);
     }
 
     /// Votes for another replica. The response is sent once the vote is durable.
     fn grant_vote(&mut self, now: Mono, (id, epoch, candidate): Head, was_given: bool, store: &mut Store) {
         if !was_given {
-            self.observe(now, id, epoch, store);
+            self.observe_epoch(now, id, epoch, store);
             if store.vote(id, Vote { epoch, candidate: Some(candidate.node) }).is_err() {
                 return;
             }
@@ -191,14 +202,14 @@ impl Replicas {
             self.forget_leader(id);
             self.arm_for_retry(now, id);
         }
-        let Some(me) = self.copies.get(&id).map(|copy| copy.me) else { return };
+        let Some(me) = self.local_replicas.get(&id).map(|copy| copy.me) else { return };
         let body = Body::Voted { granted: true, is_real: true };
         let message = Message { partition: id, epoch, from: me, body };
         self.outbox.send_after(store.logged_upto(), candidate.node, message);
     }
 
     /// Handles a response to a vote or pre-vote request.
-    pub(super) fn handle_voted(
+    pub(super) fn handle_vote_response(
         &mut self,
         now: Mono,
         (id, epoch, voter): Head,
@@ -207,10 +218,10 @@ impl Replicas {
         store: &mut Store,
     ) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         if !granted {
             if epoch > copy.epoch {
-                self.observe(now, id, epoch, store);
+                self.observe_epoch(now, id, epoch, store);
             }
             if is_real {
                 self.handle_declined(now, id, voter);
@@ -218,17 +229,17 @@ impl Replicas {
             return;
         }
         match &mut copy.role {
-            Role::PreCandidate { willing } if !is_real && epoch == next(copy.epoch) => {
-                willing.insert(voter);
-                if is_election_quorum(copy.heirs.as_ref(), &voters, willing) {
-                    self.stand(now, id, None, store);
+            Role::PreCandidate { pre_votes } if !is_real && epoch == next(copy.epoch) => {
+                pre_votes.insert(voter);
+                if is_election_quorum(copy.heirs.as_ref(), &voters, pre_votes) {
+                    self.start_election(now, id, None, store);
                 }
             }
             Role::Candidate { votes, voters: wanted } if is_real && epoch == copy.epoch => {
                 votes.insert(voter);
                 if is_election_quorum(copy.heirs.as_ref(), &voters, votes) {
                     let voters = wanted.take().unwrap_or(voters);
-                    self.win(now, id, voters, store);
+                    self.become_leader(now, id, voters, store);
                 }
             }
             _ => {}
@@ -236,8 +247,14 @@ impl Replicas {
     }
 
     /// Steps down if `epoch`, which has begun or has a candidate, is newer than the known one.
-    pub(super) fn observe(&mut self, now: Mono, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
-        if let Some(copy) = self.copies.get_mut(&id)
+    pub(super) fn observe_epoch(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        epoch: LeaderEpoch,
+        store: &mut Store,
+    ) {
+        if let Some(copy) = self.local_replicas.get_mut(&id)
             && epoch > copy.epoch
         {
             copy.epoch = epoch;
@@ -254,7 +271,7 @@ impl Replicas {
         self.due.remove(&id);
         self.open.remove(&id);
         self.transfers.remove(&id);
-        self.lent.remove(&id);
+        self.non_preferred.remove(&id);
         self.forget_leader(id);
         if has_led && is_standing {
             self.note_change(id, None);
@@ -264,9 +281,9 @@ impl Replicas {
 
     /// Becomes a follower without a leader.
     pub(super) fn forget_leader(&mut self, id: PartitionId) {
-        if let Some(copy) = self.copies.get_mut(&id) {
+        if let Some(copy) = self.local_replicas.get_mut(&id) {
             let was_known = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
-            copy.role = Role::Follower(Following::default());
+            copy.role = Role::Follower(FollowerState::default());
             self.elections.end(id);
             if was_known {
                 self.note_change(id, None);
@@ -276,18 +293,24 @@ impl Replicas {
 
     /// Starts an election by voting for itself in a new epoch. Votes are requested once that vote and everything before it are durable. The
     /// current voters elect, and `wanted` replace them when the epoch starts.
-    pub(super) fn stand(&mut self, now: Mono, id: PartitionId, wanted: Option<Voters>, store: &mut Store) {
+    pub(super) fn start_election(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        wanted: Option<Voters>,
+        store: &mut Store,
+    ) {
         let voters = self.voters(id, store);
         let Some(partition) = store.partition(id) else { return };
         let position = partition.shape().end_position();
         let before = self.epoch_before(id, store);
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, next(before));
         if store.vote(id, Vote { epoch, candidate: Some(me.node) }).is_err() {
             return;
         }
         copy.epoch = epoch;
-        copy.tries += 1;
+        copy.elections_started += 1;
         copy.note_in_sync(now, position.offset);
         copy.role = Role::Candidate { votes: BTreeSet::new(), voters: wanted };
         self.elections.begin(now, id);
@@ -302,11 +325,11 @@ impl Replicas {
     }
 
     /// Becomes the leader after a majority has voted for this replica.
-    fn win(&mut self, now: Mono, id: PartitionId, mut voters: Voters, store: &mut Store) {
+    fn become_leader(&mut self, now: Mono, id: PartitionId, mut voters: Voters, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
         let before = partition.shape().end_position();
-        let Some(copy) = self.copies.get_mut(&id) else { return };
-        if !copy.has_gone_on {
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
+        if !copy.elected_since_loss {
             // It may have been about to change other voters when these were declared lost.
             voters.0.retain(|voter| !self.lost.contains(voter));
         }
@@ -314,12 +337,12 @@ impl Replicas {
             // The others lack records that it has, and must catch up before they become voters.
             voters = Voters(vec![copy.me]);
         }
-        let leading = Leading::new(copy.others(&voters).into_iter(), before, now);
+        let leading = LeaderState::new(copy.others(&voters).into_iter(), before, now);
         if store.begin_epoch(id, copy.epoch, voters, true).is_err() {
             return;
         }
-        (copy.tries, copy.pre_votes_started) = (0, 0);
-        copy.has_gone_on = true;
+        (copy.elections_started, copy.pre_votes_started) = (0, 0);
+        copy.elected_since_loss = true;
         copy.note_elected(before.epoch);
         copy.role = Role::Leader(leading);
         self.elections.end(id);

@@ -16,7 +16,7 @@ use super::replica_state::{Copy, Role};
 /// The maximum number of concurrent elections in which a shard is a candidate. Others start as these end.
 pub(super) const ELECTIONS_MAX: usize = 512;
 /// An election that takes longer frees its slot.
-const DECIDED_WITHIN: Duration = Duration::from_millis(400);
+const ELECTION_SLOT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The partitions for which a local replica is in a pre-vote or an election, and since when.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl Elections {
     }
 
     fn make_room(&mut self, now: Mono) {
-        self.0.retain(|_, since| now.since(*since) <= DECIDED_WITHIN);
+        self.0.retain(|_, since| now.since(*since) <= ELECTION_SLOT_TIMEOUT);
     }
 }
 
@@ -60,7 +60,7 @@ impl Replicas {
     pub(super) fn wake_leaderless_replicas(&mut self, now: Mono) {
         let is_orphan = |copy: &Copy| !matches!(copy.role, Role::Leader(_)) && copy.leader().is_none();
         let waiting =
-            self.copies.iter_mut().filter(|(_, copy)| copy.pre_votes_started > 0 && is_orphan(copy));
+            self.local_replicas.iter_mut().filter(|(_, copy)| copy.pre_votes_started > 0 && is_orphan(copy));
         let waiting = waiting.map(|(&id, copy)| {
             copy.pre_votes_started = 0;
             id
@@ -89,8 +89,8 @@ mod tests {
         assert!(!elections.has_capacity_for(id(ELECTIONS_MAX)));
         elections.end(id(3));
         assert!(elections.has_capacity_for(id(ELECTIONS_MAX)));
-        elections.begin(Mono(0) + DECIDED_WITHIN, id(ELECTIONS_MAX));
-        elections.make_room(Mono(1) + DECIDED_WITHIN);
+        elections.begin(Mono(0) + ELECTION_SLOT_TIMEOUT, id(ELECTIONS_MAX));
+        elections.make_room(Mono(1) + ELECTION_SLOT_TIMEOUT);
         assert_eq!(elections.0.len(), 1);
     }
 
@@ -104,9 +104,9 @@ mod tests {
             store.create_replica(id(index));
             replicas.add(Mono(1), &store, id(index), me, Voters(voters));
         }
-        replicas.handle_heard(Mono(1), Peer { node: other.node, shard: ShardId(0) });
+        replicas.handle_peer_activity(Mono(1), Peer { node: other.node, shard: ShardId(0) });
         replicas.poll_timers(Mono(2), &mut store);
-        let last = &replicas.copies[&id(ELECTIONS_MAX)];
+        let last = &replicas.local_replicas[&id(ELECTIONS_MAX)];
         assert!(matches!(last.role, Role::PreCandidate { .. }), "{last:?}");
     }
 }

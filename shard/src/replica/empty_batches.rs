@@ -7,7 +7,7 @@ use ringmain_wire::ids::Offset;
 
 /// Returns the part of an empty batch that a replica with everything below `from` lacks. Returns `None` for any other batch, or one that
 /// does not span `from`.
-pub(super) fn rest_of(header: &BatchHeader, from: Offset) -> Option<[u8; HEADER_BYTES]> {
+pub(super) fn empty_batch_suffix(header: &BatchHeader, from: Offset) -> Option<[u8; HEADER_BYTES]> {
     let is_emptied = header.records == 0 && !header.is_idempotent();
     let is_across = header.base_offset < from && from < header.next_offset();
     (is_emptied && is_across).then(|| blank(from, header.next_offset(), header.leader_epoch))
@@ -19,7 +19,7 @@ pub(super) fn clipped(batch: (Offset, Offset, Bytes), from: Offset) -> (Offset, 
     if !(*base_offset < from && from < *next_offset) {
         return batch;
     }
-    let rest = BatchHeader::parse(bytes).ok().and_then(|header| rest_of(&header, from));
+    let rest = BatchHeader::parse(bytes).ok().and_then(|header| empty_batch_suffix(&header, from));
     match rest {
         Some(rest) => (from, *next_offset, Bytes::copy_from_slice(&rest)),
         None => batch,

@@ -18,7 +18,7 @@ pub(super) fn entries_after_position(
     position: Position,
 ) -> Option<(Vec<Entry>, Position, usize)> {
     let tail = partition.tail();
-    if !tail.begins_by(position.offset) && partition.in_memory_from() > position.offset {
+    if !tail.starts_at_or_before(position.offset) && partition.in_memory_from() > position.offset {
         return None;
     }
     let batches = tail.from(position.offset);

@@ -12,10 +12,10 @@ use crate::time::Mono;
 
 use super::entries::entries_after_position;
 use super::in_sync::LagTracker;
-use super::leadership_check::Calls;
+use super::leadership_check::Confirmations;
 use super::message::{Append, Body, Entry, Restart};
 use super::position::Position;
-use super::status::Said;
+use super::status::ReportedProgress;
 
 /// The maximum unacknowledged batch bytes per follower and partition.
 const UNACKED_BYTES_MAX: usize = 4 << 20;
@@ -24,7 +24,7 @@ const CATCH_UP_UNACKED_BYTES_MAX: usize = 1 << 20;
 /// A follower that owes a response for this long is probed for whether it has what it was sent.
 pub(super) const ANSWERED_WITHIN: Duration = Duration::from_secs(1);
 /// The initial delay before probing a follower that lacked capacity. It doubles each time the follower still has none.
-pub(super) const SPACE_WAIT_MAX: Duration = Duration::from_millis(50);
+pub(super) const CAPACITY_PROBE_DELAY: Duration = Duration::from_millis(50);
 
 /// The leader's view of one other replica.
 #[derive(Debug)]
@@ -36,14 +36,14 @@ pub(super) struct Follower {
     /// The offset up to which it durably has this leader's log. `None` until it has the start of this leader's epoch.
     pub(super) matched: Option<Offset>,
     /// Like `matched`, but set as soon as it has accepted anything from this log. It has the tombstones below this offset.
-    pub(super) taken: Option<Offset>,
+    pub(super) accepted: Option<Offset>,
     /// Its progress according to its last response, for reporting. A replica being filled is far behind the start of this leader's epoch.
     pub(super) reached: Option<Offset>,
     pub(super) unanswered: VecDeque<Sent>,
     pub(super) unacked_bytes: usize,
     pub(super) answered: Mono,
     /// It lacked the capacity for what it was sent.
-    pub(super) lacks_room: bool,
+    pub(super) lacks_capacity: bool,
     /// How long it is given to free capacity.
     pub(super) capacity_backoff: Duration,
     /// The position from which entries were last resent immediately after it reported them missing.
@@ -54,7 +54,7 @@ pub(super) struct Follower {
     /// Whether it was an in-sync voter at the last check.
     pub(super) was_in_sync: bool,
     /// `None` until it has responded since its node connected.
-    pub(super) said: Option<Said>,
+    pub(super) said: Option<ReportedProgress>,
     /// Whether it had been sent everything at the last check.
     pub(super) was_sent_all: bool,
     /// It must be sent an append even if there is nothing new.
@@ -65,14 +65,14 @@ pub(super) struct Follower {
     pub(super) replaces: bool,
     /// Responses from earlier rounds describe a log that it no longer has.
     pub(super) counts_from: u32,
-    pub(super) asked: Asked,
-    pub(super) calls: Calls,
+    pub(super) asked: ProbeState,
+    pub(super) confirmations: Confirmations,
 }
 
 /// Whether a follower was probed for what it was sent. On a slow link data may be in flight for a long time, so it is resent only if the
 /// follower reports it missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum ProbeState {
     No,
     Soon,
     Yes,
@@ -104,13 +104,13 @@ impl Follower {
             round: 0,
             next,
             matched: None,
-            taken: None,
+            accepted: None,
             reached: None,
             unanswered: VecDeque::new(),
             unacked_bytes: 0,
             answered,
-            lacks_room: false,
-            capacity_backoff: SPACE_WAIT_MAX,
+            lacks_capacity: false,
+            capacity_backoff: CAPACITY_PROBE_DELAY,
             tried_again: None,
             sent_high_watermark: Offset(-1),
             sent_log_start: Offset::ZERO,
@@ -122,8 +122,8 @@ impl Follower {
             lags: None,
             replaces: false,
             counts_from: 0,
-            asked: Asked::No,
-            calls: Calls::default(),
+            asked: ProbeState::No,
+            confirmations: Confirmations::default(),
         }
     }
 
@@ -139,7 +139,7 @@ impl Follower {
         self.unacked_bytes = 0;
         (self.is_new, self.was_sent_all) = (true, false);
         self.lags = self.replaces.then_some(Lag::Restart);
-        self.asked = Asked::No;
+        self.asked = ProbeState::No;
     }
 
     pub(super) fn begin_anew(&mut self) {
@@ -151,25 +151,25 @@ impl Follower {
         if self.replaces {
             self.go_back(self.sent_before());
         } else {
-            self.asked = Asked::Soon;
+            self.asked = ProbeState::Soon;
         }
     }
 
     /// Returns whether it has not responded since its node connected. Its response uses another connection and may be lost.
-    pub(super) const fn is_unheard(&self) -> bool {
+    pub(super) const fn awaits_first_response(&self) -> bool {
         self.said.is_none() && self.lags.is_none() && !self.replaces
     }
 
     /// Returns whether it has owed a response, or lacked capacity, for too long.
     pub(super) fn is_overdue(&self, now: Mono) -> bool {
-        let within = if self.lacks_room { self.capacity_backoff } else { ANSWERED_WITHIN };
-        (!self.unanswered.is_empty() || self.is_unheard() || self.calls.is_owed())
+        let within = if self.lacks_capacity { self.capacity_backoff } else { ANSWERED_WITHIN };
+        (!self.unanswered.is_empty() || self.awaits_first_response() || self.confirmations.is_outstanding())
             && now.since(self.answered) > within
     }
 
     pub(super) fn probe_overdue(&mut self, now: Mono) {
         self.answered = now;
-        if core::mem::take(&mut self.lacks_room) {
+        if core::mem::take(&mut self.lacks_capacity) {
             self.capacity_backoff = ANSWERED_WITHIN.min(2 * self.capacity_backoff);
         }
         self.schedule_follower_probe();
@@ -181,8 +181,8 @@ impl Follower {
             self.replaces = true;
             self.go_back(self.next);
             self.counts_from = self.round;
-            self.calls = Calls::default();
-            (self.matched, self.taken, self.said) = (None, None, None);
+            self.confirmations = Confirmations::default();
+            (self.matched, self.accepted, self.said) = (None, None, None);
             self.reached = Some(Offset::ZERO);
             self.pace = LagTracker::behind();
         }
@@ -212,21 +212,21 @@ impl Follower {
 
     /// Returns the next append: missing entries or updated offsets, or else an empty probe if one is due.
     pub(super) fn poll_append(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
-        let news = self.poll_news(now, partition);
+        let news = self.poll_update(now, partition);
         if news.is_none() && self.is_new && self.lags == Some(Lag::Segment) {
             // It must wait for a segment read, but is told immediately that there is more.
             (self.is_new, self.sent_high_watermark) = (false, partition.high_watermark());
             return Some(self.append(partition, self.next, Vec::new()));
         }
-        if news.is_none() && self.asked == Asked::Soon {
-            self.asked = Asked::Yes;
+        if news.is_none() && self.asked == ProbeState::Soon {
+            self.asked = ProbeState::Yes;
             return Some(self.append(partition, self.next, Vec::new()));
         }
         news
     }
 
     /// Returns an append with new entries or offsets. Also returns `None` if too much is unacknowledged or the entries are not in memory.
-    pub(super) fn poll_news(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
+    pub(super) fn poll_update(&mut self, now: Mono, partition: &Partition) -> Option<Body> {
         if self.unacked_bytes >= UNACKED_BYTES_MAX || self.lags.is_some() {
             return None;
         }
@@ -291,7 +291,7 @@ impl Follower {
     }
 
     /// Returns whether a response from `round` describes its current log.
-    pub(super) const fn counts(&self, round: u32) -> bool {
+    pub(super) const fn is_current_round(&self, round: u32) -> bool {
         round.wrapping_sub(self.counts_from) <= u32::MAX / 2
     }
 
@@ -306,23 +306,23 @@ impl Follower {
         // A follower that only confirms its restart has not accepted any entries yet.
         let takes = self.unanswered.front().is_some_and(|sent| sent.previous < position);
         if takes {
-            (self.lacks_room, self.capacity_backoff) = (false, SPACE_WAIT_MAX);
+            (self.lacks_capacity, self.capacity_backoff) = (false, CAPACITY_PROBE_DELAY);
         }
-        if takes || self.taken.is_some() {
-            self.taken = self.taken.max(Some(position.offset));
+        if takes || self.accepted.is_some() {
+            self.accepted = self.accepted.max(Some(position.offset));
         }
         while let Some(sent) = self.unanswered.pop_front_if(|sent| sent.end <= position) {
             self.unacked_bytes -= sent.bytes;
         }
-        if self.unanswered.is_empty() && self.asked == Asked::Yes {
-            self.asked = Asked::No;
+        if self.unanswered.is_empty() && self.asked == ProbeState::Yes {
+            self.asked = ProbeState::No;
         }
     }
 
     /// Returns whether a follower that lacks the entries after `next` received them but had no capacity. After a probe, it simply does not
     /// have them.
     pub(super) fn has_no_room(&self, next: Position) -> bool {
-        !self.unanswered.is_empty() && self.asked != Asked::Yes && next == self.sent_before()
+        !self.unanswered.is_empty() && self.asked != ProbeState::Yes && next == self.sent_before()
     }
 
     /// Returns whether to resend immediately, since a follower reports missing entries once it has capacity. This happens only once per
@@ -336,14 +336,14 @@ impl Follower {
     /// The entries that it has accepted are durable, including their tombstones. Later tombstones are not removed until it has them.
     pub(super) fn forgotten_upto(&self, partition: &Partition) -> Offset {
         let forgotten_upto = partition.forgotten_upto();
-        self.taken.map_or(forgotten_upto, |taken| forgotten_upto.min(taken))
+        self.accepted.map_or(forgotten_upto, |accepted| forgotten_upto.min(accepted))
     }
 
     pub(super) fn is_open(&self, high_watermark: Offset) -> bool {
         !self.unanswered.is_empty()
             || self.sent_high_watermark < high_watermark
             || self.is_new
-            || self.is_unheard()
-            || self.calls.is_owed()
+            || self.awaits_first_response()
+            || self.confirmations.is_outstanding()
     }
 }

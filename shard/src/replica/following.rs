@@ -11,13 +11,13 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::catching_up::appended_to;
+use super::catching_up::appended_cost;
 use super::election::Head;
-use super::empty_batches::rest_of;
+use super::empty_batches::empty_batch_suffix;
 use super::message::{Answer, Append, Body, Entry, Message, Restart};
 use super::position::{LogShape, Position};
-use super::refill::{is_refill_vote, no_vote};
-use super::replica_state::{Following, Role};
+use super::refill::{is_refill_vote, refill_vote};
+use super::replica_state::{FollowerState, Role};
 
 impl Replicas {
     /// Handles an append from a leader.
@@ -30,7 +30,7 @@ impl Replicas {
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        let Some(copy) = self.copies.get(&id) else { return };
+        let Some(copy) = self.local_replicas.get(&id) else { return };
         let (me, known) = (copy.me, copy.epoch);
         let answer = |epoch, answer| {
             let body = Body::Appended { round: append.round, answer };
@@ -42,7 +42,9 @@ impl Replicas {
         self.follow(now, peer, id, epoch, store);
         if store.partition(id).is_none_or(Partition::is_damaged) {
             // A damaged replica reports its damage separately, along with the round that it has seen.
-            if let Some(Role::Follower(following)) = self.copies.get_mut(&id).map(|copy| &mut copy.role) {
+            if let Some(Role::Follower(following)) =
+                self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+            {
                 following.round = following.round.max(append.round);
             }
             return;
@@ -51,27 +53,28 @@ impl Replicas {
         // without a leader.
         if let Some(Entry::EpochStart { epoch: begun, .. }) = append.entries.first()
             && *begun == epoch
-            && let Some(copy) = self.copies.get_mut(&id)
+            && let Some(copy) = self.local_replicas.get_mut(&id)
         {
             copy.note_leader(peer.node, epoch, append.previous.epoch);
         }
-        if let Some(refusal) = self.refusal(id, epoch, &append, store) {
-            let is_reported_later = matches!(refusal, Answer::Lacks(_)) && self.capacity_waits(id, store);
+        if let Some(rejection_reason) = self.rejection_reason(id, epoch, &append, store) {
+            let is_reported_later =
+                matches!(rejection_reason, Answer::Lacks(_)) && self.is_awaiting_capacity(id, store);
             if !is_reported_later || self.apply_offsets_while_full(id, &append, store) {
-                self.outbox.send(leader.node, answer(epoch, refusal));
+                self.outbox.send(leader.node, answer(epoch, rejection_reason));
             } else {
                 self.acknowledge_new_round(id, append.round, store);
             }
             return;
         }
-        let appended_before = appended_to(store);
-        let (proven, lacking) = take(id, &append, store, effects);
-        self.note_room(id, lacking);
-        self.catching_up.handle_copied(appended_to(store) - appended_before);
+        let appended_before = appended_cost(store);
+        let (proven, rejected_bytes) = take(id, &append, store, effects);
+        self.note_capacity(id, rejected_bytes);
+        self.catching_up.handle_replicated(appended_cost(store) - appended_before);
         apply_leader_offsets(id, &append, proven, store);
         // After a pause, the first messages read are stale.
-        let is_current = !self.has_just_woken();
-        if let Some(copy) = self.copies.get_mut(&id)
+        let is_current = !self.was_recently_paused();
+        if let Some(copy) = self.local_replicas.get_mut(&id)
             && let Role::Follower(following) = &mut copy.role
         {
             following.proven = following.proven.max(proven);
@@ -88,7 +91,7 @@ impl Replicas {
     }
 
     /// Returns the reason why this replica cannot accept an append from the leader of `epoch`, or `None` if it can.
-    fn refusal(
+    fn rejection_reason(
         &mut self,
         id: PartitionId,
         epoch: LeaderEpoch,
@@ -120,7 +123,7 @@ impl Replicas {
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        let Some(copy) = self.copies.get(&id) else { return };
+        let Some(copy) = self.local_replicas.get(&id) else { return };
         let (me, known) = (copy.me, copy.epoch);
         if epoch < known {
             let body = Body::Appended { round: restart.round, answer: Answer::Outdated };
@@ -139,7 +142,7 @@ impl Replicas {
         let (shape, vote) = (partition.shape(), partition.vote());
         // It has already restarted there, and its disk is slower than the leader's retry. Restarting again would keep it from ever
         // responding.
-        let has_begun = vote == no_vote(epoch)
+        let has_begun = vote == refill_vote(epoch)
             && !partition.is_damaged()
             && [shape.start, shape.end_position()] == [position; 2];
         if restart.replaces && restart.round <= self.newest_round(id) {
@@ -150,17 +153,17 @@ impl Replicas {
             // Persist the epoch, so that a crash cannot undo it. An older leader's log may diverge from this one before its start.
             replication.vote = if vote.epoch < epoch { Vote { epoch, candidate: None } } else { vote };
             if restart.replaces || is_refill_vote(vote) {
-                replication.vote = no_vote(epoch);
+                replication.vote = refill_vote(epoch);
             }
             if !has_begun && store.restart(id, state, effects).is_err() {
                 return;
             }
-            self.unsound.remove(&id);
-            if let Some(copy) = self.copies.get_mut(&id) {
-                copy.heard_from = Some((peer.node, epoch));
+            self.damaged_replicas.remove(&id);
+            if let Some(copy) = self.local_replicas.get_mut(&id) {
+                copy.tombstone_source = Some((peer.node, epoch));
             }
         }
-        if let Some(copy) = self.copies.get_mut(&id)
+        if let Some(copy) = self.local_replicas.get_mut(&id)
             && let Role::Follower(following) = &mut copy.role
         {
             (following.round, following.proven) = (restart.round.max(following.round), position);
@@ -171,7 +174,7 @@ impl Replicas {
 
     /// Returns the newest round received from the current leader.
     fn newest_round(&self, id: PartitionId) -> u32 {
-        match self.copies.get(&id).map(|copy| &copy.role) {
+        match self.local_replicas.get(&id).map(|copy| &copy.role) {
             Some(Role::Follower(following)) => following.round,
             _ => 0,
         }
@@ -181,7 +184,7 @@ impl Replicas {
     /// is still being written.
     pub(super) fn acknowledge(&mut self, id: PartitionId, is_requested: bool, store: &Store) {
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         let Role::Follower(following) = &mut copy.role else { return };
         let Some(leader) = following.leader else { return };
         let durable = partition.durable().min(following.proven);
@@ -195,21 +198,25 @@ impl Replicas {
 
     /// Returns whether following this message would truncate records that this replica knows to be committed. That means the others have
     /// continued without it, from another replica's log.
-    pub fn would_cut_committed(&self, message: &Message, store: &Store) -> bool {
+    pub fn would_truncate_committed(&self, message: &Message, store: &Store) -> bool {
         let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
-        let diverges_at = parting(partition.shape(), append);
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
+        let diverges_at = divergence_point(partition.shape(), append);
         message.epoch >= copy.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
     }
 
     /// Returns whether applying this message would drop any records, committed or not.
     pub fn would_lose_records(&self, message: &Message, store: &Store) -> bool {
         let id = message.partition;
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
         let loses = match &message.body {
             Body::Append(append) => {
-                parting(partition.shape(), append).is_some_and(|at| at.offset < partition.end())
+                divergence_point(partition.shape(), append).is_some_and(|at| at.offset < partition.end())
             }
             Body::Restart(_) => partition.log_start() < partition.end(),
             _ => false,
@@ -219,21 +226,21 @@ impl Replicas {
 
     /// Makes this replica a follower of the leader of `epoch`.
     fn follow(&mut self, now: Mono, peer: Peer, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
-        self.observe(now, id, epoch, store);
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        self.observe_epoch(now, id, epoch, store);
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         assert!(!matches!(copy.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
-        (copy.tries, copy.pre_votes_started) = (0, 0);
+        (copy.elections_started, copy.pre_votes_started) = (0, 0);
         copy.heirs = None;
         copy.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);
         if copy.leader() != Some(peer) {
             // It may have stood again to change the voters, and lost.
             store.step_down(id);
-            copy.role = Role::Follower(Following { leader: Some(peer), ..Following::default() });
+            copy.role = Role::Follower(FollowerState { leader: Some(peer), ..FollowerState::default() });
             self.disarm(id);
             self.note_change(id, Some(peer.node));
             // The new leader has to find out what this replica has.
-            self.note_room(id, None);
+            self.note_capacity(id, None);
         }
         self.disarm(id);
         self.successions.remove(&id);
@@ -261,7 +268,7 @@ fn leader_never_had_start(start: Position, append: &Append) -> bool {
 }
 
 /// Returns where a log diverges from the leader's, if it has the position before these entries but not all of them.
-fn parting(shape: LogShape<'_>, append: &Append) -> Option<Position> {
+fn divergence_point(shape: LogShape<'_>, append: &Append) -> Option<Position> {
     let mut at = append.previous;
     if !shape.holds(at) {
         return None;
@@ -299,14 +306,14 @@ fn take<M>(
         }
         match take_next(id, at, entry, store, effects) {
             Some(next) => at = next,
-            None => return (at, lacking(id, entry, store)),
+            None => return (at, rejected_bytes(id, entry, store)),
         }
     }
     (at, None)
 }
 
 /// Returns the size of an entry if it was not appended for lack of capacity.
-fn lacking(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
+fn rejected_bytes(id: PartitionId, entry: &Entry, store: &Store) -> Option<usize> {
     match entry {
         Entry::Batch(batch) if !store.has_capacity_as_follower(id, batch.len()) => Some(batch.len()),
         Entry::Batch(_) | Entry::EpochStart { .. } => None,
@@ -349,7 +356,7 @@ fn take_next<M>(
             // A log that ends inside this batch, in its epoch, matches the leader's up to there. Truncating and appending again would
             // temporarily lose acknowledged data.
             if end.epoch == at.epoch
-                && let Some(rest) = rest_of(&header, end.offset)
+                && let Some(rest) = empty_batch_suffix(&header, end.offset)
             {
                 let header = BatchHeader::parse(&rest).ok()?;
                 store.append_as_follower(id, &header, &rest).ok()?;

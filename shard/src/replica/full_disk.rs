@@ -23,37 +23,37 @@ use super::balance::TRANSFER_LAG_MAX;
 use super::replica_state::Role;
 
 /// How long a disk counts as full after its node's last report, while a replica with free space can lead.
-const FULL_FOR: Duration = Duration::from_secs(60);
+const DISK_FULL_TTL: Duration = Duration::from_secs(60);
 /// The shorter period used when the leader's own disk is full, because nothing is accepted in the meantime.
-const BARELY_FULL_FOR: Duration = Duration::from_secs(5);
+const DISK_FULL_SHORT_TTL: Duration = Duration::from_secs(5);
 /// The maximum age of a report that a node repeats continuously.
-pub(super) const SAID_WITHIN: Duration = Duration::from_secs(1);
+pub(super) const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
 /// A replica on a full disk that lags for this long is assumed to have no space for the records.
 const FULL_DISK_LAG_MAX: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// Handles a peer's report that its disk has no space for records. The peer repeats it while the disk is full.
     pub fn handle_disk_full(&mut self, now: Mono, peer: Peer) {
-        if let Some(heard) = self.heard.get_mut(&peer) {
-            heard.disk_full_at = Some(now);
+        if let Some(liveness) = self.liveness.get_mut(&peer) {
+            liveness.disk_full_at = Some(now);
         }
     }
 
     /// Returns the other nodes that currently report a full disk.
     pub fn full_disks(&self) -> BTreeSet<NodeId> {
-        let says = |at: Mono| self.looked_at < at + SAID_WITHIN;
-        let full = self.heard.iter().filter(|(_, heard)| heard.disk_full_at.is_some_and(says));
+        let says = |at: Mono| self.checked_at < at + REPORT_AGE_MAX;
+        let full = self.liveness.iter().filter(|(_, liveness)| liveness.disk_full_at.is_some_and(says));
         full.map(|(peer, _)| peer.node).collect()
     }
 
     /// Returns whether another node's disk is full, or was recently.
     pub(super) fn has_full_disk(&self, now: Mono, node: NodeId) -> bool {
-        self.reported_full_within(FULL_FOR, now, node)
+        self.reported_full_within(DISK_FULL_TTL, now, node)
     }
 
     fn reported_full_within(&self, time: Duration, now: Mono, node: NodeId) -> bool {
-        let shards = self.heard.iter().filter(|(peer, _)| peer.node == node);
-        shards.filter_map(|(_, heard)| heard.disk_full_at).any(|at| now < at + time)
+        let shards = self.liveness.iter().filter(|(peer, _)| peer.node == node);
+        shards.filter_map(|(_, liveness)| liveness.disk_full_at).any(|at| now < at + time)
     }
 
     /// Returns whether other nodes' full disks leave no majority for appends to a partition led here.
@@ -75,7 +75,7 @@ impl Replicas {
             return;
         }
         let mut stuck = BTreeSet::new();
-        for (&id, copy) in self.copies.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
+        for (&id, copy) in self.local_replicas.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
             let (Role::Leader(leading), Some(partition)) = (&copy.role, store.partition(id)) else {
                 continue;
             };
@@ -100,21 +100,21 @@ impl Replicas {
     }
 
     /// Hands over the partitions led here while the local disk has no space for records.
-    pub(super) fn look_for_room(&mut self, now: Mono, store: &mut Store) {
+    pub(super) fn transfer_if_disk_full(&mut self, now: Mono, store: &mut Store) {
         if !store.lacks_disk_space() || self.is_leaving {
             return;
         }
-        let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
-        let with_space: BTreeSet<NodeId> = heard
+        let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        let with_space: BTreeSet<NodeId> = liveness
             .into_iter()
-            .filter(|node| !self.reported_full_within(BARELY_FULL_FOR, now, *node))
+            .filter(|node| !self.reported_full_within(DISK_FULL_SHORT_TTL, now, *node))
             .collect();
         if with_space.len() < 2 {
             // A single other replica cannot form a majority without this one.
             return;
         }
         let is_held_up = store.is_log_stalled();
-        let led = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let led = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut others = self.successors(id, store);
             others.retain(|other| with_space.contains(&other.node));
@@ -122,7 +122,9 @@ impl Replicas {
             if !is_majority || self.transfers.contains_key(&id) && !is_held_up {
                 continue;
             }
-            let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { continue };
+            let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+                continue;
+            };
             let Role::Leader(leading) = &copy.role else { continue };
             if is_held_up {
                 // Followers are not sent what does not fit in the local log, so none will ever catch up completely.

@@ -17,7 +17,7 @@ use super::replica_state::{Copy, Role};
 /// How long a replica may lag and still count as in sync.
 pub(super) const IN_SYNC_LAG_MAX: Duration = Duration::from_secs(5);
 /// The time within which reachable replicas respond to a new leader.
-const RESPOND_WITHIN: Duration = Duration::from_millis(300);
+const NEW_LEADER_GRACE: Duration = Duration::from_millis(300);
 
 /// Tracks when a follower last had everything that its leader had.
 #[derive(Clone, Copy, Debug)]
@@ -71,8 +71,8 @@ impl Default for LagTracker {
 /// takes them to respond to the new epoch. This only decides whether new records are accepted. Acknowledgements still depend on their
 /// responses in the new epoch.
 #[derive(Debug, Default)]
-pub(super) struct InSyncBefore {
-    copies: BTreeSet<ReplicaId>,
+pub(super) struct PreviousIsr {
+    local_replicas: BTreeSet<ReplicaId>,
     until: Mono,
 }
 
@@ -81,15 +81,15 @@ impl Copy {
     pub(super) fn note_in_sync(&mut self, now: Mono, end: Offset) {
         if let Role::Leader(leading) = &self.role {
             let others = leading.followers.iter().map(|follower| follower.id);
-            let copies = others.filter(|other| self.has_in_sync(now, *other, end)).collect();
-            self.in_sync_before = InSyncBefore { copies, until: now + LEADER_WARM_UP };
+            let local_replicas = others.filter(|other| self.has_in_sync(now, *other, end)).collect();
+            self.previous_isr = PreviousIsr { local_replicas, until: now + LEADER_WARM_UP };
         }
     }
 
     /// Preserves the in-sync set across a pause of this shard that began at `before`.
     pub(super) fn keep_in_sync(&mut self, before: Mono, now: Mono, end: Offset) {
         self.note_in_sync(before, end);
-        self.in_sync_before.until = self.in_sync_before.until + now.since(before);
+        self.previous_isr.until = self.previous_isr.until + now.since(before);
     }
 
     /// Returns whether another replica is in sync with this one, which leads or is about to lead again.
@@ -98,7 +98,7 @@ impl Copy {
             Role::Leader(leading) if leading.matched(other).is_some() => {
                 leading.keeps_up(other, now, end, IN_SYNC_LAG_MAX)
             }
-            _ => now < self.in_sync_before.until && self.in_sync_before.copies.contains(&other),
+            _ => now < self.previous_isr.until && self.previous_isr.local_replicas.contains(&other),
         }
     }
 }
@@ -106,16 +106,18 @@ impl Copy {
 impl Replicas {
     /// Returns the number of in-sync replicas of a partition led here, including this one.
     pub fn in_sync(&self, now: Mono, id: PartitionId, store: &Store) -> usize {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return 1 };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return 1;
+        };
         let voters = partition.voters().unwrap_or(&copy.initial);
         let others = voters.0.iter().filter(|voter| **voter != copy.me && self.is_heard(voter.node));
         1 + others.filter(|voter| copy.has_in_sync(now, **voter, partition.end())).count()
     }
 
     /// Sets how many replicas must have a partition's records before they are acknowledged, if that is more than a majority.
-    pub fn set_in_sync_min(&mut self, id: PartitionId, copies: u32, store: &mut Store) {
-        if let Some(copy) = self.copies.get_mut(&id)
-            && core::mem::replace(&mut copy.in_sync_min, copies as usize) != copies as usize
+    pub fn set_in_sync_min(&mut self, id: PartitionId, local_replicas: u32, store: &mut Store) {
+        if let Some(copy) = self.local_replicas.get_mut(&id)
+            && core::mem::replace(&mut copy.in_sync_min, local_replicas as usize) != local_replicas as usize
         {
             // There may be enough replicas now.
             self.commit(id, store);
@@ -128,10 +130,11 @@ impl Replicas {
             if !store.has_unacknowledged(id) {
                 continue;
             }
-            let needed = self.copies.get(&id).map_or(0, |copy| copy.in_sync_min);
+            let needed = self.local_replicas.get(&id).map_or(0, |copy| copy.in_sync_min);
             // A replica that was just re-elected, or is standing again, does not know its followers' progress.
-            let role = self.copies.get(&id).map(|copy| &copy.role);
-            let knows = matches!(role, Some(Role::Leader(leading)) if now >= leading.since + RESPOND_WITHIN);
+            let role = self.local_replicas.get(&id).map(|copy| &copy.role);
+            let knows =
+                matches!(role, Some(Role::Leader(leading)) if now >= leading.since + NEW_LEADER_GRACE);
             if knows && self.in_sync(now, id, store) < needed {
                 store.time_out_unacknowledged(id);
             } else {
@@ -174,13 +177,20 @@ mod tests {
     fn returning_replica_is_not_in_sync_until_it_has_caught_up() {
         let mut now = Mono(0);
         let mut pace = LagTracker::new(now);
-        let mut look = |matched, end| {
+        let mut update_lag = |matched, end| {
             now = now + Duration::from_secs(3);
             pace.handle_matched(now, Offset(matched), Offset(end));
             !pace.lags(now, Offset(matched), Offset(end), IN_SYNC_LAG_MAX)
         };
-        assert_eq!([look(10, 10), look(10, 20), look(10, 400), look(10, 900)], [true, true, false, false]);
-        assert_eq!([look(30, 900), look(500, 900), look(899, 900)], [false; 3], "it is back");
-        assert!(look(900, 900));
+        assert_eq!(
+            [update_lag(10, 10), update_lag(10, 20), update_lag(10, 400), update_lag(10, 900)],
+            [true, true, false, false]
+        );
+        assert_eq!(
+            [update_lag(30, 900), update_lag(500, 900), update_lag(899, 900)],
+            [false; 3],
+            "it is back"
+        );
+        assert!(update_lag(900, 900));
     }
 }

@@ -10,7 +10,7 @@ use crate::store::Store;
 
 use super::Replicas;
 use super::election::Head;
-use super::follower::{Asked, Follower};
+use super::follower::{Follower, ProbeState};
 use super::message::Answer;
 use super::replica_state::Role;
 
@@ -30,31 +30,35 @@ pub enum Attendance {
     /// When the request was made, nothing had been committed that this node does not know of.
     Leads,
     /// The leader's epoch has ended.
-    LeadsNoLonger,
+    EpochEnded,
 }
 
 /// A follower's confirmation state. It is sent one request at a time, which covers all earlier ones.
 #[derive(Debug, Default)]
-pub(super) struct Calls {
+pub(super) struct Confirmations {
     /// The number of the request that it has yet to respond to, and the round in which that was sent.
-    owed: Option<(u64, u32)>,
+    outstanding: Option<(u64, u32)>,
     answered: u64,
 }
 
-impl Calls {
-    pub(super) const fn is_owed(&self) -> bool {
-        self.owed.is_some()
+impl Confirmations {
+    pub(super) const fn is_outstanding(&self) -> bool {
+        self.outstanding.is_some()
     }
 }
 
 impl Follower {
     /// Queries the follower with the next append, unless it has responded to the `newest` request. Skipped while it catches up, because a
     /// new round would invalidate its segment read.
-    pub(super) fn call(&mut self, newest: u64) {
-        if self.calls.answered < newest && !self.calls.is_owed() && self.lags.is_none() && !self.replaces {
+    pub(super) fn request_confirmation(&mut self, newest: u64) {
+        if self.confirmations.answered < newest
+            && !self.confirmations.is_outstanding()
+            && self.lags.is_none()
+            && !self.replaces
+        {
             self.round = self.round.wrapping_add(1);
-            self.calls.owed = Some((newest, self.round));
-            self.asked = Asked::Soon;
+            self.confirmations.outstanding = Some((newest, self.round));
+            self.asked = ProbeState::Soon;
         }
     }
 }
@@ -62,7 +66,7 @@ impl Follower {
 impl Replicas {
     /// Starts confirming that this node still leads a partition. Returns `None` if it is known not to.
     pub fn start_leadership_check(&mut self, partition: PartitionId) -> Option<LeadershipCheck> {
-        let copy = self.copies.get_mut(&partition)?;
+        let copy = self.local_replicas.get_mut(&partition)?;
         let Role::Leader(leading) = &mut copy.role else { return None };
         leading.leadership_checks += 1;
         self.due.insert(partition);
@@ -70,20 +74,20 @@ impl Replicas {
     }
 
     /// Returns the current status of a leadership confirmation.
-    pub fn attendance(
+    pub fn confirmation_status(
         &self,
         LeadershipCheck { partition, epoch, number }: LeadershipCheck,
         store: &Store,
     ) -> Attendance {
-        let copy = self.copies.get(&partition).filter(|copy| copy.epoch == epoch);
+        let copy = self.local_replicas.get(&partition).filter(|copy| copy.epoch == epoch);
         let Some((copy, log)) = copy.zip(store.partition(partition)) else {
-            return Attendance::LeadsNoLonger;
+            return Attendance::EpochEnded;
         };
-        let Role::Leader(leading) = &copy.role else { return Attendance::LeadsNoLonger };
+        let Role::Leader(leading) = &copy.role else { return Attendance::EpochEnded };
         let voters = &log.voters().unwrap_or(&copy.initial).0;
         let has_responded = |voter: &&ReplicaId| {
             let has_confirmed =
-                |follower: &Follower| follower.id == **voter && follower.calls.answered >= number;
+                |follower: &Follower| follower.id == **voter && follower.confirmations.answered >= number;
             **voter == copy.me || leading.followers.iter().any(has_confirmed)
         };
         // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
@@ -97,14 +101,15 @@ impl Replicas {
 
     /// Counts a follower's append response towards leadership confirmation.
     pub(super) fn note_leadership_ack(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
-        let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
         // A damaged replica does not count, because it may have forgotten a vote.
         if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut copy.role, answer)
-            && let Some(Follower { calls, .. }) = leading.followers.iter_mut().find(|it| it.id == from)
+            && let Some(Follower { confirmations, .. }) =
+                leading.followers.iter_mut().find(|it| it.id == from)
             && let Some((number, _)) =
-                calls.owed.take_if(|(_, asked)| round.wrapping_sub(*asked) <= u32::MAX / 2)
+                confirmations.outstanding.take_if(|(_, asked)| round.wrapping_sub(*asked) <= u32::MAX / 2)
         {
-            calls.answered = number;
+            confirmations.answered = number;
             self.due.insert(id);
         }
     }
@@ -118,7 +123,7 @@ mod tests {
 
     use super::*;
     use crate::replica::follower::ANSWERED_WITHIN;
-    use crate::replica::leading::Leading;
+    use crate::replica::leading::LeaderState;
     use crate::replica::message::{Body, Message};
     use crate::replica::testing::{ID, copy_on, follower};
     use crate::time::Mono;
@@ -134,10 +139,10 @@ mod tests {
             let (mut store, mut replicas) = follower(Mono(1), &voters, 9);
             store.begin_epoch(ID, EPOCH, voters, true).unwrap();
             let end = store.partition(ID).unwrap().shape().end_position();
-            let copy = replicas.copies.get_mut(&ID).unwrap();
+            let copy = replicas.local_replicas.get_mut(&ID).unwrap();
             copy.epoch = EPOCH;
-            copy.role = Role::Leader(Leading::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
-            replicas.handle_heard(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
+            copy.role = Role::Leader(LeaderState::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
+            replicas.handle_peer_activity(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
             let mut leader = Self(store, replicas);
             let round = leader.asks(Mono(1)).unwrap();
             leader.hear(EPOCH, round, Answer::Durable(end));
@@ -147,7 +152,7 @@ mod tests {
         /// Returns the round of the last append that the leader sends at `now`.
         fn asks(&mut self, now: Mono) -> Option<u32> {
             let Self(store, replicas) = self;
-            replicas.feed_followers::<()>(now, store, &mut Vec::new());
+            replicas.send_to_followers::<()>(now, store, &mut Vec::new());
             let sent = core::iter::from_fn(|| replicas.poll_message(store));
             let round = |body| if let Body::Append(append) = body { Some(append.round) } else { None };
             sent.filter_map(|(_, message)| round(message.body)).last()
@@ -164,8 +169,8 @@ mod tests {
             Answer::Durable(self.0.partition(ID).unwrap().shape().end_position())
         }
 
-        fn attendance(&self, call: LeadershipCheck) -> Attendance {
-            self.1.attendance(call, &self.0)
+        fn confirmation_status(&self, request_confirmation: LeadershipCheck) -> Attendance {
+            self.1.confirmation_status(request_confirmation, &self.0)
         }
     }
 
@@ -178,28 +183,28 @@ mod tests {
         assert_eq!(leader.asks(Mono(1)), None, "one at a time");
         leader.hear(EPOCH, round - 1, leader.has_all());
         leader.hear(LeaderEpoch(1), round, leader.has_all());
-        assert_eq!(leader.attendance(first), Attendance::Open);
+        assert_eq!(leader.confirmation_status(first), Attendance::Open);
 
         leader.hear(EPOCH, round, leader.has_all());
         assert_eq!(
-            [first, second].map(|call| leader.attendance(call)),
+            [first, second].map(|request_confirmation| leader.confirmation_status(request_confirmation)),
             [Attendance::Leads, Attendance::Open]
         );
         let round = leader.asks(Mono(1)).unwrap();
         leader.hear(LeaderEpoch(3), round, Answer::Outdated);
-        assert_eq!(leader.attendance(second), Attendance::LeadsNoLonger);
+        assert_eq!(leader.confirmation_status(second), Attendance::EpochEnded);
         assert!(leader.1.start_leadership_check(ID).is_none());
     }
 
     #[test]
     fn lost_leadership_confirmation_is_repeated() {
         let mut leader = Leader::new();
-        let call = leader.1.start_leadership_check(ID).unwrap();
+        let request_confirmation = leader.1.start_leadership_check(ID).unwrap();
         leader.asks(Mono(1)).unwrap();
         let later = Mono(1) + 2 * ANSWERED_WITHIN;
         leader.1.check_overdue_responses(later, &leader.0);
         let round = leader.asks(later).unwrap();
         leader.hear(EPOCH, round, leader.has_all());
-        assert_eq!(leader.attendance(call), Attendance::Leads);
+        assert_eq!(leader.confirmation_status(request_confirmation), Attendance::Leads);
     }
 }

@@ -23,7 +23,7 @@ use super::replica_state::Role;
 
 /// A leader's view of the other replicas.
 #[derive(Debug)]
-pub(super) struct Leading {
+pub(super) struct LeaderState {
     /// Whether a majority has the start of this epoch, so that everything committed before it is known.
     pub(super) is_confirmed: bool,
     /// When it became leader, or last tried to transfer leadership.
@@ -38,7 +38,7 @@ pub(super) struct Leading {
     pub(super) leadership_checks: u64,
 }
 
-impl Leading {
+impl LeaderState {
     /// Creates the leader state for the followers `others`, whose logs are assumed to reach `before`.
     pub(super) fn new(others: impl Iterator<Item = ReplicaId>, before: Position, now: Mono) -> Self {
         let followers = others.map(|id| Follower::new(id, before, now)).collect();
@@ -69,7 +69,7 @@ impl Leading {
     }
 
     /// Sets the followers to exactly these replicas.
-    pub(super) fn feed_only(&mut self, wanted: &BTreeSet<ReplicaId>, from: Position, now: Mono) {
+    pub(super) fn set_followers(&mut self, wanted: &BTreeSet<ReplicaId>, from: Position, now: Mono) {
         for gone in self.followers.extract_if(.., |follower| !wanted.contains(&follower.id)) {
             self.first_round = self.first_round.max(gone.round.saturating_add(1));
         }
@@ -96,13 +96,13 @@ impl Leading {
 
     /// Updates the followers' lag for the log end `end`. A caught-up follower has nothing to respond to, and must be in sync when the next
     /// records arrive.
-    pub(super) fn note_paces(&mut self, now: Mono, end: Offset) {
+    pub(super) fn update_lags(&mut self, now: Mono, end: Offset) {
         for follower in &mut self.followers {
             if let Some(matched) = follower.matched {
                 follower.pace.handle_matched(now, matched, end);
             }
             if let Some(said) = &mut follower.said {
-                said.look(now, end);
+                said.update_lag(now, end);
             }
         }
     }
@@ -138,9 +138,9 @@ impl Replicas {
         answer: Answer,
         store: &mut Store,
     ) {
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         if epoch > copy.epoch {
-            return self.observe(now, id, epoch, store);
+            return self.observe_epoch(now, id, epoch, store);
         }
         if epoch < copy.epoch {
             return;
@@ -153,7 +153,7 @@ impl Replicas {
             return;
         };
         match answer {
-            Answer::Durable(_) if !follower.counts(round) => return,
+            Answer::Durable(_) if !follower.is_current_round(round) => return,
             Answer::Durable(position) => {
                 let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
                 follower.handle_durable(now, epoch, position, end);
@@ -170,7 +170,7 @@ impl Replicas {
                     let has_no_room = position >= shape.start && follower.has_no_room(next);
                     if has_no_room && !follower.should_resend_now(next) {
                         // Probe it after a delay, and resend the high watermark.
-                        follower.lacks_room = true;
+                        follower.lacks_capacity = true;
                         follower.sent_high_watermark = Offset(-1);
                         self.open.insert(id);
                         return;
@@ -189,7 +189,7 @@ impl Replicas {
     /// Commits the highest offset that a majority has durably, together with the start of this leader's epoch.
     pub(super) fn commit(&mut self, id: PartitionId, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         let voters = partition.voters().unwrap_or(&copy.initial);
         let Role::Leader(leading) = &mut copy.role else { return };
         let durable = partition.durable();
@@ -226,7 +226,7 @@ impl Replicas {
     }
 
     /// Sends followers what they lack.
-    pub(super) fn feed<M>(
+    pub(super) fn send_appends<M>(
         &mut self,
         now: Mono,
         id: PartitionId,
@@ -235,7 +235,7 @@ impl Replicas {
     ) {
         self.cancel_unsafe_refills(now, id, store);
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (copy.me, copy.epoch);
         if has_undurable_recovery_epoch(partition) {
             self.open.insert(id);
@@ -243,13 +243,14 @@ impl Replicas {
         }
         let voters = partition.voters().unwrap_or(&copy.initial);
         let wanted = copy.wanted.0.iter().copied();
-        let arriving: Vec<ReplicaId> = wanted.filter(|other| copy.is_arriving(*other, &voters.0)).collect();
+        let arriving: Vec<ReplicaId> =
+            wanted.filter(|other| copy.is_move_target(*other, &voters.0)).collect();
         let Role::Leader(leading) = &mut copy.role else { return };
         let (mut is_open, mut has_unmatched, mut lagging) = (false, false, Vec::new());
         for follower in &mut leading.followers {
             has_unmatched |= follower.matched.is_none();
             let node = follower.id.node;
-            let is_heard = self.heard.keys().any(|peer| peer.node == node);
+            let is_heard = self.liveness.keys().any(|peer| peer.node == node);
             let is_congested = self.congested.contains(&node);
             // A replica that this epoch removes must not be the only one to know that. It could not stand, and would not vote for a shorter
             // log.
@@ -258,19 +259,19 @@ impl Replicas {
             let is_sent = is_reachable && !follower.replaces;
             follower.was_sent_all &= is_sent;
             if is_sent {
-                follower.call(leading.leadership_checks);
+                follower.request_confirmation(leading.leadership_checks);
             }
-            let is_arriving = arriving.contains(&follower.id);
+            let is_move_target = arriving.contains(&follower.id);
             while is_sent
-                && (!is_arriving || self.throttle.is_free(now))
+                && (!is_move_target || self.throttle.is_free(now))
                 && let Some(body) = follower.poll_append(now, partition)
             {
-                if is_arriving {
-                    self.throttle.spend(now, &body);
+                if is_move_target {
+                    self.throttle.charge(now, &body);
                 }
                 self.outbox.send(node, Message { partition: id, epoch, from: me, body });
             }
-            let is_throttled = is_arriving && !self.throttle.is_free(now);
+            let is_throttled = is_move_target && !self.throttle.is_free(now);
             follower.was_sent_all &= !is_throttled;
             let may_read = is_reachable && !is_throttled && follower.can_read_more_chunks();
             match follower.lags.filter(|_| may_read) {
@@ -297,7 +298,7 @@ impl Replicas {
         }
         if has_unmatched {
             // Do this before the follower is sent anything, because its first records may have tombstones further on.
-            store.note_held_by_all(id, Offset::ZERO);
+            store.note_fully_replicated(id, Offset::ZERO);
         }
         lagging.sort_unstable_by_key(|&(follower, _, from)| (arriving.contains(&follower), Reverse(from)));
         // Each read keeps the partition open until its data has been sent.
@@ -310,7 +311,7 @@ impl Replicas {
     pub(super) fn check_overdue_responses(&mut self, now: Mono, store: &Store) {
         for id in core::mem::take(&mut self.open) {
             let Some(partition) = store.partition(id) else { continue };
-            let Some(copy) = self.copies.get_mut(&id) else { continue };
+            let Some(copy) = self.local_replicas.get_mut(&id) else { continue };
             let Role::Leader(leading) = &mut copy.role else { continue };
             for follower in &mut leading.followers {
                 if self.congested.contains(&follower.id.node) {

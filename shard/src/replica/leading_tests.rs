@@ -27,7 +27,7 @@ fn full_follower_gets_a_resend_only_after_a_new_probe() {
     let at = |offset| Position { epoch: LeaderEpoch(1), offset: Offset(offset) };
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, at(0), Mono(0));
     follower.handle_sent(Mono(0), at(1), 1);
-    follower.asked = Asked::Yes;
+    follower.asked = ProbeState::Yes;
     assert!(!follower.has_no_room(at(0)));
     follower.handle_durable(Mono(0), LeaderEpoch(1), at(1), Offset(2));
     follower.handle_sent(Mono(0), at(2), 1);
@@ -42,7 +42,7 @@ fn full_follower_is_probed_soon_and_then_with_backoff() {
     let mut now = Mono(0);
     assert!(!follower.is_overdue(now + ANSWERED_WITHIN), "its answer may be on its way");
     for within in [50, 100, 200, 400, 800, 1_000, 1_000] {
-        follower.lacks_room = true;
+        follower.lacks_capacity = true;
         now = now + Duration::from_millis(within);
         assert!(!follower.is_overdue(now), "{within} ms");
         now = now + Duration::from_nanos(1);
@@ -51,8 +51,8 @@ fn full_follower_is_probed_soon_and_then_with_backoff() {
     }
     follower.handle_durable(now, LeaderEpoch(1), at(1), Offset(1));
     follower.handle_sent(now, at(2), 1);
-    follower.lacks_room = true;
-    assert!(follower.is_overdue(now + 2 * SPACE_WAIT_MAX), "it has found room since");
+    follower.lacks_capacity = true;
+    assert!(follower.is_overdue(now + 2 * CAPACITY_PROBE_DELAY), "it has found room since");
 }
 
 #[test]
@@ -63,16 +63,16 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
     let voters = Voters(vec![me, other]);
     store.create_replica(id);
     store.begin_epoch(id, epoch, voters.clone(), true).unwrap();
-    let mut leading = Leading::new([other].into_iter(), Position::default(), Mono(1));
+    let mut leading = LeaderState::new([other].into_iter(), Position::default(), Mono(1));
     leading.followers[0].handle_sent(Mono(1), Position { epoch, offset: Offset::ZERO }, 1);
     let mut copy = Copy::new(me, voters, epoch);
     copy.role = Role::Leader(leading);
-    replicas.copies.insert(id, copy);
+    replicas.local_replicas.insert(id, copy);
     let lacks = Answer::Lacks(Position::default());
-    for (round, asked) in [(0, Asked::No), (1, Asked::Soon)] {
+    for (round, asked) in [(0, ProbeState::No), (1, ProbeState::Soon)] {
         replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
-        replicas.check_overdue_responses(Mono(1) + 2 * SPACE_WAIT_MAX, &store);
-        let Role::Leader(leading) = &mut replicas.copies.get_mut(&id).unwrap().role else {
+        replicas.check_overdue_responses(Mono(1) + 2 * CAPACITY_PROBE_DELAY, &store);
+        let Role::Leader(leading) = &mut replicas.local_replicas.get_mut(&id).unwrap().role else {
             panic!("it leads")
         };
         let follower = &mut leading.followers[0];
@@ -87,12 +87,12 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
     let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), other]), 9);
     // This replica has since become leader, and the other one has lost all its data.
     let newer = LeaderEpoch(2);
-    let copy = replicas.copies.get_mut(&ID).unwrap();
+    let copy = replicas.local_replicas.get_mut(&ID).unwrap();
     copy.epoch = newer;
-    copy.role = Role::Leader(Leading::new([other].into_iter(), Position::default(), Mono(1)));
+    copy.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), Mono(1)));
     let told = |replicas: &Replicas, store: &Store| {
-        let copies = replicas.copies_of(store.partition(ID).unwrap());
-        let copy = copies.iter().find(|copy| copy.node == other.node).unwrap();
+        let local_replicas = replicas.copies_of(store.partition(ID).unwrap());
+        let copy = local_replicas.iter().find(|copy| copy.node == other.node).unwrap();
         (copy.lag, copy.lacks)
     };
     assert_eq!(told(&replicas, &store), (None, None), "it has not answered");
@@ -109,15 +109,16 @@ fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
     let (mut store, mut replicas) = follower(now, &Voters(vec![me, other]), 9);
     let (before, epoch) = (store.partition(ID).unwrap().shape().end_position(), LeaderEpoch(2));
     store.begin_epoch(ID, epoch, Voters(vec![me]), true).unwrap();
-    replicas.handle_heard(
+    replicas.handle_peer_activity(
         now,
         ringmain_wire::peer::Peer { node: other.node, shard: ringmain_wire::ids::ShardId(0) },
     );
     for is_confirmed in [false, true] {
-        let copy = replicas.copies.get_mut(&ID).unwrap();
+        let copy = replicas.local_replicas.get_mut(&ID).unwrap();
         copy.epoch = epoch;
-        copy.role = Role::Leader(Leading { is_confirmed, ..Leading::new([other].into_iter(), before, now) });
-        replicas.feed::<()>(now, ID, &mut store, &mut Vec::new());
+        copy.role =
+            Role::Leader(LeaderState { is_confirmed, ..LeaderState::new([other].into_iter(), before, now) });
+        replicas.send_appends::<()>(now, ID, &mut store, &mut Vec::new());
         let mut sent = core::iter::from_fn(|| replicas.poll_message(&store));
         assert_eq!(sent.any(|(_, message)| matches!(message.body, Body::Append(_))), is_confirmed);
     }

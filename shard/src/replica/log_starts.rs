@@ -19,7 +19,7 @@ use super::position::Position;
 use super::replica_state::Role;
 
 /// How long a deletion request waits for a majority.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const DELETION_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Replicas {
     /// Ensures that an entry is committed after each deletion that a request is waiting for.
@@ -30,21 +30,23 @@ impl Replicas {
         for (id, (seen, since)) in core::mem::take(&mut self.deleting) {
             let Some(end) = store.deletion_waits_behind(id) else { continue };
             let since = if end == seen { since } else { now };
-            if now >= since + ANSWERED_WITHIN {
+            if now >= since + DELETION_TIMEOUT {
                 store.time_out_deletions(id);
                 continue;
             }
             self.deleting.insert(id, (end, since));
             // Wait one check first, because a record may arrive by then.
             if end == seen && self.needs_epoch_after(now, id, end, store) {
-                self.stand(now, id, None, store);
+                self.start_election(now, id, None, store);
             }
         }
     }
 
     /// Returns whether a log led here still ends at `end`, and a majority has all of it and would vote for this replica again.
     fn needs_epoch_after(&self, now: Mono, id: PartitionId, end: Position, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
         let Role::Leader(leading) = &copy.role else { return false };
         let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
         let would_vote = |voter: &&ReplicaId| {
@@ -59,7 +61,7 @@ impl Replicas {
             && self.elections.has_capacity_for(id)
             // During a transfer another replica is about to lead, and the client will retry there.
             && !self.transfers.contains_key(&id)
-            && !self.unsound.contains(&id)
+            && !self.damaged_replicas.contains(&id)
             && voters.iter().filter(would_vote).count() * 2 > voters.len()
     }
 }

@@ -26,26 +26,28 @@ const EPOCHS_PER_RECOVERY: i32 = 1_000_000;
 /// A log within this many epochs of the end of its recovery generation has used it up through elections, and continues in the next.
 const RECOVERY_EPOCH_MARGIN: i32 = 1_000;
 
-const fn era(epoch: LeaderEpoch) -> i32 {
+const fn recovery_generation(epoch: LeaderEpoch) -> i32 {
     epoch.get() / EPOCHS_PER_RECOVERY
 }
 
 /// Returns whether the log's newest epoch starts a recovery generation and is not durable yet. After a crash, replicas that had heard of it
 /// would be ahead of the one that has all the data.
 pub(super) fn has_undurable_recovery_epoch(partition: &Partition) -> bool {
-    era(partition.durable().epoch) < era(partition.leader_epoch())
+    recovery_generation(partition.durable().epoch) < recovery_generation(partition.leader_epoch())
 }
 
 impl Replicas {
     /// Removes the `lost` replicas from the voters. Data that only they had is gone. Call this only when none of them can ever respond
     /// again.
-    pub fn forgo(&mut self, now: Mono, lost: BTreeSet<ReplicaId>, store: &mut Store) {
-        for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
+    pub fn remove_lost_voters(&mut self, now: Mono, lost: BTreeSet<ReplicaId>, store: &mut Store) {
+        for id in self.local_replicas.keys().copied().collect::<Vec<PartitionId>>() {
             self.resign_without(now, id, |voter| lost.contains(voter), store);
         }
         self.lost = lost;
-        self.copies.values_mut().for_each(|copy| (copy.has_gone_on, copy.heirs) = (false, None));
-        for id in self.copies.keys().copied().collect::<Vec<PartitionId>>() {
+        self.local_replicas
+            .values_mut()
+            .for_each(|copy| (copy.elected_since_loss, copy.heirs) = (false, None));
+        for id in self.local_replicas.keys().copied().collect::<Vec<PartitionId>>() {
             self.salvage(id, store);
         }
         self.wake_leaderless_replicas(now);
@@ -63,7 +65,7 @@ impl Replicas {
         if !self.is_leader(id) {
             return;
         }
-        let Voters(named) = self.named_voters(id, store);
+        let Voters(named) = self.configured_voters(id, store);
         if named.iter().filter(|voter| !is_lost(voter)).count() * 2 <= named.len() {
             self.step_down(now, id, store);
         }
@@ -72,9 +74,9 @@ impl Replicas {
     /// Declares `heirs` the only surviving replicas of a partition. If too many voters are lost and there is no leader, the local replica
     /// continues once all survivors vote for it. Returns whether that process starts now.
     pub fn inherit(&mut self, now: Mono, id: PartitionId, heirs: Voters, store: &Store) -> bool {
-        let Voters(named) = self.named_voters(id, store);
+        let Voters(named) = self.configured_voters(id, store);
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
-        let Some(copy) = self.copies.get_mut(&id) else { return false };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return false };
         let has_leader = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
         let has_majority = left * 2 > named.len();
         if has_leader || has_majority || !heirs.0.contains(&copy.me) || copy.heirs.as_ref() == Some(&heirs) {
@@ -82,7 +84,7 @@ impl Replicas {
         }
         (copy.heirs, copy.ahead) = (Some(heirs), Position::default());
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
-        copy.role = Role::PreCandidate { willing: BTreeSet::new() };
+        copy.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
         copy.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true
@@ -96,7 +98,9 @@ impl Replicas {
         position: Position,
         store: &Store,
     ) {
-        let (Some(copy), Some(partition)) = (self.copies.get_mut(&id), store.partition(id)) else { return };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id)) else {
+            return;
+        };
         let is_heir = copy.heirs.as_ref().is_some_and(|heirs| heirs.0.contains(&other));
         if is_heir && position > copy.ahead.max(partition.shape().end_position()) {
             copy.ahead = position;
@@ -106,14 +110,16 @@ impl Replicas {
 
     /// Accepts an incomplete replica as it is, if it is the only survivor.
     fn salvage(&mut self, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return;
+        };
         let (me, epoch, vote) = (copy.me, copy.epoch, partition.vote());
         let has_leader = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
         if has_leader || self.voters(id, store).0 != [me] {
             return;
         }
         let is_damaged = partition.is_unproven();
-        let was_being_filled = is_refill_vote(vote) || !self.named_voters(id, store).0.contains(&me);
+        let was_being_filled = is_refill_vote(vote) || !self.configured_voters(id, store).0.contains(&me);
         // Both fail only while the log is closing. No leader has been elected then, and the next run starts from the same state.
         if is_refill_vote(vote) && store.vote(id, Vote { epoch, candidate: None }).is_err()
             || is_damaged && store.salvage(id).is_err()
@@ -122,7 +128,7 @@ impl Replicas {
         }
         let Some(partition) = store.partition(id) else { return };
         if is_damaged && !partition.is_damaged() {
-            self.unsound.remove(&id);
+            self.damaged_replicas.remove(&id);
         }
         if is_damaged || was_being_filled {
             let why = if is_damaged { "is damaged" } else { "was still being filled" };
@@ -154,13 +160,13 @@ impl Replicas {
     pub(super) fn epoch_before(&self, id: PartitionId, store: &Store) -> LeaderEpoch {
         let known = self.epoch(id).unwrap_or_default();
         if self.has_lost_voters(id, store) {
-            return LeaderEpoch((era(known) + 1).saturating_mul(EPOCHS_PER_RECOVERY) - 1);
+            return LeaderEpoch((recovery_generation(known) + 1).saturating_mul(EPOCHS_PER_RECOVERY) - 1);
         }
         known
     }
 
     fn has_lost_voters(&self, id: PartitionId, store: &Store) -> bool {
-        self.named_voters(id, store) != self.voters(id, store)
+        self.configured_voters(id, store) != self.voters(id, store)
     }
 
     /// Returns whether a replica may stand after the newest epoch that it knows. It may not if it has only heard of a recovery generation:
@@ -168,7 +174,8 @@ impl Replicas {
     pub(super) fn may_stand_after(&self, id: PartitionId, store: &Store) -> bool {
         let (Some(known), Some(partition)) = (self.epoch(id), store.partition(id)) else { return false };
         let last = partition.shape().end_position().epoch;
-        era(known) <= era(LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)))
+        recovery_generation(known)
+            <= recovery_generation(LeaderEpoch(last.get().saturating_add(RECOVERY_EPOCH_MARGIN)))
             || self.has_lost_voters(id, store)
     }
 }
@@ -178,18 +185,18 @@ mod tests {
     use core::time::Duration;
 
     use super::*;
-    use crate::replica::leading::Leading;
+    use crate::replica::leading::LeaderState;
     use crate::replica::testing::{ID, copy_on, follower};
 
     #[test]
     fn a_leader_steps_down_when_most_of_its_voters_are_given_up() {
         let now = Mono(0) + Duration::from_secs(60);
-        let copies = [1, 2, 3].map(copy_on);
-        for (lost, leads_on) in [(&copies[2..], true), (&copies[1..], false)] {
-            let (mut store, mut replicas) = follower(now, &Voters(copies.to_vec()), 1);
-            let leading = Leading::new(copies[1..].iter().copied(), Position::default(), now);
-            replicas.copies.get_mut(&ID).unwrap().role = Role::Leader(leading);
-            replicas.forgo(now, lost.iter().copied().collect(), &mut store);
+        let local_replicas = [1, 2, 3].map(copy_on);
+        for (lost, leads_on) in [(&local_replicas[2..], true), (&local_replicas[1..], false)] {
+            let (mut store, mut replicas) = follower(now, &Voters(local_replicas.to_vec()), 1);
+            let leading = LeaderState::new(local_replicas[1..].iter().copied(), Position::default(), now);
+            replicas.local_replicas.get_mut(&ID).unwrap().role = Role::Leader(leading);
+            replicas.remove_lost_voters(now, lost.iter().copied().collect(), &mut store);
             assert_eq!(replicas.is_leader(ID), leads_on, "without {lost:?}");
         }
     }

@@ -15,18 +15,18 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::balance::TRANSFER_LAG_MAX;
-use super::leading::Leading;
-use super::moves::Mandate;
+use super::leading::LeaderState;
+use super::moves::VoterChangePolicy;
 use super::refill::LEADER_WARM_UP;
 use super::replica_state::{Copy, Role};
 
 /// The number of records that a learner may lack when it becomes a voter. Lacking only the most recent records also qualifies. Commits then
 /// wait for it at most that long.
-const LEARNER_LACKS_MAX: i64 = 1_000;
+const LEARNER_LAG_MAX: i64 = 1_000;
 
 /// The next step from a partition's current voters towards the desired ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(super) enum MembershipChange {
     /// Change to these voters, which differ by one.
     Voters(Voters),
     /// Transfer leadership to this replica, so that the local one can be removed.
@@ -41,7 +41,7 @@ impl Copy {
     }
 
     /// Returns whether these are the desired voters, in any order.
-    pub(super) fn has_wanted(&self, Voters(voters): &Voters) -> bool {
+    pub(super) fn has_desired_voters(&self, Voters(voters): &Voters) -> bool {
         let Voters(wanted) = &self.wanted;
         wanted.is_empty() || voters.len() == wanted.len() && voters.iter().all(|voter| wanted.contains(voter))
     }
@@ -50,19 +50,26 @@ impl Copy {
 impl Replicas {
     /// Sets the desired replicas of a partition that is on the nodes that have always had it.
     pub fn want(&mut self, now: Mono, id: PartitionId, wanted: Voters, store: &Store) {
-        self.want_by(now, id, wanted, Mandate::SameNodes, store);
+        self.set_desired_voters(now, id, wanted, VoterChangePolicy::SameNodes, store);
     }
 
     /// Sets the desired voters of a partition, and what its leader may do to reach them.
-    pub fn want_by(&mut self, now: Mono, id: PartitionId, wanted: Voters, mandate: Mandate, store: &Store) {
+    pub fn set_desired_voters(
+        &mut self,
+        now: Mono,
+        id: PartitionId,
+        wanted: Voters,
+        mandate: VoterChangePolicy,
+        store: &Store,
+    ) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         (copy.wanted, copy.mandate) = (wanted, mandate);
         let others = copy.others(&voters);
         if let Role::Leader(leading) = &mut copy.role
             && let Some(partition) = store.partition(id)
         {
-            leading.feed_only(&others, partition.shape().end_position(), now);
+            leading.set_followers(&others, partition.shape().end_position(), now);
             self.due.insert(id);
             self.changing.insert(id);
             self.note_leading(id);
@@ -71,30 +78,30 @@ impl Replicas {
 
     /// Returns the id of this shard's replica of a partition.
     pub fn local_replica_id(&self, id: PartitionId) -> Option<ReplicaId> {
-        self.copies.get(&id).map(|copy| copy.me)
+        self.local_replicas.get(&id).map(|copy| copy.me)
     }
 
     /// Returns whether the local replica is the leader.
     pub(super) fn is_leader(&self, id: PartitionId) -> bool {
-        matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Leader(_)))
+        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Leader(_)))
     }
 
     /// Makes one membership change in each partition led here whose voters differ from the desired ones.
     pub(super) fn check_membership_changes(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.changing) {
-            let Some(copy) = self.copies.get(&id) else { continue };
+            let Some(copy) = self.local_replicas.get(&id) else { continue };
             let Role::Leader(leading) = &copy.role else { continue };
-            if copy.has_wanted(&self.voters(id, store)) && !copy.mandate.is_moving() {
+            if copy.has_desired_voters(&self.voters(id, store)) && !copy.mandate.is_moving() {
                 continue;
             }
             self.changing.insert(id);
             let next = if leading.is_confirmed { self.next(id, store) } else { None };
             match next {
-                Some(Next::Voters(voters)) if copy.may_change_voters() => {
-                    self.stand(now, id, Some(voters), store);
+                Some(MembershipChange::Voters(voters)) if copy.may_change_voters() => {
+                    self.start_election(now, id, Some(voters), store);
                 }
-                Some(Next::Leader(next)) if now >= leading.since + LEADER_WARM_UP => {
-                    self.give_way(now, id, next, store);
+                Some(MembershipChange::Leader(next)) if now >= leading.since + LEADER_WARM_UP => {
+                    self.hand_over(now, id, next, store);
                 }
                 _ => {}
             }
@@ -102,16 +109,16 @@ impl Replicas {
     }
 
     /// Returns the next membership change, if one is needed and possible now.
-    pub(super) fn next(&self, id: PartitionId, store: &Store) -> Option<Next> {
-        let (copy, partition) = (self.copies.get(&id)?, store.partition(id)?);
+    pub(super) fn next(&self, id: PartitionId, store: &Store) -> Option<MembershipChange> {
+        let (copy, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
         let Role::Leader(leading) = &copy.role else { return None };
         let voters = partition.voters().unwrap_or(&copy.initial);
-        if copy.has_wanted(voters) || self.transfers.contains_key(&id) {
+        if copy.has_desired_voters(voters) || self.transfers.contains_key(&id) {
             return None;
         }
-        let view = View { replicas: self, copy, leading, partition, voters: &voters.0 };
+        let view = LeaderView { replicas: self, copy, leading, partition, voters: &voters.0 };
         let is_wanted_node = |voter: &ReplicaId| copy.wanted.0.iter().any(|wanted| wanted.node == voter.node);
-        if copy.mandate == Mandate::SameNodes && !voters.0.iter().all(is_wanted_node) {
+        if copy.mandate == VoterChangePolicy::SameNodes && !voters.0.iter().all(is_wanted_node) {
             // The partition has moved, and this node has not learned that yet.
             return None;
         }
@@ -119,21 +126,21 @@ impl Replicas {
         if let Some(lost) = view.unwanted().find(|voter| *voter != copy.me && is_wanted_node(voter)) {
             return Some(view.without(lost));
         }
-        if view.coming().next().is_some() { view.add() } else { view.remove() }
+        if view.joining().next().is_some() { view.add() } else { view.remove() }
     }
 }
 
 /// The replicas of a partition as its leader sees them.
-struct View<'a> {
+struct LeaderView<'a> {
     replicas: &'a Replicas,
     copy: &'a Copy,
-    leading: &'a Leading,
+    leading: &'a LeaderState,
     partition: &'a Partition,
     voters: &'a [ReplicaId],
 }
 
-impl View<'_> {
-    fn coming(&self) -> impl Iterator<Item = ReplicaId> {
+impl LeaderView<'_> {
+    fn joining(&self) -> impl Iterator<Item = ReplicaId> {
         self.copy.wanted.0.iter().copied().filter(|wanted| !self.voters.contains(wanted))
     }
 
@@ -141,13 +148,13 @@ impl View<'_> {
         self.voters.iter().copied().filter(|voter| !self.copy.wanted.0.contains(voter))
     }
 
-    fn without(&self, gone: ReplicaId) -> Next {
-        Next::Voters(Voters(self.voters.iter().copied().filter(|voter| *voter != gone).collect()))
+    fn without(&self, gone: ReplicaId) -> MembershipChange {
+        MembershipChange::Voters(Voters(self.voters.iter().copied().filter(|voter| *voter != gone).collect()))
     }
 
     /// Returns whether a replica is reachable and lacks nothing but what is in flight.
     fn is_whole(&self, id: ReplicaId) -> bool {
-        let (now, end) = (self.replicas.looked_at, self.partition.end());
+        let (now, end) = (self.replicas.checked_at, self.partition.end());
         id == self.copy.me
             || self.replicas.is_heard(id.node)
                 && self.leading.is_whole(id, now, end)
@@ -157,14 +164,15 @@ impl View<'_> {
     /// Returns whether a replica's lag is so small that waiting for it is unnoticeable.
     fn keeps_up(&self, id: ReplicaId) -> bool {
         self.is_whole(id)
-            && self.leading.keeps_up(id, self.replicas.looked_at, self.partition.end(), TRANSFER_LAG_MAX)
+            && self.leading.keeps_up(id, self.replicas.checked_at, self.partition.end(), TRANSFER_LAG_MAX)
     }
 
     /// Promotes a learner that has caught up to a voter.
-    fn add(&self) -> Option<Next> {
+    fn add(&self) -> Option<MembershipChange> {
         let end = self.partition.end();
         let is_repair = |id: &ReplicaId| {
-            !matches!(self.copy.mandate, Mandate::Learners(_)) && !self.copy.is_arriving(*id, self.voters)
+            !matches!(self.copy.mandate, VoterChangePolicy::Learners(_))
+                && !self.copy.is_move_target(*id, self.voters)
         };
         let is_ready = |id: &ReplicaId| {
             if !is_repair(id) {
@@ -172,22 +180,22 @@ impl View<'_> {
                 return self.keeps_up(*id);
             }
             // With fast producers, more than that is always in flight, even to a learner that keeps up.
-            self.leading.matched(*id).is_some_and(|matched| matched >= Offset(end.get() - LEARNER_LACKS_MAX))
-                || self.leading.is_whole(*id, self.replicas.looked_at, end)
+            self.leading.matched(*id).is_some_and(|matched| matched >= Offset(end.get() - LEARNER_LAG_MAX))
+                || self.leading.is_whole(*id, self.replicas.checked_at, end)
         };
-        let ready: Vec<ReplicaId> = self.coming().filter(is_ready).collect();
+        let ready: Vec<ReplicaId> = self.joining().filter(is_ready).collect();
         // Two voters depend on each other, so a sole voter adds the first learner only when the second can follow immediately.
         let is_lacking = ready.iter().any(is_repair);
-        let needed = if self.voters.len() == 1 && !is_lacking { self.coming().count().min(2) } else { 1 };
+        let needed = if self.voters.len() == 1 && !is_lacking { self.joining().count().min(2) } else { 1 };
         let come = ready.first().filter(|_| ready.len() >= needed)?;
-        Some(Next::Voters(Voters(self.voters.iter().chain([come]).copied().collect())))
+        Some(MembershipChange::Voters(Voters(self.voters.iter().chain([come]).copied().collect())))
     }
 
     /// Removes one unwanted voter, once all desired replicas are voters.
-    fn remove(&self) -> Option<Next> {
+    fn remove(&self) -> Option<MembershipChange> {
         let Voters(wanted) = &self.copy.wanted;
         if !wanted.contains(&self.copy.me) {
-            return wanted.iter().copied().find(|next| self.keeps_up(*next)).map(Next::Leader);
+            return wanted.iter().copied().find(|next| self.keeps_up(*next)).map(MembershipChange::Leader);
         }
         if let Some(gone) = self.unwanted().find(|voter| !self.replicas.is_heard(voter.node)) {
             return Some(self.without(gone));
@@ -210,23 +218,27 @@ mod tests {
     #[test]
     fn a_learner_that_keeps_up_becomes_a_voter_however_much_is_always_under_way() {
         let now = Mono(0) + Duration::from_secs(60);
-        let copies = [1, 2, 3].map(copy_on);
-        let [me, other, learner] = copies;
+        let local_replicas = [1, 2, 3].map(copy_on);
+        let [me, other, learner] = local_replicas;
         let (store, mut replicas) = follower(now, &Voters(vec![me, other]), 9_000);
 
         // This replica has since become leader. The learner has 4,000 records, and reported that when the log ended at `end`.
-        replicas.looked_at = now;
+        replicas.checked_at = now;
         let mut next_voters = |end| {
-            let mut leading = Leading::new([other, learner].into_iter(), Position::default(), now);
+            let mut leading = LeaderState::new([other, learner].into_iter(), Position::default(), now);
             let follower = leading.followers.last_mut().unwrap();
             follower.matched = Some(Offset(4_000));
             follower.said.get_or_insert_default().handle_matched(now, Offset(4_000), Offset(end));
-            let copy = replicas.copies.get_mut(&ID).unwrap();
-            copy.wanted = Voters(copies.to_vec());
+            let copy = replicas.local_replicas.get_mut(&ID).unwrap();
+            copy.wanted = Voters(local_replicas.to_vec());
             copy.role = Role::Leader(leading);
             replicas.next(ID, &store)
         };
         assert_eq!(next_voters(9_000), None, "it never had everything");
-        assert_eq!(next_voters(4_000), Some(Next::Voters(Voters(copies.to_vec()))), "the rest is under way");
+        assert_eq!(
+            next_voters(4_000),
+            Some(MembershipChange::Voters(Voters(local_replicas.to_vec()))),
+            "the rest is under way"
+        );
     }
 }

@@ -18,7 +18,7 @@
 //! | A log is reset to the start of another only if it lacks that start, and it keeps its vote. | `LogShape::needs`, `handle_restart` |
 //! | A deletion is acknowledged once a later entry is committed, which no replica takes before the log start. | `take`, `check_pending_deletions` |
 //! | Voters change one at a time, once the start of the leader's epoch is committed. | `check_membership_changes` |
-//! | A replica without a vote is sent nothing before then. | `feed` |
+//! | A replica without a vote is sent nothing before then. | `send_appends` |
 //! | The voters of a moved partition change only by decisions made since its leader was elected. | `may_change_voters` |
 //! | A replica that lost acknowledged data does not vote until it has everything again. | `no_vote`, `restore_vote_if_refilled` |
 //! | One that may have lost a vote acknowledges nothing until all others follow the same leader. | `can_spare`, `note_follows` |
@@ -75,7 +75,7 @@ use crate::time::Mono;
 
 pub use catching_up::CATCH_UP_RATE_DEFAULT;
 
-use catching_up::CatchingUp;
+use catching_up::CatchUpReads;
 use election_limit::Elections;
 use message::{Body, Message};
 use outbox::Outbox;
@@ -83,7 +83,7 @@ use pause::PEER_CHECK_GAP_MAX;
 use position::Position;
 use refill::epoch_of;
 use replica_state::{Copy, Role};
-use status::Looks;
+use status::Sampling;
 use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};
 
@@ -92,9 +92,9 @@ pub const SILENCE_MAX: Duration = Duration::from_millis(600);
 /// The interval between heartbeats when a node has nothing else to send.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(100);
 /// The delay between the election attempts of successive candidates after a leader is lost.
-const RANK_STEP: Duration = Duration::from_millis(40);
+const ELECTION_STAGGER: Duration = Duration::from_millis(40);
 /// A candidate without a response retries after this time plus a random delay of up to the same again.
-const RETRY_AFTER: Duration = Duration::from_millis(150);
+const ELECTION_RETRY_DELAY: Duration = Duration::from_millis(150);
 
 /// A change of a partition's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,24 +109,24 @@ pub struct LeaderChange {
 
 /// The liveness state of a peer.
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct PeerLiveness {
     /// The time since which the peer has been continuously reachable.
     since: Mono,
     last: Mono,
     /// When the peer last reported a full disk.
     disk_full_at: Option<Mono>,
     /// When the peer last reported that its cluster has continued without its data directory.
-    given_up_at: Option<Mono>,
+    abandoned_at: Option<Mono>,
 }
 
 /// All replicas of replicated partitions on one shard.
 #[derive(Debug)]
 pub struct Replicas {
     node: NodeId,
-    copies: BTreeMap<PartitionId, Copy>,
+    local_replicas: BTreeMap<PartitionId, Copy>,
     outbox: Outbox,
     /// The reachable peers. Lost peers are removed.
-    heard: BTreeMap<Peer, Heard>,
+    liveness: BTreeMap<Peer, PeerLiveness>,
     /// The election timers of replicas without a leader.
     timers: BTreeSet<(Mono, PartitionId)>,
     elections: Elections,
@@ -137,7 +137,7 @@ pub struct Replicas {
     /// Partitions led here whose committed records are not yet on as many replicas as a request requires.
     unanswered: BTreeSet<PartitionId>,
     /// Partitions followed here with a batch that could not be appended for lack of capacity, and its size.
-    without_room: BTreeMap<PartitionId, usize>,
+    awaiting_capacity: BTreeMap<PartitionId, usize>,
     /// Partitions led here that cannot commit because full disks leave no majority.
     stuck: BTreeSet<PartitionId>,
     /// Nodes for which more data is queued than their connections accept.
@@ -160,21 +160,21 @@ pub struct Replicas {
     /// Partitions led here with a request waiting for a deletion to be committed: the log end at that point, and since when.
     deleting: BTreeMap<PartitionId, (Position, Mono)>,
     /// Partitions led here instead of by their preferred leader.
-    lent: BTreeSet<PartitionId>,
+    non_preferred: BTreeSet<PartitionId>,
     balanced_at: Mono,
     /// The log is stalled, so nothing can be led here.
     is_stalled: bool,
     /// This node is about to stop and no longer leads anything.
     is_leaving: bool,
     /// Local replicas that are damaged.
-    unsound: BTreeSet<PartitionId>,
+    damaged_replicas: BTreeSet<PartitionId>,
     damage_reported_at: Mono,
-    catching_up: CatchingUp,
+    catching_up: CatchUpReads,
     throttle: Throttle,
-    looks: Looks,
-    looked_at: Mono,
+    sampling: Sampling,
+    checked_at: Mono,
     /// When this shard resumed after a pause. Others may have made decisions that it has not received yet.
-    woken_at: Option<Mono>,
+    resumed_at: Option<Mono>,
     random: u64,
 }
 
@@ -183,15 +183,15 @@ impl Replicas {
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
             node,
-            copies: BTreeMap::new(),
+            local_replicas: BTreeMap::new(),
             outbox: Outbox::default(),
-            heard: BTreeMap::new(),
+            liveness: BTreeMap::new(),
             timers: BTreeSet::new(),
             elections: Elections::default(),
             due: BTreeSet::new(),
             open: BTreeSet::new(),
             unanswered: BTreeSet::new(),
-            without_room: BTreeMap::new(),
+            awaiting_capacity: BTreeMap::new(),
             stuck: BTreeSet::new(),
             congested: BTreeSet::new(),
             changes: VecDeque::new(),
@@ -203,39 +203,39 @@ impl Replicas {
             successions: BTreeMap::new(),
             changing: BTreeSet::new(),
             deleting: BTreeMap::new(),
-            lent: BTreeSet::new(),
+            non_preferred: BTreeSet::new(),
             balanced_at: Mono::default(),
             is_stalled: false,
             is_leaving: false,
-            unsound: BTreeSet::new(),
+            damaged_replicas: BTreeSet::new(),
             damage_reported_at: Mono::default(),
-            catching_up: CatchingUp::default(),
+            catching_up: CatchUpReads::default(),
             throttle: Throttle::default(),
-            looks: Looks::default(),
-            looked_at: Mono::default(),
-            woken_at: None,
+            sampling: Sampling::default(),
+            checked_at: Mono::default(),
+            resumed_at: None,
             random: seed | 1,
         }
     }
 
     /// Returns whether this shard has no replicas.
     pub fn is_empty(&self) -> bool {
-        self.copies.is_empty()
+        self.local_replicas.is_empty()
     }
 
     /// Returns whether this node leads the partition and can serve it, which requires knowing what was committed before.
     pub fn leads(&self, id: PartitionId) -> bool {
-        matches!(self.copies.get(&id).map(|copy| &copy.role), Some(Role::Leader(leading)) if leading.is_confirmed)
+        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Leader(leading)) if leading.is_confirmed)
     }
 
     /// Returns the newest known epoch of a partition.
     pub fn epoch(&self, id: PartitionId) -> Option<LeaderEpoch> {
-        self.copies.get(&id).map(|copy| copy.epoch)
+        self.local_replicas.get(&id).map(|copy| copy.epoch)
     }
 
     /// Returns an offset that covers everything committed when this replica last heard from the leader, or `None` if that is not known yet.
     pub fn committed_by_leader(&self, id: PartitionId, store: &Store) -> Option<Offset> {
-        let (copy, partition) = (self.copies.get(&id)?, store.partition(id)?);
+        let (copy, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
         match &copy.role {
             Role::Leader(leading) => leading.is_confirmed.then(|| partition.high_watermark()),
             Role::Follower(following) => {
@@ -250,7 +250,7 @@ impl Replicas {
     /// Handles a notice from the leader of `epoch`, separate from its appends, that records below `offset` are committed.
     pub fn handle_committed(&self, id: PartitionId, epoch: LeaderEpoch, offset: Offset, store: &mut Store) {
         let is_sound = store.partition(id).is_some_and(|partition| !partition.is_damaged());
-        if let Some(copy) = self.copies.get(&id).filter(|copy| is_sound && copy.epoch == epoch)
+        if let Some(copy) = self.local_replicas.get(&id).filter(|copy| is_sound && copy.epoch == epoch)
             && let Role::Follower(following) = &copy.role
         {
             store.commit(id, offset.min(following.proven.offset));
@@ -264,37 +264,37 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let epoch = epoch_of(partition.vote()).max(partition.epochs().last().unwrap_or_default());
         if partition.is_damaged() {
-            self.unsound.insert(id);
+            self.damaged_replicas.insert(id);
         }
         let voters = partition.voters().unwrap_or(&initial);
         let rank = voters.0.iter().position(|voter| *voter == me).unwrap_or(voters.0.len());
         // A replica that is added after others were declared lost is not a survivor, and must not consider itself the only one left.
-        let has_gone_on = !self.lost.is_empty() && !initial.0.contains(&me);
-        self.copies.insert(id, Copy { has_gone_on, ..Copy::new(me, initial, epoch) });
-        self.arm(id, now + RANK_STEP * u32::try_from(rank).unwrap_or(u32::MAX));
+        let elected_since_loss = !self.lost.is_empty() && !initial.0.contains(&me);
+        self.local_replicas.insert(id, Copy { elected_since_loss, ..Copy::new(me, initial, epoch) });
+        self.arm(id, now + ELECTION_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX));
     }
 
     /// Removes a partition's replica from this node.
     pub fn remove(&mut self, id: PartitionId) {
         self.disarm(id);
-        self.copies.remove(&id);
+        self.local_replicas.remove(&id);
         self.due.remove(&id);
         self.open.remove(&id);
         self.transfers.remove(&id);
         self.successions.remove(&id);
-        self.lent.remove(&id);
-        self.unsound.remove(&id);
-        self.without_room.remove(&id);
+        self.non_preferred.remove(&id);
+        self.damaged_replicas.remove(&id);
+        self.awaiting_capacity.remove(&id);
         self.stuck.remove(&id);
     }
 
     /// Records that a message of any kind was received from a peer.
-    pub fn handle_heard(&mut self, now: Mono, peer: Peer) {
-        if let Some(heard) = self.heard.get_mut(&peer) {
-            heard.last = now;
+    pub fn handle_peer_activity(&mut self, now: Mono, peer: Peer) {
+        if let Some(liveness) = self.liveness.get_mut(&peer) {
+            liveness.last = now;
         } else {
-            let heard = Heard { since: now, last: now, disk_full_at: None, given_up_at: None };
-            self.heard.insert(peer, heard);
+            let liveness = PeerLiveness { since: now, last: now, disk_full_at: None, abandoned_at: None };
+            self.liveness.insert(peer, liveness);
             self.wake_leaderless_replicas(now);
             // Its replicas were sent nothing while it was considered lost.
             self.handle_connected(peer);
@@ -303,7 +303,7 @@ impl Replicas {
 
     /// Handles a new connection to a peer. Messages in flight on a previous one may be lost.
     pub fn handle_connected(&mut self, peer: Peer) {
-        for (&id, copy) in &mut self.copies {
+        for (&id, copy) in &mut self.local_replicas {
             if let Role::Leader(leading) = &mut copy.role
                 && leading.begin_anew(peer.node)
             {
@@ -314,13 +314,17 @@ impl Replicas {
 
     /// Handles the loss of a peer, whose process ended or which was silent for too long.
     pub fn handle_lost(&mut self, now: Mono, peer: Peer, store: &mut Store) {
-        self.heard.remove(&peer);
-        let orphans: Vec<PartitionId> =
-            self.copies.iter().filter(|(_, copy)| copy.leader() == Some(peer)).map(|(&id, _)| id).collect();
+        self.liveness.remove(&peer);
+        let orphans: Vec<PartitionId> = self
+            .local_replicas
+            .iter()
+            .filter(|(_, copy)| copy.leader() == Some(peer))
+            .map(|(&id, _)| id)
+            .collect();
         for id in orphans {
             let rank = self.succession_rank(store, id, peer.node);
             self.forget_leader(id);
-            self.arm(id, now + RANK_STEP * rank);
+            self.arm(id, now + ELECTION_STAGGER * rank);
         }
         self.check_leader_quorums(now, store);
     }
@@ -335,7 +339,7 @@ impl Replicas {
         effects: &mut Effects<M>,
     ) {
         let Message { partition: id, epoch, from, body } = message;
-        if !self.copies.contains_key(&id) || store.partition(id).is_none() {
+        if !self.local_replicas.contains_key(&id) || store.partition(id).is_none() {
             // This node's catalog is behind. The sender will retry.
             return;
         }
@@ -354,7 +358,7 @@ impl Replicas {
                 self.handle_asked(now, peer, (id, epoch, from), position, is_real, store);
             }
             Body::Voted { granted, is_real } => {
-                self.handle_voted(now, (id, epoch, from), granted, is_real, store);
+                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store);
             }
             Body::TimeoutNow => self.handle_timeout_now(now, (id, epoch, from), store),
         }
@@ -363,7 +367,7 @@ impl Replicas {
     /// Reacts to progress in the store, such as a higher durable position or submitted batches. Call this after every change to the store.
     pub fn handle_store(&mut self, now: Mono, store: &mut Store) {
         while let Some(id) = store.poll_advanced() {
-            match self.copies.get(&id).map(|copy| &copy.role) {
+            match self.local_replicas.get(&id).map(|copy| &copy.role) {
                 Some(Role::Leader(_)) => self.commit(id, store),
                 Some(_) => {
                     self.acknowledge(id, false, store);
@@ -385,7 +389,7 @@ impl Replicas {
         while let Some(message) = self.outbox.poll_own(store.durable_upto()) {
             let Message { partition: id, epoch, from, body } = message;
             if let Body::Voted { granted, is_real } = body {
-                self.handle_voted(now, (id, epoch, from), granted, is_real, store);
+                self.handle_vote_response(now, (id, epoch, from), granted, is_real, store);
             }
         }
     }
@@ -397,7 +401,7 @@ impl Replicas {
         if self.timers.first().is_some_and(|&(due, _)| due <= now) {
             self.handle_timers(now, store);
         }
-        if now >= self.looked_at + HEARTBEAT_EVERY {
+        if now >= self.checked_at + HEARTBEAT_EVERY {
             self.run_periodic_checks(now, store);
         }
     }
@@ -405,7 +409,7 @@ impl Replicas {
     /// Starts pre-votes for the replicas whose election timers have expired.
     fn handle_timers(&mut self, now: Mono, store: &mut Store) {
         // Nothing else can be decided without the metadata, so its election does not wait for others.
-        let metadata = self.copies.get(&PartitionId::METADATA).and_then(|copy| copy.stands_at);
+        let metadata = self.local_replicas.get(&PartitionId::METADATA).and_then(|copy| copy.election_at);
         if metadata.is_some_and(|due| due <= now) {
             self.disarm(PartitionId::METADATA);
             self.start_pre_vote(now, PartitionId::METADATA, store);
@@ -421,9 +425,9 @@ impl Replicas {
 
     /// Runs the periodic checks for conditions that no message signals.
     fn run_periodic_checks(&mut self, now: Mono, store: &mut Store) {
-        let span = now.since(self.looked_at);
+        let span = now.since(self.checked_at);
         let has_paused = span > PEER_CHECK_GAP_MAX;
-        self.looked_at = now;
+        self.checked_at = now;
         self.update_live_rate(span, store);
         if has_paused {
             self.handle_pause(now, span, store);
@@ -434,9 +438,9 @@ impl Replicas {
         if !has_paused {
             self.check_log_stall(now, store);
         }
-        self.look_for_room(now, store);
+        self.transfer_if_disk_full(now, store);
         self.check_stuck_partitions(now, store);
-        self.update_crowded_since(now, store);
+        self.grant_uncommitted_reserve(now, store);
         self.check_overdue_responses(now, store);
         self.check_min_in_sync(now, store);
         self.report_damage_to_leaders(now);
@@ -449,21 +453,21 @@ impl Replicas {
 
     /// Sends pending appends and updates to followers. Call this after the store's iteration, once appended batches are submitted to the
     /// log.
-    pub fn feed_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
+    pub fn send_to_followers<M>(&mut self, now: Mono, store: &mut Store, effects: &mut Effects<M>) {
         self.handle_store(now, store);
         while let Some(id) = self.due.pop_first() {
-            self.feed(now, id, store, effects);
+            self.send_appends(now, id, store, effects);
         }
         // Catch-up reads come after all new records.
         while let Some(id) = self.catching_up.next_turn(now) {
-            self.feed(now, id, store, effects);
+            self.send_appends(now, id, store, effects);
         }
         self.catching_up.finish_turn(store);
     }
 
     /// Returns when [`poll_timers`](Self::poll_timers) must be called next if no event arrives first.
     pub fn deadline(&self) -> Option<Mono> {
-        let look = (!self.copies.is_empty()).then_some(self.looked_at + HEARTBEAT_EVERY);
+        let look = (!self.local_replicas.is_empty()).then_some(self.checked_at + HEARTBEAT_EVERY);
         // Replicas waiting for an election slot proceed when an election ends, or at the next periodic check.
         let timer = self.timers.first().filter(|_| !self.elections.is_full()).map(|&(due, _)| due);
         look.into_iter().chain(timer).chain(self.catching_up.deadline()).min()
@@ -505,13 +509,13 @@ impl Replicas {
 
     /// Returns the effective voters of a replica.
     fn voters(&self, id: PartitionId, store: &Store) -> Voters {
-        if let Some(heirs) = self.copies.get(&id).and_then(|copy| copy.heirs.clone()) {
+        if let Some(heirs) = self.local_replicas.get(&id).and_then(|copy| copy.heirs.clone()) {
             return heirs;
         }
-        let Voters(mut voters) = self.named_voters(id, store);
+        let Voters(mut voters) = self.configured_voters(id, store);
         // Disks that were declared lost may be found and vote again.
         if !self.lost.is_empty()
-            && let Some(copy) = self.copies.get(&id).filter(|copy| !copy.has_gone_on)
+            && let Some(copy) = self.local_replicas.get(&id).filter(|copy| !copy.elected_since_loss)
         {
             voters.retain(|voter| !self.lost.contains(voter));
             if voters.is_empty() {
@@ -523,9 +527,9 @@ impl Replicas {
     }
 
     /// Returns the configured voters, including lost ones.
-    fn named_voters(&self, id: PartitionId, store: &Store) -> Voters {
+    fn configured_voters(&self, id: PartitionId, store: &Store) -> Voters {
         let named = store.partition(id).and_then(|partition| partition.voters().cloned());
-        named.or_else(|| self.copies.get(&id).map(|copy| copy.initial.clone())).unwrap_or_default()
+        named.or_else(|| self.local_replicas.get(&id).map(|copy| copy.initial.clone())).unwrap_or_default()
     }
 
     /// Returns this replica's rank among the successors of the leader `lost`.
@@ -536,7 +540,7 @@ impl Replicas {
 
     /// Declares peers lost that have been silent for too long.
     fn check_silent_peers(&mut self, now: Mono, store: &mut Store) {
-        let silent = self.heard.iter().filter(|(_, heard)| now.since(heard.last) > SILENCE_MAX);
+        let silent = self.liveness.iter().filter(|(_, liveness)| now.since(liveness.last) > SILENCE_MAX);
         for peer in silent.map(|(&peer, _)| peer).collect::<Vec<_>>() {
             self.silent.push_back(peer);
             self.handle_lost(now, peer, store);
@@ -545,8 +549,8 @@ impl Replicas {
 
     /// Steps down in every partition whose majority is unreachable. Another replica may lead, and requests must not wait here.
     fn check_leader_quorums(&mut self, now: Mono, store: &mut Store) {
-        let nodes: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
-        let leading = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let nodes: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        let leading = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         let alone: Vec<PartitionId> = leading
             .map(|(&id, _)| id)
             .filter(|&id| {
@@ -563,8 +567,8 @@ impl Replicas {
 
     fn arm(&mut self, id: PartitionId, due: Mono) {
         self.disarm(id);
-        if let Some(copy) = self.copies.get_mut(&id) {
-            copy.stands_at = Some(due);
+        if let Some(copy) = self.local_replicas.get_mut(&id) {
+            copy.election_at = Some(due);
             self.timers.insert((due, id));
         }
     }
@@ -575,22 +579,23 @@ impl Replicas {
         self.random ^= self.random << 13;
         self.random ^= self.random >> 7;
         self.random ^= self.random << 17;
-        let more_ns = self.random % u64::try_from(RETRY_AFTER.as_nanos()).unwrap_or(1);
+        let more_ns = self.random % u64::try_from(ELECTION_RETRY_DELAY.as_nanos()).unwrap_or(1);
         // Back off, because votes may take longer than that to become durable on a slow disk.
-        let tries =
-            |copy: &Copy| copy.tries.saturating_sub(1).max(copy.pre_votes_started.saturating_sub(2)).min(5);
-        let tries = self.copies.get(&id).map_or(0, tries);
-        self.arm(id, now + RETRY_AFTER * (1 << tries) + Duration::from_nanos(more_ns));
+        let elections_started = |copy: &Copy| {
+            copy.elections_started.saturating_sub(1).max(copy.pre_votes_started.saturating_sub(2)).min(5)
+        };
+        let elections_started = self.local_replicas.get(&id).map_or(0, elections_started);
+        self.arm(id, now + ELECTION_RETRY_DELAY * (1 << elections_started) + Duration::from_nanos(more_ns));
     }
 
     fn disarm(&mut self, id: PartitionId) {
-        if let Some(due) = self.copies.get_mut(&id).and_then(|copy| copy.stands_at.take()) {
+        if let Some(due) = self.local_replicas.get_mut(&id).and_then(|copy| copy.election_at.take()) {
             self.timers.remove(&(due, id));
         }
     }
 
     fn note_change(&mut self, id: PartitionId, leader: Option<NodeId>) {
-        if let Some(copy) = self.copies.get(&id) {
+        if let Some(copy) = self.local_replicas.get(&id) {
             self.changes.push_back(LeaderChange { partition: id, epoch: copy.epoch, leader });
         }
     }

@@ -14,12 +14,12 @@ use crate::partition::Partition;
 use crate::store::Store;
 
 use super::Replicas;
-use super::membership::Next;
+use super::membership::MembershipChange;
 use super::replica_state::{Copy, Role};
 
 /// What a leader may do to reach the desired voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Mandate {
+pub enum VoterChangePolicy {
     /// The partition has never moved. The leader only adds the replicas of replaced disks.
     #[default]
     SameNodes,
@@ -37,7 +37,7 @@ pub enum Mandate {
     },
 }
 
-impl Mandate {
+impl VoterChangePolicy {
     pub(super) fn learners(&self) -> &[ReplicaId] {
         if let Self::Learners(learners) = self { learners } else { &[] }
     }
@@ -68,7 +68,7 @@ pub enum Stage {
 pub struct MoveStatus {
     /// The partition.
     pub partition: PartitionId,
-    /// The serial number of its [`Mandate::Permit`].
+    /// The serial number of its [`VoterChangePolicy::Permit`].
     pub serial: u64,
     /// The epoch in which the reporting replica leads.
     pub epoch: LeaderEpoch,
@@ -82,22 +82,22 @@ impl Copy {
     /// Returns whether this replica may change the voters if it leads.
     pub(super) fn may_change_voters(&self) -> bool {
         match self.mandate {
-            Mandate::SameNodes | Mandate::Learners(_) => true,
-            Mandate::Permit { epoch, .. } => {
-                epoch.zip(self.reign.as_ref()).is_some_and(|(epoch, reign)| reign.contains(&epoch))
-            }
+            VoterChangePolicy::SameNodes | VoterChangePolicy::Learners(_) => true,
+            VoterChangePolicy::Permit { epoch, .. } => epoch
+                .zip(self.led_epochs.as_ref())
+                .is_some_and(|(epoch, led_epochs)| led_epochs.contains(&epoch)),
         }
     }
 
     /// Records that this replica was elected. `before` is the previous epoch in its log.
     pub(super) fn note_elected(&mut self, before: LeaderEpoch) {
-        let continued = self.reign.as_ref().filter(|reign| *reign.end() == before);
-        self.reign = Some(continued.map_or(self.epoch, |reign| *reign.start())..=self.epoch);
+        let continued = self.led_epochs.as_ref().filter(|led_epochs| *led_epochs.end() == before);
+        self.led_epochs = Some(continued.map_or(self.epoch, |led_epochs| *led_epochs.start())..=self.epoch);
     }
 
     /// On the leader: whether a replica is being filled only for a move, so that the partition has its full redundancy without it.
-    pub(super) fn is_arriving(&self, other: ReplicaId, voters: &[ReplicaId]) -> bool {
-        let Mandate::Permit { moving_from: Some(from), .. } = &self.mandate else { return false };
+    pub(super) fn is_move_target(&self, other: ReplicaId, voters: &[ReplicaId]) -> bool {
+        let VoterChangePolicy::Permit { moving_from: Some(from), .. } = &self.mandate else { return false };
         // A new disk on a node that the partition leaves is not filled: the replicas that the move adds are the repair.
         let has_lost_one = from.iter().any(|old| !voters.contains(old) && !self.wanted.0.contains(old));
         !voters.contains(&other) && !from.contains(&other) && !has_lost_one
@@ -106,7 +106,7 @@ impl Copy {
     /// On the leader: the replicas that lack a vote and are needed for the partition's full redundancy.
     pub(super) fn under_repair(&self, voters: &[ReplicaId]) -> impl Iterator<Item = ReplicaId> {
         let wanted = self.wanted.0.iter().copied();
-        wanted.filter(move |wanted| !voters.contains(wanted) && !self.is_arriving(*wanted, voters))
+        wanted.filter(move |wanted| !voters.contains(wanted) && !self.is_move_target(*wanted, voters))
     }
 }
 
@@ -115,11 +115,13 @@ impl Replicas {
     pub fn moves<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = MoveStatus> {
         let full_disks = self.full_disks();
         self.changing.iter().filter_map(move |&id| {
-            let copy = self.copies.get(&id).filter(|_| self.leads(id))?;
-            let Mandate::Permit { serial, .. } = copy.mandate else { return None };
-            let stage = if copy.has_wanted(store.partition(id)?.voters()?) {
+            let copy = self.local_replicas.get(&id).filter(|_| self.leads(id))?;
+            let VoterChangePolicy::Permit { serial, .. } = copy.mandate else { return None };
+            let stage = if copy.has_desired_voters(store.partition(id)?.voters()?) {
                 Stage::Done
-            } else if !copy.may_change_voters() && matches!(self.next(id, store), Some(Next::Voters(_))) {
+            } else if !copy.may_change_voters()
+                && matches!(self.next(id, store), Some(MembershipChange::Voters(_)))
+            {
                 Stage::NeedsPermit
             } else {
                 Stage::Working
@@ -133,7 +135,7 @@ impl Replicas {
 
     /// Estimates the total bytes that a partition's new replicas lack, assuming that its records are equally large.
     pub fn bytes_to_move(&self, partition: &Partition) -> u64 {
-        let Some(copy) = self.copies.get(&partition.id()) else { return 0 };
+        let Some(copy) = self.local_replicas.get(&partition.id()) else { return 0 };
         let Role::Leader(leading) = &copy.role else { return 0 };
         let (start, end) = (partition.log_start(), partition.end());
         let voters = partition.voters().unwrap_or(&copy.initial);

@@ -17,10 +17,10 @@ use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 pub(super) const PEER_CHECK_GAP_MAX: Duration = HEARTBEAT_EVERY.saturating_mul(2);
 
 /// The time after a pause within which the shard has heard from the current leader or declared it lost.
-const HEARD_WITHIN: Duration = SILENCE_MAX.saturating_add(PEER_CHECK_GAP_MAX);
+const RESUME_GRACE: Duration = SILENCE_MAX.saturating_add(PEER_CHECK_GAP_MAX);
 
 /// The time after a pause within which the shard has read the messages that arrived during it.
-const READ_WITHIN: Duration = PEER_CHECK_GAP_MAX;
+const BACKLOG_READ_TIME: Duration = PEER_CHECK_GAP_MAX;
 
 /// Returns whether peers consider a shard lost that is silent for `span`.
 fn is_considered_lost(span: Duration) -> bool {
@@ -32,28 +32,28 @@ impl Replicas {
     /// accepts no records, and does not tell a client that has read from a newer leader that those records do not exist.
     pub fn handle_time(&mut self, now: Mono, store: &mut Store) {
         self.forget_pause(now);
-        let span = now.since(self.looked_at);
-        if self.looked_at > Mono::default() && is_considered_lost(span) {
-            (self.looked_at, self.woken_at) = (now, Some(now));
+        let span = now.since(self.checked_at);
+        if self.checked_at > Mono::default() && is_considered_lost(span) {
+            (self.checked_at, self.resumed_at) = (now, Some(now));
             self.update_live_rate(span, store);
             self.handle_pause(now, span, store);
         }
     }
 
     /// Returns whether this shard was recently paused, and may not know yet what others decided in the meantime.
-    pub fn has_just_woken(&self) -> bool {
-        self.woken_at.is_some()
+    pub fn was_recently_paused(&self) -> bool {
+        self.resumed_at.is_some()
     }
 
     /// Returns whether the current event may have been queued during a pause. Its sender may have tried another node since.
-    pub fn reads_late(&self, now: Mono) -> bool {
-        self.woken_at.is_some_and(|woken_at| now < woken_at + READ_WITHIN)
+    pub fn may_be_delayed(&self, now: Mono) -> bool {
+        self.resumed_at.is_some_and(|resumed_at| now < resumed_at + BACKLOG_READ_TIME)
     }
 
-    /// Clears the pause state once enough time has passed. Call this before [`has_just_woken`](Self::has_just_woken) in an iteration
+    /// Clears the pause state once enough time has passed. Call this before [`was_recently_paused`](Self::was_recently_paused) in an iteration
     /// without events.
     pub fn forget_pause(&mut self, now: Mono) {
-        self.woken_at = self.woken_at.filter(|&woken_at| now < woken_at + HEARD_WITHIN);
+        self.resumed_at = self.resumed_at.filter(|&resumed_at| now < resumed_at + RESUME_GRACE);
     }
 
     /// Handles a gap of `span` since the last peer check. The peers' messages from that time are still unread, so they do not count as
@@ -64,14 +64,14 @@ impl Replicas {
     /// stands for, and a majority's votes in it. A replica that was a candidate may be at a higher epoch, so it runs a pre-vote first.
     pub(super) fn handle_pause(&mut self, now: Mono, span: Duration, store: &mut Store) {
         let missed = span.saturating_sub(PEER_CHECK_GAP_MAX);
-        for heard in self.heard.values_mut() {
-            heard.last = now.min(heard.last + missed);
+        for liveness in self.liveness.values_mut() {
+            liveness.last = now.min(liveness.last + missed);
         }
         // A node that is about to stop hands over its leaderships anyway.
         if self.is_leaving || !is_considered_lost(span) {
             return;
         }
-        for copy in self.copies.values_mut() {
+        for copy in self.local_replicas.values_mut() {
             if let Role::Follower(following) = &mut copy.role {
                 following.pace = LagTracker::behind();
             }
@@ -79,7 +79,7 @@ impl Replicas {
         let before = Mono(now.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)));
         // A leader that stands again to change the voters keeps acting as leader in the meantime.
         let leads = |copy: &Copy| matches!(copy.role, Role::Leader(_) | Role::Candidate { .. });
-        let led = self.copies.iter().filter(|(_, copy)| leads(copy));
+        let led = self.local_replicas.iter().filter(|(_, copy)| leads(copy));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             // No other replica can lead a partition with one voter.
             if self.voters(id, store).0.len() <= 1 {
@@ -88,15 +88,15 @@ impl Replicas {
             store.hold(id);
             // Do not reject producers that require several replicas just because none has responded to the new epoch yet.
             let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
-            if let Some(copy) = self.copies.get_mut(&id) {
+            if let Some(copy) = self.local_replicas.get_mut(&id) {
                 copy.keep_in_sync(before, now, end);
             }
             if self.is_leader(id) {
                 self.transfers.remove(&id);
                 self.forget_leader(id);
-            } else if let Some(copy) = self.copies.get_mut(&id) {
+            } else if let Some(copy) = self.local_replicas.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.
-                copy.role = Role::PreCandidate { willing: BTreeSet::new() };
+                copy.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
             }
             // Stand as soon as an election slot is free.
             self.arm(id, now);
@@ -111,46 +111,52 @@ mod tests {
 
     use super::*;
     use crate::replica::election_limit::ELECTIONS_MAX;
-    use crate::replica::leading::Leading;
+    use crate::replica::leading::LeaderState;
     use crate::replica::position::Position;
     use crate::replica::testing::store;
 
     #[test]
     fn paused_node_may_be_stale_until_its_peers_respond_or_are_lost() {
         let (mut store, mut replicas) = (store(64 << 20), Replicas::new(NodeId(1), 1));
-        replicas.looked_at = Mono(1);
+        replicas.checked_at = Mono(1);
         replicas.handle_time(Mono(1) + HEARTBEAT_EVERY, &mut store);
-        assert!(!replicas.has_just_woken());
-        let woken_at = Mono(1) + SILENCE_MAX;
-        assert!(!replicas.reads_late(woken_at));
-        replicas.handle_time(woken_at, &mut store);
-        assert!(replicas.reads_late(woken_at) && !replicas.reads_late(woken_at + READ_WITHIN));
-        replicas.forget_pause(woken_at + SILENCE_MAX);
-        assert!(replicas.has_just_woken());
-        replicas.forget_pause(woken_at + HEARD_WITHIN);
-        assert!(!replicas.has_just_woken());
+        assert!(!replicas.was_recently_paused());
+        let resumed_at = Mono(1) + SILENCE_MAX;
+        assert!(!replicas.may_be_delayed(resumed_at));
+        replicas.handle_time(resumed_at, &mut store);
+        assert!(
+            replicas.may_be_delayed(resumed_at) && !replicas.may_be_delayed(resumed_at + BACKLOG_READ_TIME)
+        );
+        replicas.forget_pause(resumed_at + SILENCE_MAX);
+        assert!(replicas.was_recently_paused());
+        replicas.forget_pause(resumed_at + RESUME_GRACE);
+        assert!(!replicas.was_recently_paused());
     }
 
     #[test]
     fn paused_leader_of_thousands_resigns_all_and_runs_elections_in_batches() {
         let (mut store, mut replicas) = (store(64 << 20), Replicas::new(NodeId(1), 1));
-        let copies = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
-        let voters = Voters(copies.to_vec());
+        let local_replicas = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
+        let voters = Voters(local_replicas.to_vec());
         let id = |index: usize| PartitionId::new(TopicId([1; 16]), PartitionIndex(index as u32));
         for id in (0..2 * ELECTIONS_MAX).map(id) {
             store.create_replica(id);
             store.begin_epoch(id, LeaderEpoch(1), voters.clone(), true).unwrap();
-            let mut copy = Copy::new(copies[0], voters.clone(), LeaderEpoch(1));
-            copy.role = Role::Leader(Leading::new(copies[1..].iter().copied(), Position::default(), Mono(1)));
-            replicas.copies.insert(id, copy);
+            let mut copy = Copy::new(local_replicas[0], voters.clone(), LeaderEpoch(1));
+            copy.role = Role::Leader(LeaderState::new(
+                local_replicas[1..].iter().copied(),
+                Position::default(),
+                Mono(1),
+            ));
+            replicas.local_replicas.insert(id, copy);
         }
-        replicas.looked_at = Mono(1);
+        replicas.checked_at = Mono(1);
         let now = Mono(1) + SILENCE_MAX;
         replicas.handle_time(now, &mut store);
         assert!(!store.partitions().any(Partition::is_leading), "others may lead by now");
         let standing = |replicas: &Replicas| {
-            let copies = replicas.copies.values();
-            copies.filter(|copy| matches!(copy.role, Role::Candidate { .. })).count()
+            let local_replicas = replicas.local_replicas.values();
+            local_replicas.filter(|copy| matches!(copy.role, Role::Candidate { .. })).count()
         };
         replicas.poll_timers(now, &mut store);
         assert_eq!(standing(&replicas), ELECTIONS_MAX);

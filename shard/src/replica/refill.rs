@@ -29,21 +29,21 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::election::Head;
-use super::leading::Leading;
+use super::leading::LeaderState;
 use super::message::{Answer, Body, Message};
 use super::replica_state::{Copy, Role};
 
 /// Epochs above this one never occur.
-const LAST_EPOCH: LeaderEpoch = LeaderEpoch(i32::MAX / 2);
+const EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX / 2);
 
 /// Returns the vote of a replica that the leader of `epoch` is refilling. It also encodes that epoch, which must survive a crash.
-pub(super) const fn no_vote(epoch: LeaderEpoch) -> Vote {
+pub(super) const fn refill_vote(epoch: LeaderEpoch) -> Vote {
     Vote { epoch: LeaderEpoch(i32::MAX - epoch.get()), candidate: None }
 }
 
 /// Returns whether this vote marks a replica that is being refilled and does not vote.
 pub(super) fn is_refill_vote(vote: Vote) -> bool {
-    vote.epoch > LAST_EPOCH
+    vote.epoch > EPOCH_MAX
 }
 
 /// Returns the epoch below which a replica with this vote neither votes nor follows.
@@ -52,7 +52,7 @@ pub(super) fn epoch_of(vote: Vote) -> LeaderEpoch {
 }
 
 /// Returns whether a replica can lead and take part in elections.
-pub(super) fn is_sound(partition: &Partition) -> bool {
+pub(super) fn is_healthy(partition: &Partition) -> bool {
     !partition.is_damaged() && has_vote(partition)
 }
 
@@ -77,10 +77,10 @@ impl Copy {
     }
 }
 
-impl Leading {
+impl LeaderState {
     /// Handles a damage report. On a replica's first report, queries the other voters to confirm that they follow this leader, and returns
     /// `true`.
-    fn ask_others(&mut self, damaged: ReplicaId, Voters(voters): &Voters) -> bool {
+    fn probe_other_voters(&mut self, damaged: ReplicaId, Voters(voters): &Voters) -> bool {
         if self.unheard.contains_key(&damaged) {
             return false;
         }
@@ -100,8 +100,8 @@ impl Replicas {
     /// Handles the discovery of damage in a partition's stored data.
     pub(crate) fn handle_damage(&mut self, id: PartitionId) {
         // The metadata is exempt, because a node without it does not know what it has.
-        if id != PartitionId::METADATA && self.copies.contains_key(&id) {
-            self.unsound.insert(id);
+        if id != PartitionId::METADATA && self.local_replicas.contains_key(&id) {
+            self.damaged_replicas.insert(id);
             // A leader first hands over its leadership.
             self.note_leading(id);
         }
@@ -109,12 +109,12 @@ impl Replicas {
 
     /// Reports the damage of local replicas to their leaders.
     pub(super) fn report_damage_to_leaders(&mut self, now: Mono) {
-        if self.unsound.is_empty() || now < self.damage_reported_at + DAMAGE_REPORT_INTERVAL {
+        if self.damaged_replicas.is_empty() || now < self.damage_reported_at + DAMAGE_REPORT_INTERVAL {
             return;
         }
         self.damage_reported_at = now;
-        for &id in &self.unsound {
-            if let Some(copy) = self.copies.get(&id)
+        for &id in &self.damaged_replicas {
+            if let Some(copy) = self.local_replicas.get(&id)
                 && let Role::Follower(following) = &copy.role
                 && let Some(leader) = following.leader
             {
@@ -128,19 +128,19 @@ impl Replicas {
     /// Handles a follower's damage report. The follower restarts if the others form a majority without it.
     pub(super) fn handle_damaged(&mut self, now: Mono, id: PartitionId, from: ReplicaId, store: &Store) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.copies.get_mut(&id) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
         copy.damaged.insert(from, now);
         if let Role::Leader(leading) = &mut copy.role
-            && leading.ask_others(from, &voters)
+            && leading.probe_other_voters(from, &voters)
         {
             self.due.insert(id);
         }
-        self.replace_if_spared(now, id, from, store);
+        self.refill_if_safe(now, id, from, store);
     }
 
-    fn replace_if_spared(&mut self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) {
-        if self.can_spare(now, id, damaged, store)
-            && let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
+    fn refill_if_safe(&mut self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) {
+        if self.has_quorum_without(now, id, damaged, store)
+            && let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
         {
             leading.replace(damaged);
             self.due.insert(id);
@@ -150,7 +150,7 @@ impl Replicas {
     /// Records a response in `epoch`. A response to the newest round proves that the replica followed this leader when it was queried or
     /// later, which damaged replicas may be waiting for.
     pub(super) fn note_follows(&mut self, now: Mono, (id, epoch, from): Head, round: u32, store: &Store) {
-        let Some(copy) = self.copies.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
+        let Some(copy) = self.local_replicas.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
         let Role::Leader(leading) = &mut copy.role else { return };
         if leading.unheard.is_empty()
             || !leading.followers.iter().any(|follower| follower.id == from && follower.round == round)
@@ -162,18 +162,19 @@ impl Replicas {
         let mut waiting: Vec<ReplicaId> = waiting.collect();
         waiting.retain(|damaged| copy.knows_damaged(now, *damaged));
         for damaged in waiting {
-            self.replace_if_spared(now, id, damaged, store);
+            self.refill_if_safe(now, id, damaged, store);
         }
     }
 
     /// Cancels pending refills if the other replicas no longer form a majority. A refill can be pending while its restart position is read
     /// from a segment.
     pub(super) fn cancel_unsafe_refills(&mut self, now: Mono, id: PartitionId, store: &Store) {
-        let Some(Role::Leader(leading)) = self.copies.get(&id).map(|copy| &copy.role) else { return };
+        let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|copy| &copy.role) else { return };
         let waiting = leading.followers.iter().filter(|follower| follower.awaits_restart_message());
         for copy in waiting.map(|follower| follower.id).collect::<Vec<ReplicaId>>() {
-            if !self.can_spare(now, id, copy, store)
-                && let Some(Role::Leader(leading)) = self.copies.get_mut(&id).map(|copy| &mut copy.role)
+            if !self.has_quorum_without(now, id, copy, store)
+                && let Some(Role::Leader(leading)) =
+                    self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
             {
                 leading.keep(copy);
             }
@@ -182,8 +183,10 @@ impl Replicas {
 
     /// Returns whether a partition led here has a majority without `damaged`, and no replica leads with a vote that `damaged` has
     /// forgotten.
-    fn can_spare(&self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return false };
+    fn has_quorum_without(&self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) -> bool {
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return false;
+        };
         let Role::Leader(leading) = &copy.role else { return false };
         let voters = self.voters(id, store);
         let keeps_up = |voter: &&ReplicaId| {
@@ -200,7 +203,9 @@ impl Replicas {
 
     /// Restores the vote of a refilled replica once it has caught up.
     pub(super) fn restore_vote_if_refilled(&mut self, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return;
+        };
         let Role::Follower(following) = &copy.role else { return };
         let durable = partition.durable();
         if is_refill_vote(partition.vote())

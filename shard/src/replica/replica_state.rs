@@ -9,9 +9,9 @@ use ringmain_wire::peer::Peer;
 
 use crate::time::Mono;
 
-use super::in_sync::{InSyncBefore, LagTracker};
-use super::leading::Leading;
-use super::moves::Mandate;
+use super::in_sync::{LagTracker, PreviousIsr};
+use super::leading::LeaderState;
+use super::moves::VoterChangePolicy;
 use super::position::Position;
 
 /// One replica.
@@ -22,20 +22,20 @@ pub(super) struct Copy {
     pub(super) initial: Voters,
     /// The desired replicas. Those that are not voters yet catch up as learners first.
     pub(super) wanted: Voters,
-    pub(super) mandate: Mandate,
+    pub(super) mandate: VoterChangePolicy,
     /// The last range of epochs in which this replica led, with no other leader in between.
-    pub(super) reign: Option<RangeInclusive<LeaderEpoch>>,
+    pub(super) led_epochs: Option<RangeInclusive<LeaderEpoch>>,
     /// The newest known epoch. The parts that must be durable are in the log: votes and epoch starts.
     pub(super) epoch: LeaderEpoch,
     pub(super) role: Role,
     /// The number of replicas that must have a record before waiting requests are acknowledged.
     pub(super) in_sync_min: usize,
     /// The in-sync replicas when this replica last stood for election.
-    pub(super) in_sync_before: InSyncBefore,
+    pub(super) previous_isr: PreviousIsr,
     /// The leader and epoch from which this replica receives every relevant tombstone. That leader removes none before this replica has it.
-    pub(super) heard_from: Option<(NodeId, LeaderEpoch)>,
+    pub(super) tombstone_source: Option<(NodeId, LeaderEpoch)>,
     /// Whether it was elected since other replicas were declared lost, so that its log names only surviving voters.
-    pub(super) has_gone_on: bool,
+    pub(super) elected_since_loss: bool,
     /// If most voters are permanently lost and an operator has accepted that: all surviving replicas, which elect only unanimously.
     pub(super) heirs: Option<Voters>,
     /// The log end of another survivor that has more than this replica, as already reported to operators.
@@ -43,22 +43,22 @@ pub(super) struct Copy {
     /// The other replicas that are damaged, and when each last reported it.
     pub(super) damaged: BTreeMap<ReplicaId, Mono>,
     /// The number of elections it has stood in since there was a leader.
-    pub(super) tries: u32,
+    pub(super) elections_started: u32,
     /// The number of pre-votes it has started since there was a leader.
     pub(super) pre_votes_started: u32,
     /// When it stands for election unless it hears from a leader first.
-    pub(super) stands_at: Option<Mono>,
+    pub(super) election_at: Option<Mono>,
 }
 
 /// The role of a replica.
 #[derive(Debug)]
 pub(super) enum Role {
     /// The replica follows a leader, or waits for one.
-    Follower(Following),
+    Follower(FollowerState),
     /// The replica is running a pre-vote.
     PreCandidate {
         /// The replicas that granted a pre-vote.
-        willing: BTreeSet<ReplicaId>,
+        pre_votes: BTreeSet<ReplicaId>,
     },
     /// The replica is requesting votes.
     Candidate {
@@ -68,12 +68,12 @@ pub(super) enum Role {
         voters: Option<Voters>,
     },
     /// The replica is the leader.
-    Leader(Leading),
+    Leader(LeaderState),
 }
 
 /// What a follower knows of its leader's log.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Following {
+pub(super) struct FollowerState {
     pub(super) leader: Option<Peer>,
     /// The position up to which both logs are known to match.
     pub(super) proven: Position,
@@ -92,28 +92,28 @@ impl Copy {
         Self {
             me,
             wanted: initial.clone(),
-            mandate: Mandate::default(),
-            reign: None,
+            mandate: VoterChangePolicy::default(),
+            led_epochs: None,
             initial,
             epoch,
-            role: Role::Follower(Following::default()),
+            role: Role::Follower(FollowerState::default()),
             in_sync_min: 1,
-            in_sync_before: InSyncBefore::default(),
-            heard_from: None,
-            has_gone_on: false,
+            previous_isr: PreviousIsr::default(),
+            tombstone_source: None,
+            elected_since_loss: false,
             heirs: None,
             ahead: Position::default(),
             damaged: BTreeMap::new(),
-            tries: 0,
+            elections_started: 0,
             pre_votes_started: 0,
-            stands_at: None,
+            election_at: None,
         }
     }
 
     /// Records that this replica follows `leader` in `epoch`, whose log has no epoch between `before` and `epoch`. If the same node has led
-    /// throughout, as after a voter change or a pause, the tombstone guarantee in `heard_from` carries over.
+    /// throughout, as after a voter change or a pause, the tombstone guarantee in `tombstone_source` carries over.
     pub(super) fn note_leader(&mut self, leader: NodeId, epoch: LeaderEpoch, before: LeaderEpoch) {
-        if let Some((node, heard_in)) = &mut self.heard_from
+        if let Some((node, heard_in)) = &mut self.tombstone_source
             && *node == leader
             && *heard_in >= before
         {

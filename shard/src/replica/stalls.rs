@@ -15,13 +15,13 @@ use super::Replicas;
 use super::replica_state::{Copy, Role};
 
 /// A log write that takes longer counts as stalled. Busy disks take tens of milliseconds.
-const HANGS_AFTER: Duration = Duration::from_secs(1);
+const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// Resigns all leaderships while the log is stalled. Followers still receive this node's heartbeats, so they would otherwise wait for
     /// it.
     pub(super) fn check_log_stall(&mut self, now: Mono, store: &mut Store) {
-        let hangs = store.writes_since().is_some_and(|since| now.since(since) > HANGS_AFTER);
+        let hangs = store.writes_since().is_some_and(|since| now.since(since) > STALL_TIMEOUT);
         let hung_before = core::mem::replace(&mut self.is_stalled, hangs);
         if !hangs {
             return;
@@ -31,15 +31,17 @@ impl Replicas {
             // cannot lead.
             let stands =
                 |copy: &Copy| matches!(copy.role, Role::PreCandidate { .. } | Role::Candidate { .. });
-            let standing = self.copies.iter().filter(|(_, copy)| stands(copy));
+            let standing = self.local_replicas.iter().filter(|(_, copy)| stands(copy));
             for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
                 self.start_pre_vote(now, id, store);
             }
         }
-        let led = self.copies.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let led = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut successors = self.successors(id, store);
-            let Some(Role::Leader(leading)) = self.copies.get(&id).map(|copy| &copy.role) else { continue };
+            let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|copy| &copy.role) else {
+                continue;
+            };
             // Anything that a majority has without this node is committed, so the replica with the most data can win.
             successors.make_contiguous().sort_by_key(|copy| Reverse(leading.matched(*copy)));
             if !successors.is_empty() {

@@ -14,14 +14,14 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::full_disk::SAID_WITHIN;
+use super::full_disk::REPORT_AGE_MAX;
 use super::in_sync::{IN_SYNC_LAG_MAX, LagTracker};
 use super::replica_state::{Copy, Role};
 
 /// The interval between samples of follower progress.
-const POLLED_EVERY: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A replica that was caught up within this time only lacks what is in flight. For idle replicas each sample confirms this.
-const IN_FLIGHT_LAG_MAX: Duration = POLLED_EVERY.saturating_mul(2);
+const IN_FLIGHT_LAG_MAX: Duration = SAMPLE_INTERVAL.saturating_mul(2);
 
 /// The status of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,12 +44,12 @@ pub struct NodeBehind {
     /// The number of affected partitions.
     pub partitions: u64,
     /// The reason why it is behind.
-    pub why: WhyBehind,
+    pub why: LagReason,
 }
 
 /// The reason why a node's replicas are behind, as far as it has reported one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WhyBehind {
+pub enum LagReason {
     /// The node is unreachable.
     Gone,
     /// Its disk is full.
@@ -62,29 +62,29 @@ pub enum WhyBehind {
 
 /// The state of a shard's periodic sampling of its followers.
 #[derive(Debug, Default)]
-pub(super) struct Looks {
+pub(super) struct Sampling {
     last_at: Mono,
     /// How often a replica was in sync at one sample and not at the next.
-    left_sync: u64,
+    shrink_count: u64,
 }
 
 /// The progress that a follower has reported since its node connected.
 #[derive(Debug, Default)]
-pub(super) struct Said {
+pub(super) struct ReportedProgress {
     /// It has everything below this offset.
     matched: Offset,
     pace: LagTracker,
 }
 
-impl Said {
+impl ReportedProgress {
     /// Records that the follower has everything below `matched`, while the leader's log ends at `end`.
     pub(super) fn handle_matched(&mut self, now: Mono, matched: Offset, end: Offset) {
         self.matched = self.matched.max(matched);
-        self.look(now, end);
+        self.update_lag(now, end);
     }
 
     /// Updates the lag for the leader's log end `end`.
-    pub(super) fn look(&mut self, now: Mono, end: Offset) {
+    pub(super) fn update_lag(&mut self, now: Mono, end: Offset) {
         self.pace.handle_matched(now, self.matched, end);
     }
 
@@ -98,10 +98,10 @@ impl Replicas {
     /// Returns the status of all replicas of a partition led here, including this one. Empty if it is not led here.
     pub fn copies_of(&self, partition: &Partition) -> Vec<ReplicaSyncStatus> {
         let id = partition.id();
-        let Some(copy) = self.copies.get(&id) else { return Vec::new() };
+        let Some(copy) = self.local_replicas.get(&id) else { return Vec::new() };
         let Role::Leader(leading) = &copy.role else { return Vec::new() };
         let voters = partition.voters().unwrap_or(&copy.initial);
-        let copies: BTreeSet<ReplicaId> = copy.others(voters).into_iter().chain([copy.me]).collect();
+        let local_replicas: BTreeSet<ReplicaId> = copy.others(voters).into_iter().chain([copy.me]).collect();
         let status = |other: ReplicaId| {
             if other == copy.me {
                 return ReplicaSyncStatus {
@@ -117,15 +117,15 @@ impl Replicas {
             let reached = leading.reached(other).map(|reached| reached.max(partition.log_start()));
             let lacks = lag.or(reached.map(behind));
             let is_in_sync = self.is_heard(other.node)
-                && leading.keeps_up(other, self.looked_at, partition.end(), IN_SYNC_LAG_MAX);
+                && leading.keeps_up(other, self.checked_at, partition.end(), IN_SYNC_LAG_MAX);
             ReplicaSyncStatus { node: other.node, is_in_sync, lag, lacks }
         };
-        copies.into_iter().map(status).collect()
+        local_replicas.into_iter().map(status).collect()
     }
 
     /// Returns whether any message was recently received from a node.
     pub fn is_heard(&self, node: NodeId) -> bool {
-        self.heard.keys().any(|peer| peer.node == node)
+        self.liveness.keys().any(|peer| peer.node == node)
     }
 
     /// Returns the number of partitions led here with a replica that may lack more than what is in flight, or is not a voter yet. Stopping
@@ -147,41 +147,41 @@ impl Replicas {
             *partitions.entry(node).or_default() += 1;
         }
         let behind = partitions.into_iter();
-        behind.map(|(node, partitions)| NodeBehind { node, partitions, why: self.why_behind(node) }).collect()
+        behind.map(|(node, partitions)| NodeBehind { node, partitions, why: self.lag_reason(node) }).collect()
     }
 
     /// Returns how often a replica of a partition led here has left the in-sync set since startup. Absences under a second may be missed.
     pub const fn isr_shrinks(&self) -> u64 {
-        self.looks.left_sync
+        self.sampling.shrink_count
     }
 
     /// Handles a peer's report that its cluster has continued without its data directory. The peer repeats it while that is so.
-    pub fn handle_given_up(&mut self, now: Mono, peer: Peer) {
-        if let Some(heard) = self.heard.get_mut(&peer) {
-            heard.given_up_at = Some(now);
+    pub fn handle_abandoned(&mut self, now: Mono, peer: Peer) {
+        if let Some(liveness) = self.liveness.get_mut(&peer) {
+            liveness.abandoned_at = Some(now);
         }
     }
 
-    /// What would keep the replicas of another node from catching up; [`WhyBehind::Copying`] if nothing does.
-    pub fn why_behind(&self, node: NodeId) -> WhyBehind {
-        let says = |at: Mono| self.looked_at < at + SAID_WITHIN;
-        let mut node_peers = self.heard.iter().filter(|(peer, _)| peer.node == node);
+    /// What would keep the replicas of another node from catching up; [`LagReason::Copying`] if nothing does.
+    pub fn lag_reason(&self, node: NodeId) -> LagReason {
+        let says = |at: Mono| self.checked_at < at + REPORT_AGE_MAX;
+        let mut node_peers = self.liveness.iter().filter(|(peer, _)| peer.node == node);
         if !self.is_heard(node) {
-            WhyBehind::Gone
-        } else if node_peers.any(|(_, heard)| heard.given_up_at.is_some_and(says)) {
-            WhyBehind::GivenUp
+            LagReason::Gone
+        } else if node_peers.any(|(_, liveness)| liveness.abandoned_at.is_some_and(says)) {
+            LagReason::GivenUp
         } else if self.full_disks().contains(&node) {
-            WhyBehind::DiskFull
+            LagReason::DiskFull
         } else {
-            WhyBehind::Copying
+            LagReason::Copying
         }
     }
 
     /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
     /// know yet.
     fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
-        let heard: BTreeSet<NodeId> = self.heard.keys().map(|peer| peer.node).collect();
-        self.copies.iter().filter_map(move |(&id, copy)| {
+        let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        self.local_replicas.iter().filter_map(move |(&id, copy)| {
             let partition = store.partition(id)?;
             let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
             let is_moving = copy.mandate.is_moving();
@@ -198,8 +198,8 @@ impl Replicas {
             let wanted = if is_moving { voters } else { &copy.wanted.0 };
             let is_whole = |other: &ReplicaId| {
                 *other == copy.me
-                    || heard.contains(&other.node)
-                        && leading.is_whole(*other, self.looked_at, partition.end())
+                    || liveness.contains(&other.node)
+                        && leading.is_whole(*other, self.checked_at, partition.end())
             };
             let has_voters = wanted.is_empty() || voters.len() == wanted.len();
             let lagging = wanted.iter().copied().filter(|other| voters.contains(other) && !is_whole(other));
@@ -229,33 +229,33 @@ impl Replicas {
                 Role::Candidate { .. } | Role::Leader(_) => return false,
             };
             let lags = |committed| {
-                following.pace.lags(self.looked_at, partition.end(), committed, IN_FLIGHT_LAG_MAX)
+                following.pace.lags(self.checked_at, partition.end(), committed, IN_FLIGHT_LAG_MAX)
             };
             let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);
             // After a pause, what the leaders last reported is stale.
-            self.has_just_woken() || lacks_vote || following.committed.is_none_or(lags)
+            self.was_recently_paused() || lacks_vote || following.committed.is_none_or(lags)
         };
-        self.copies.iter().filter(is_behind).count() as u64
+        self.local_replicas.iter().filter(is_behind).count() as u64
     }
 
     /// Samples follower progress once per second, because caught-up followers send no responses.
     pub(super) fn sample_follower_progress(&mut self, now: Mono, store: &Store) {
-        if now < self.looks.last_at + POLLED_EVERY {
+        if now < self.sampling.last_at + SAMPLE_INTERVAL {
             return;
         }
-        self.looks.last_at = now;
-        for (&id, copy) in &mut self.copies {
+        self.sampling.last_at = now;
+        for (&id, copy) in &mut self.local_replicas {
             if let (Role::Leader(leading), Some(partition)) = (&mut copy.role, store.partition(id)) {
-                leading.note_paces(now, partition.end());
+                leading.update_lags(now, partition.end());
                 let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
                 for follower in &mut leading.followers {
                     let keeps_up =
                         |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);
-                    let is_heard = self.heard.keys().any(|peer| peer.node == follower.id.node);
+                    let is_heard = self.liveness.keys().any(|peer| peer.node == follower.id.node);
                     let is_in_sync = is_heard && follower.matched.is_some_and(keeps_up);
                     // Replicas that are being filled or were moved away do not count.
                     let votes = voters.contains(&follower.id);
-                    self.looks.left_sync += u64::from(votes && follower.was_in_sync && !is_in_sync);
+                    self.sampling.shrink_count += u64::from(votes && follower.was_in_sync && !is_in_sync);
                     follower.was_in_sync = votes && is_in_sync;
                 }
             }
@@ -278,7 +278,7 @@ mod tests {
     #[test]
     fn a_copy_may_lag_only_once_it_had_everything_since_its_node_was_connected() {
         let at = |milliseconds| Mono(0) + Duration::from_secs(60) + Duration::from_millis(milliseconds);
-        let mut said = Said::default();
+        let mut said = ReportedProgress::default();
         said.handle_matched(at(0), Offset(10), Offset(500));
         said.handle_matched(at(10), Offset(400), Offset(500));
         assert!(!said.is_whole(at(10), Offset(500)), "it has had nothing but a part");
@@ -307,7 +307,7 @@ mod tests {
         assert_eq!(behind(&replicas, &store), 1, "it has not heard its leader");
         let first = vec![Entry::EpochStart { epoch, voters }, batch(0, 9)];
         hear(&mut replicas, &mut store, Position::default(), first, 9);
-        replicas.looked_at = start;
+        replicas.checked_at = start;
         assert_eq!(behind(&replicas, &store), 0);
 
         let woken_at = start + SILENCE_MAX;
@@ -317,7 +317,7 @@ mod tests {
         hear(&mut replicas, &mut store, end, Vec::new(), 9);
         hear(&mut replicas, &mut store, end, Vec::new(), 20);
         replicas.forget_pause(woken_at + SILENCE_MAX + 2 * HEARTBEAT_EVERY);
-        assert!(!replicas.has_just_woken());
+        assert!(!replicas.was_recently_paused());
         assert_eq!(behind(&replicas, &store), 1, "they have");
         hear(&mut replicas, &mut store, end, vec![batch(9, 20)], 20);
         assert_eq!(behind(&replicas, &store), 0);

@@ -17,7 +17,7 @@ pub(super) struct Throttle {
     /// The limit in bytes per second, or `None` if there is none.
     rate: Option<u64>,
     /// The time at which the throttle allows the next send.
-    free_at: Mono,
+    next_send_at: Mono,
     /// The bytes sent since startup.
     sent: u64,
 }
@@ -25,30 +25,30 @@ pub(super) struct Throttle {
 impl Throttle {
     /// Returns whether more may be sent.
     pub(super) fn is_free(&self, now: Mono) -> bool {
-        self.rate.is_none() || now >= self.free_at
+        self.rate.is_none() || now >= self.next_send_at
     }
 
     /// Charges the throttle for a message that is being sent.
-    pub(super) fn spend(&mut self, now: Mono, body: &Body) {
+    pub(super) fn charge(&mut self, now: Mono, body: &Body) {
         let Body::Append(append) = body else { return };
         let bytes_of = |entry: &Entry| if let Entry::Batch(batch) = entry { batch.len() as u64 } else { 0 };
         let bytes: u64 = append.entries.iter().map(bytes_of).sum();
         self.sent += bytes;
         if let Some(rate) = self.rate {
-            let from = self.free_at.max(Mono(0) + now.since(Mono(0) + THROTTLE_BURST));
-            self.free_at = from + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
+            let from = self.next_send_at.max(Mono(0) + now.since(Mono(0) + THROTTLE_BURST));
+            self.next_send_at = from + Duration::from_nanos(bytes.saturating_mul(1_000_000_000) / rate);
         }
     }
 
     fn set_rate(&mut self, now: Mono, rate: Option<u64>) {
         let rate = rate.map(|rate| rate.max(1));
         // Rescale the outstanding debt to the new rate, so that a low rate has no effect after it is changed.
-        self.free_at = match (self.rate, rate) {
-            (Some(before), Some(rate)) if self.free_at > now => {
-                let owed_ns = self.free_at.since(now).as_nanos() * u128::from(before) / u128::from(rate);
+        self.next_send_at = match (self.rate, rate) {
+            (Some(before), Some(rate)) if self.next_send_at > now => {
+                let owed_ns = self.next_send_at.since(now).as_nanos() * u128::from(before) / u128::from(rate);
                 now + Duration::from_nanos(u64::try_from(owed_ns).unwrap_or(u64::MAX / 2))
             }
-            (Some(_), Some(_)) => self.free_at,
+            (Some(_), Some(_)) => self.next_send_at,
             _ => now,
         };
         self.rate = rate;
@@ -95,7 +95,7 @@ mod tests {
         for look in 0..=100 {
             let now = begin + Duration::from_millis(100) * look;
             while throttle.is_free(now) {
-                throttle.spend(now, &append(3_000));
+                throttle.charge(now, &append(3_000));
             }
         }
         assert!((1_000_000..=1_003_000).contains(&throttle.sent), "{} bytes in 10 s", throttle.sent);
@@ -106,7 +106,7 @@ mod tests {
         let now = Mono(0) + Duration::from_secs(60);
         let mut throttle = Throttle::default();
         throttle.set_rate(now, Some(1));
-        throttle.spend(now, &append(1_000_000));
+        throttle.charge(now, &append(1_000_000));
         assert!(!throttle.is_free(now + Duration::from_secs(3_600)));
         throttle.set_rate(now, Some(1_000_000));
         assert!(!throttle.is_free(now + Duration::from_millis(900)));

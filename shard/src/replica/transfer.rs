@@ -20,9 +20,9 @@ use super::message::{Body, Message};
 use super::replica_state::Role;
 
 /// How long a departing leader waits for a replica to catch up.
-const CAUGHT_UP_WITHIN: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a successor has to win before the next one is notified.
-const ELECTED_WITHIN: Duration = Duration::from_millis(300);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// A pending leadership transfer.
 #[derive(Clone, Copy, Debug)]
@@ -39,9 +39,9 @@ pub(super) struct Succession {
     /// The epoch of that leader. A replica that knows a newer one does not stand, because an earlier candidate may have its vote or already
     /// lead.
     epoch: LeaderEpoch,
-    copies: VecDeque<ReplicaId>,
+    local_replicas: VecDeque<ReplicaId>,
     /// When the next candidate is notified if there is still no leader.
-    again_at: Mono,
+    next_notify_at: Mono,
 }
 
 impl Replicas {
@@ -50,7 +50,7 @@ impl Replicas {
         self.is_leaving = true;
         // Include leaders that are standing again, to change the voters or after a pause, because others still follow them.
         let is_led = |id: &PartitionId| store.partition(*id).is_some_and(Partition::is_led_here);
-        for id in self.copies.keys().copied().filter(is_led).collect::<Vec<_>>() {
+        for id in self.local_replicas.keys().copied().filter(is_led).collect::<Vec<_>>() {
             self.transfer(now, id, None, store);
         }
     }
@@ -67,14 +67,16 @@ impl Replicas {
             return;
         }
         store.hold(id);
-        self.transfers.insert(id, Transfer { to, until: now + CAUGHT_UP_WITHIN });
+        self.transfers.insert(id, Transfer { to, until: now + CATCH_UP_TIMEOUT });
         self.advance_transfer(now, id, store);
     }
 
     /// Advances a transfer: steps down if a replica has caught up, or handles the timeout.
     pub(super) fn advance_transfer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let Some(&Transfer { to, until }) = self.transfers.get(&id) else { return };
-        let (Some(copy), Some(partition)) = (self.copies.get(&id), store.partition(id)) else { return };
+        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            return;
+        };
         let Role::Leader(leading) = &copy.role else {
             // It is standing again. If it is elected, the transfer restarts. If not, it has already notified those that may follow it.
             if !partition.is_led_here() {
@@ -107,14 +109,14 @@ impl Replicas {
         &mut self,
         now: Mono,
         id: PartitionId,
-        copies: VecDeque<ReplicaId>,
+        local_replicas: VecDeque<ReplicaId>,
         store: &mut Store,
     ) {
         self.step_down(now, id, store);
-        if let Some(epoch) = self.epoch(id).filter(|_| !copies.is_empty()) {
+        if let Some(epoch) = self.epoch(id).filter(|_| !local_replicas.is_empty()) {
             // Delay this replica's own election, so that it does not compete with the successor.
-            self.arm(id, now + 2 * ELECTED_WITHIN);
-            self.successions.insert(id, Succession { epoch, copies, again_at: now });
+            self.arm(id, now + 2 * SUCCESSOR_TIMEOUT);
+            self.successions.insert(id, Succession { epoch, local_replicas, next_notify_at: now });
             self.notify_successor(now, id);
         }
     }
@@ -124,24 +126,25 @@ impl Replicas {
         for id in self.transfers.keys().copied().collect::<Vec<_>>() {
             self.advance_transfer(now, id, store);
         }
-        let due = self.successions.iter().filter(|(_, succession)| succession.again_at <= now);
+        let due = self.successions.iter().filter(|(_, succession)| succession.next_notify_at <= now);
         for id in due.map(|(&id, _)| id).collect::<Vec<_>>() {
             self.notify_successor(now, id);
         }
     }
 
     fn notify_successor(&mut self, now: Mono, id: PartitionId) {
-        let (Some(copy), Some(succession)) = (self.copies.get(&id), self.successions.get_mut(&id)) else {
+        let (Some(copy), Some(succession)) = (self.local_replicas.get(&id), self.successions.get_mut(&id))
+        else {
             self.successions.remove(&id);
             return;
         };
-        succession.again_at = now + ELECTED_WITHIN;
-        succession.copies.retain(|copy| self.heard.keys().any(|peer| peer.node == copy.node));
-        let Some(&successor) = succession.copies.front() else {
+        succession.next_notify_at = now + SUCCESSOR_TIMEOUT;
+        succession.local_replicas.retain(|copy| self.liveness.keys().any(|peer| peer.node == copy.node));
+        let Some(&successor) = succession.local_replicas.front() else {
             self.successions.remove(&id);
             return;
         };
-        succession.copies.rotate_left(1);
+        succession.local_replicas.rotate_left(1);
         let (epoch, from) = (succession.epoch, copy.me);
         let message = Message { partition: id, epoch, from, body: Body::TimeoutNow };
         self.outbox.send(successor.node, message);
@@ -149,16 +152,16 @@ impl Replicas {
 
     /// Handles a departing leader's request that this replica stand immediately.
     pub(super) fn handle_timeout_now(&mut self, now: Mono, (id, epoch, leader): Head, store: &mut Store) {
-        let Some(copy) = self.copies.get(&id) else { return };
-        if !self.can_lead(id, store) || self.unsound.contains(&id) {
+        let Some(copy) = self.local_replicas.get(&id) else { return };
+        if !self.can_lead(id, store) || self.damaged_replicas.contains(&id) {
             let body = Body::Voted { granted: false, is_real: true };
             let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };
             return self.outbox.send(leader.node, message);
         }
         if epoch >= copy.epoch && matches!(copy.role, Role::Follower(_) | Role::PreCandidate { .. }) {
-            self.observe(now, id, epoch, store);
+            self.observe_epoch(now, id, epoch, store);
             self.forget_leader(id);
-            self.stand(now, id, None, store);
+            self.start_election(now, id, None, store);
         }
     }
 
@@ -170,9 +173,9 @@ impl Replicas {
             return;
         }
         let Some(succession) = self.successions.get_mut(&id) else { return };
-        let was_requested = succession.copies.back() == Some(&by);
-        succession.copies.retain(|copy| *copy != by);
-        if succession.copies.is_empty() {
+        let was_requested = succession.local_replicas.back() == Some(&by);
+        succession.local_replicas.retain(|copy| *copy != by);
+        if succession.local_replicas.is_empty() {
             self.successions.remove(&id);
         } else if was_requested {
             self.notify_successor(now, id);
@@ -208,10 +211,10 @@ mod tests {
 
     #[test]
     fn what_a_lost_node_has_led_falls_to_all_others_alike() {
-        let copies = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 });
+        let local_replicas = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 });
         let mut fallen_to = [0; 4];
         for index in 0..60 {
-            let mut voters = copies.to_vec();
+            let mut voters = local_replicas.to_vec();
             voters.rotate_left(index as usize % 3);
             let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
             let leads = voters[0].node;

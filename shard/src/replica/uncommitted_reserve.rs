@@ -15,16 +15,16 @@ use super::Replicas;
 use super::replica_state::Role;
 
 /// A node is considered unresponsive if its replicas lag for this long while a majority is waiting for it.
-const SILENT_AFTER: Duration = Duration::from_secs(1);
+const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(1);
 
 impl Replicas {
     /// While the budget is nearly full, grants the reserve to idle partitions that have a majority of replicas on responsive nodes.
-    pub(super) fn update_crowded_since(&self, now: Mono, store: &mut Store) {
-        if !store.is_crowded() {
+    pub(super) fn grant_uncommitted_reserve(&self, now: Mono, store: &mut Store) {
+        if !store.is_congested() {
             return;
         }
         let (mut silent, mut idle) = (BTreeSet::<NodeId>::new(), Vec::<PartitionId>::new());
-        for (&id, copy) in &self.copies {
+        for (&id, copy) in &self.local_replicas {
             let (Role::Leader(leading), Some(partition)) = (&copy.role, store.partition(id)) else {
                 continue;
             };
@@ -34,7 +34,7 @@ impl Replicas {
                 continue;
             }
             let others = leading.followers.iter().map(|follower| follower.id);
-            let lagging = others.filter(|other| !leading.keeps_up(*other, now, end, SILENT_AFTER));
+            let lagging = others.filter(|other| !leading.keeps_up(*other, now, end, UNRESPONSIVE_AFTER));
             silent.extend(lagging.map(|other| other.node));
         }
         silent.retain(|node| self.is_heard(*node));
@@ -63,7 +63,7 @@ mod tests {
     use ringmain_wire::peer::Peer;
 
     use super::*;
-    use crate::replica::leading::Leading;
+    use crate::replica::leading::LeaderState;
     use crate::replica::position::Position;
     use crate::replica::replica_state::Copy;
     use crate::replica::testing::store;
@@ -80,11 +80,11 @@ mod tests {
             store.create_replica(id(index));
             store.begin_epoch(id(index), LeaderEpoch(1), voters.clone(), true).unwrap();
             let mut copy = Copy::new(me, voters, LeaderEpoch(1));
-            copy.role = Role::Leader(Leading::new([follower].into_iter(), Position::default(), Mono(1)));
-            replicas.copies.insert(id(index), copy);
+            copy.role = Role::Leader(LeaderState::new([follower].into_iter(), Position::default(), Mono(1)));
+            replicas.local_replicas.insert(id(index), copy);
         }
         for node in [silent.node, other.node] {
-            replicas.handle_heard(Mono(1), Peer { node, shard: ShardId(0) });
+            replicas.handle_peer_activity(Mono(1), Peer { node, shard: ShardId(0) });
         }
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(1), None, Some(&vec![7; 100_000]), &[]);
@@ -95,7 +95,7 @@ mod tests {
         let taken = (1..99).take_while(|&index| produce(&mut store, index) != refused).count();
         assert!((30..50).contains(&taken), "{taken}");
         assert_eq!(produce(&mut store, 0), refused, "nobody knows that its copies answer");
-        replicas.update_crowded_since(Mono(1) + 2 * SILENT_AFTER, &mut store);
+        replicas.grant_uncommitted_reserve(Mono(1) + 2 * UNRESPONSIVE_AFTER, &mut store);
         assert_eq!(produce(&mut store, 99), refused);
         assert_eq!(produce(&mut store, 0), ProduceOutcome::Waiting);
     }

@@ -8,9 +8,9 @@ use ringmain_wire::ids::ShardId;
 use socket2::SockRef;
 
 use super::clock;
-use super::connections::{Party, Phase, Receive};
+use super::connections::{ConnectionClass, Phase, Receive};
 use super::engine::{Completion, Engine};
-use super::event_loop::Carrier;
+use super::event_loop::EventLoop;
 use super::files::{WriteProgress, file_error, opening_error, should_continue_read, write_progress};
 use super::operations::{FileCall, Operation};
 use super::outgoing::Outgoing;
@@ -20,7 +20,7 @@ use crate::effect::FileToken;
 use crate::event::{ConnectionId, Ends, Event, FileError, FileOutcome, Listener, Received};
 use crate::host::Host;
 
-impl<H: Host, N: Engine> Carrier<H, N> {
+impl<H: Host, N: Engine> EventLoop<H, N> {
     pub(super) fn complete(&mut self, completion: Completion) {
         let Completion { token, result, buffer, emptied } = completion;
         let id = match token {
@@ -36,19 +36,19 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 self.connected(dial, socket, address, result);
             }
             Operation::ReceiveProvided { connection, .. } => {
-                self.received_lent(connection, result, buffer, emptied);
+                self.received_borrowed(connection, result, buffer, emptied);
             }
             Operation::ReceiveInto { connection, buffer, .. } => {
                 self.received_into(connection, buffer, result, emptied);
             }
             Operation::Send { connection, outgoing, .. } => self.sent(connection, outgoing, result),
-            Operation::Hear { .. } => self.heard(),
-            Operation::File { token, call } => self.called(token, call, result),
+            Operation::ReadDoorbell { .. } => self.handle_doorbell(),
+            Operation::File { token, call } => self.handle_file_completion(token, call, result),
         }
     }
 
     /// Handles the completion of a file operation.
-    fn called(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
+    fn handle_file_completion(&mut self, token: FileToken, call: FileCall, result: Result<usize, i32>) {
         match call {
             FileCall::Open { file, .. } => {
                 let opened = result.map(|descriptor| self.files.opened(file, adopt(descriptor)));
@@ -57,11 +57,11 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             FileCall::Write { file, position, bytes, sync } => {
                 match result.map(|count| write_progress(bytes.len(), count)) {
                     Ok(WriteProgress::Whole) => self.file_done(token, Ok(())),
-                    Ok(WriteProgress::GoesOn { behind }) => {
+                    Ok(WriteProgress::Partial { behind }) => {
                         let (position, bytes) = (position + behind as u64, bytes.slice(behind..));
                         self.call(token, FileCall::Write { file, position, bytes, sync });
                     }
-                    Ok(WriteProgress::NoRoom) => self.file_done(token, Err(FileError::Full)),
+                    Ok(WriteProgress::NoSpace) => self.file_done(token, Err(FileError::Full)),
                     Err(errno) => self.file_done(token, Err(file_error(errno))),
                 }
             }
@@ -94,10 +94,10 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 self.file_done(token, result.map(|_| ()).map_err(file_error));
             }
             FileCall::Remove { .. } => {
-                self.file_done(token, unless(libc::ENOENT, result).map_err(file_error));
+                self.file_done(token, ignore_errno(libc::ENOENT, result).map_err(file_error));
             }
             FileCall::CreateDirectory { .. } => {
-                self.file_done(token, unless(libc::EEXIST, result).map_err(file_error));
+                self.file_done(token, ignore_errno(libc::EEXIST, result).map_err(file_error));
             }
         }
     }
@@ -126,7 +126,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         match socket {
             Ok(socket) => {
                 let ends = ends(&socket);
-                match self.connections.insert(socket, party(protocol)) {
+                match self.connections.insert(socket, class(protocol)) {
                     Some(connection) => {
                         self.event(Event::Accepted {
                             connection,
@@ -150,7 +150,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    fn received_lent(
+    fn received_borrowed(
         &mut self,
         id: ConnectionId,
         result: Result<usize, i32>,
@@ -172,7 +172,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 }
                 Err(libc::ENOBUFS) => {
                     self.engine.counters().receives_without_buffer += 1;
-                    self.connections.starve(id);
+                    self.connections.mark_starved(id);
                 }
                 Err(_) => self.fail(id),
             }
@@ -207,7 +207,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     fn receive_ended(&mut self, id: ConnectionId, emptied: bool) -> bool {
         let connection = self.connections.get(id);
         connection.receive = Receive::Idle;
-        connection.receive_emptied = emptied;
+        connection.is_drained = emptied;
         connection.phase == Phase::Open
     }
 
@@ -219,7 +219,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
                 let segments = outgoing.into_segments();
                 self.event(Event::Sent { connection: id, segments });
             }
-            Ok(count) if count > 0 => self.send_on(id, outgoing),
+            Ok(count) if count > 0 => self.continue_send(id, outgoing),
             Ok(_) | Err(_) => {
                 connection.unsent.extend(outgoing.into_segments());
                 self.fail(id);
@@ -229,7 +229,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 
     /// Sends the rest of a partial send.
-    fn send_on(&mut self, id: ConnectionId, outgoing: Outgoing) {
+    fn continue_send(&mut self, id: ConnectionId, outgoing: Outgoing) {
         let connection = self.connections.get(id);
         let socket = connection.as_raw_fd();
         connection.send = Some(self.engine.start(Operation::Send { connection: id, socket, outgoing }));
@@ -241,10 +241,10 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         if connection.phase == Phase::Open {
             connection.phase = Phase::Failed;
         }
-        connection.shut();
+        connection.shut_down();
     }
 
-    fn heard(&mut self) {
+    fn handle_doorbell(&mut self) {
         if self.doorbell.shutdown_requested() && !self.shutdown_delivered {
             self.shutdown_delivered = true;
             self.event(Event::Shutdown);
@@ -272,15 +272,15 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 }
 
-const fn party(protocol: Listener) -> Party {
+const fn class(protocol: Listener) -> ConnectionClass {
     match protocol {
-        Listener::Native | Listener::Kafka | Listener::KafkaTls => Party::Client,
-        Listener::Peer => Party::Peer,
+        Listener::Native | Listener::Kafka | Listener::KafkaTls => ConnectionClass::Client,
+        Listener::Peer => ConnectionClass::Peer,
     }
 }
 
 /// Treats the error `already`, which means that the step was already done, as success.
-fn unless(already: i32, result: Result<usize, i32>) -> Result<(), i32> {
+fn ignore_errno(already: i32, result: Result<usize, i32>) -> Result<(), i32> {
     match result {
         Err(errno) if errno != already => Err(errno),
         Ok(_) | Err(_) => Ok(()),

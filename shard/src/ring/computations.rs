@@ -25,7 +25,7 @@ pub(super) struct Computations {
     threads: Vec<JoinHandle<()>>,
     /// The cores that the threads may run on. If unknown, they inherit the event loop's affinity.
     cores: Option<CpuSet>,
-    under_way: usize,
+    in_flight: usize,
     results: Receiver<Computed>,
     /// Cloned for each new thread.
     sender: Sender<Computed>,
@@ -39,7 +39,7 @@ impl Computations {
     pub(super) fn ringing(doorbell: Doorbell) -> Self {
         let (sender, results) = channel();
         let queue = Arc::default();
-        Self { doorbell, queue, threads: Vec::new(), cores: None, under_way: 0, results, sender }
+        Self { doorbell, queue, threads: Vec::new(), cores: None, in_flight: 0, results, sender }
     }
 
     /// Lets new threads run on any of `cores`, so that they need not wait for the event loop's core.
@@ -53,13 +53,13 @@ impl Computations {
         token: ComputationToken,
         computation: Computation,
     ) -> Result<(), ComputationError> {
-        if self.under_way == COMPUTATIONS_MAX {
+        if self.in_flight == COMPUTATIONS_MAX {
             return Err(ComputationError::Busy);
         }
         if self.threads.is_empty() {
             self.grow().map_err(|_| ComputationError::Busy)?;
         }
-        self.under_way += 1;
+        self.in_flight += 1;
         if self.queue.push((token, computation)) && self.threads.len() < THREADS_MAX {
             // If no further thread can be started, the existing ones do the work.
             let _ = self.grow();
@@ -70,7 +70,7 @@ impl Computations {
     /// Returns the next completed computation.
     pub(super) fn poll(&mut self) -> Option<Computed> {
         let computed = self.results.try_recv().ok()?;
-        self.under_way -= 1;
+        self.in_flight -= 1;
         Some(computed)
     }
 

@@ -23,7 +23,7 @@ pub(super) enum Phase {
 
 /// The class of a connection. Each class has its own limit, so that neither crowds out the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Party {
+pub(super) enum ConnectionClass {
     /// Connections from clients.
     Client,
     /// Connections between nodes, in either direction.
@@ -34,12 +34,12 @@ pub(super) enum Party {
 #[derive(Debug)]
 pub(super) struct Connection {
     socket: OwnedFd,
-    party: Party,
+    class: ConnectionClass,
     pub(super) phase: Phase,
     pub(super) receive: Receive,
     pub(super) send: Option<OperationId>,
     /// The last receive drained the socket, so the next one waits for readiness before it reads.
-    pub(super) receive_emptied: bool,
+    pub(super) is_drained: bool,
     /// Segments that will never be sent.
     pub(super) unsent: Vec<Bytes>,
     /// Whether it is queued for its `Closed` event.
@@ -59,12 +59,12 @@ pub(super) enum Receive {
 
 impl Connection {
     /// Returns whether the connection has ended and has no operations in flight.
-    fn is_quiet(&self) -> bool {
+    fn is_finished(&self) -> bool {
         self.phase != Phase::Open && self.send.is_none() && !matches!(self.receive, Receive::UnderWay(_))
     }
 
     /// Shuts down both directions, which makes in-flight operations complete.
-    pub(super) fn shut(&self) {
+    pub(super) fn shut_down(&self) {
         // This fails if the peer is already gone, in which case in-flight operations complete anyway.
         let _ = rustix::net::shutdown(&self.socket, rustix::net::Shutdown::Both);
     }
@@ -121,8 +121,8 @@ impl Connections {
     }
 
     /// Adds a socket and returns its id. At the limit, closes it and returns `None`.
-    pub(super) fn insert(&mut self, socket: OwnedFd, party: Party) -> Option<ConnectionId> {
-        let count = self.count(party);
+    pub(super) fn insert(&mut self, socket: OwnedFd, class: ConnectionClass) -> Option<ConnectionId> {
+        let count = self.count(class);
         if count.now == count.max {
             return None;
         }
@@ -134,21 +134,21 @@ impl Connections {
         let entry = &mut self.slots[slot as usize];
         entry.connection = Some(Connection {
             socket,
-            party,
+            class,
             phase: Phase::Open,
             receive: Receive::Idle,
             send: None,
-            receive_emptied: true,
+            is_drained: true,
             unsent: Vec::new(),
             ended: false,
         });
         Some(ConnectionId { slot, generation: entry.generation })
     }
 
-    const fn count(&mut self, party: Party) -> &mut Count {
-        match party {
-            Party::Client => &mut self.clients,
-            Party::Peer => &mut self.peers,
+    const fn count(&mut self, class: ConnectionClass) -> &mut Count {
+        match class {
+            ConnectionClass::Client => &mut self.clients,
+            ConnectionClass::Peer => &mut self.peers,
         }
     }
 
@@ -167,7 +167,7 @@ impl Connections {
     }
 
     /// Records that the receive on `id` found no buffer.
-    pub(super) fn starve(&mut self, id: ConnectionId) {
+    pub(super) fn mark_starved(&mut self, id: ConnectionId) {
         self.get(id).receive = Receive::Starved;
         self.starved.push(id);
     }
@@ -201,17 +201,17 @@ impl Connections {
     }
 
     /// Shuts down the lingering connections whose peers have not read in time.
-    pub(super) fn cut_lingering(&mut self, now: Mono) {
+    pub(super) fn close_lingering(&mut self, now: Mono) {
         while self.deadline().is_some_and(|time| time <= now) {
             let (_, id) = self.lingering.pop_front().expect("it has a deadline");
-            self.get(id).shut();
+            self.get(id).shut_down();
         }
     }
 
     /// Queues the `Closed` event of a connection that has ended, once it has no operations in flight.
     pub(super) fn settle(&mut self, id: ConnectionId) {
         let connection = self.get(id);
-        if connection.is_quiet() && !connection.ended {
+        if connection.is_finished() && !connection.ended {
             connection.ended = true;
             self.ended.push_back(id);
         }
@@ -228,7 +228,7 @@ impl Connections {
     /// Panics if an operation was started on it after it had ended.
     pub(super) fn poll_closed(&mut self) -> Option<(ConnectionId, Vec<Bytes>)> {
         let id = self.ended.pop_front()?;
-        assert!(self.get(id).is_quiet(), "{id:?} is closed with nothing under way");
+        assert!(self.get(id).is_finished(), "{id:?} is closed with nothing under way");
         let entry = &mut self.slots[id.slot as usize];
         let connection = entry.connection.take().expect("looked up above");
         // A slot that has exhausted its generations is retired, so that no id is ever reused.
@@ -236,7 +236,7 @@ impl Connections {
             entry.generation = generation;
             self.free.push(id.slot);
         }
-        self.count(connection.party).now -= 1;
+        self.count(connection.class).now -= 1;
         Some((id, connection.unsent))
     }
 }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     fn insert(connections: &mut Connections) -> Option<ConnectionId> {
-        connections.insert(any_descriptor(), Party::Client)
+        connections.insert(any_descriptor(), ConnectionClass::Client)
     }
 
     /// Closes connection `id`, which has no operation in flight.
@@ -291,12 +291,16 @@ mod tests {
     fn clients_and_peers_have_separate_limits() {
         let mut connections = Connections::at_most(2, 1, Duration::ZERO);
         let clients = [(); 2].map(|()| insert(&mut connections).expect("room"));
-        let peer = connections.insert(any_descriptor(), Party::Peer).expect("room of its own");
-        assert_eq!(connections.insert(any_descriptor(), Party::Peer), None);
+        let peer = connections.insert(any_descriptor(), ConnectionClass::Peer).expect("room of its own");
+        assert_eq!(connections.insert(any_descriptor(), ConnectionClass::Peer), None);
         end(&mut connections, clients[0]);
-        assert_eq!(connections.insert(any_descriptor(), Party::Peer), None, "that was a client's place");
+        assert_eq!(
+            connections.insert(any_descriptor(), ConnectionClass::Peer),
+            None,
+            "that was a client's place"
+        );
         end(&mut connections, peer);
-        assert!(connections.insert(any_descriptor(), Party::Peer).is_some());
+        assert!(connections.insert(any_descriptor(), ConnectionClass::Peer).is_some());
     }
 
     #[test]
@@ -317,8 +321,8 @@ mod tests {
     fn a_starved_receive_is_started_again_once_unless_its_connection_ends() {
         let mut connections = Connections::at_most(2, 1, Duration::ZERO);
         let [first, second] = [(); 2].map(|()| insert(&mut connections).expect("room"));
-        connections.starve(first);
-        connections.starve(second);
+        connections.mark_starved(first);
+        connections.mark_starved(second);
         end(&mut connections, first);
         assert_eq!(connections.take_starved(), [second]);
         assert_eq!(connections.take_starved(), []);

@@ -7,17 +7,17 @@ use std::os::fd::OwnedFd;
 
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 
-use super::connections::Party;
-use super::dials::{Late, Target};
+use super::connections::ConnectionClass;
+use super::dials::{ExpiredDial, Target};
 use super::engine::Engine;
-use super::event_loop::Carrier;
+use super::event_loop::EventLoop;
 use super::operations::Operation;
 use super::sockets::tune_for_low_latency;
 use crate::effect::DialToken;
 use crate::event::{DialError, Event};
 use crate::host::Host;
 
-impl<H: Host, N: Engine> Carrier<H, N> {
+impl<H: Host, N: Engine> EventLoop<H, N> {
     pub(super) fn dial(&mut self, token: DialToken, address: &str, within: Duration) {
         let until = self.now.mono + within;
         let begun = Target::parse(address).and_then(|target| match target {
@@ -32,7 +32,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             }
         });
         match begun {
-            Ok(true) => self.dial_on(token),
+            Ok(true) => self.dial_next_address(token),
             Ok(false) => {}
             Err(error) => self.event(Event::ConnectFailed { dial: token, error }),
         }
@@ -42,19 +42,19 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     pub(super) fn handle_resolved(&mut self) {
         while let Some(resolved) = self.resolver.poll() {
             for token in self.dials.handle_resolved(&resolved.host, &resolved.addresses) {
-                self.dial_on(token);
+                self.dial_next_address(token);
             }
         }
     }
 
     /// Ends the attempts that have timed out. Returns the number of events delivered.
-    pub(super) fn deliver_late_dials(&mut self) -> usize {
+    pub(super) fn expire_dials(&mut self) -> usize {
         let mut count = 0;
-        while let Some(late) = self.dials.poll_late(self.now.mono) {
+        while let Some(late) = self.dials.poll_expired(self.now.mono) {
             match late {
                 // Its completion will report the outcome.
-                Late::Connecting(operation) => self.engine.cancel(operation),
-                Late::Resolving(dial, error) => {
+                ExpiredDial::Connecting(operation) => self.engine.cancel(operation),
+                ExpiredDial::Resolving(dial, error) => {
                     self.event(Event::ConnectFailed { dial, error });
                     count += 1;
                 }
@@ -73,8 +73,8 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     ) {
         let error = match result {
             // A self-connection: the kernel chose the dialled port as the source port, and nothing listens there.
-            Ok(_) if is_itself(&socket, address) => DialError::Refused,
-            Ok(_) => match self.connections.insert(socket, Party::Peer) {
+            Ok(_) if is_self_connect(&socket, address) => DialError::Refused,
+            Ok(_) => match self.connections.insert(socket, ConnectionClass::Peer) {
                 Some(connection) => {
                     self.dials.remove(token);
                     return self.event(Event::Connected { dial: token, connection, encryption: None });
@@ -84,11 +84,11 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             Err(errno) => error_of(errno),
         };
         self.dials.handle_failed(token, error);
-        self.dial_on(token);
+        self.dial_next_address(token);
     }
 
     /// Tries the next address, or reports failure if there is none.
-    fn dial_on(&mut self, token: DialToken) {
+    fn dial_next_address(&mut self, token: DialToken) {
         loop {
             match self.dials.next(token, self.now.mono) {
                 Ok((address, until)) => match socket_for(address) {
@@ -114,7 +114,7 @@ fn socket_for(address: SocketAddr) -> io::Result<OwnedFd> {
     Ok(socket.into())
 }
 
-fn is_itself(socket: &OwnedFd, dialled: SocketAddr) -> bool {
+fn is_self_connect(socket: &OwnedFd, dialled: SocketAddr) -> bool {
     SockRef::from(socket).local_addr().is_ok_and(|local| local.as_socket() == Some(dialled))
 }
 

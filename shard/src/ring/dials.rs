@@ -128,7 +128,7 @@ impl Dials {
     pub(super) fn handle_failed(&mut self, token: DialToken, error: DialError) {
         let dial = self.under_way.get_mut(&token).expect("tried for one that is under way");
         dial.stage = Stage::Ready;
-        if dial.failure.as_ref().is_none_or(|before| weight(&error) > weight(before)) {
+        if dial.failure.as_ref().is_none_or(|before| error_rank(&error) > error_rank(before)) {
             dial.failure = Some(error);
         }
     }
@@ -138,24 +138,24 @@ impl Dials {
         self.under_way.remove(&token);
     }
 
-    /// Returns when [`poll_late`](Self::poll_late) will next return an attempt.
+    /// Returns when [`poll_expired`](Self::poll_expired) will next return an attempt.
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.under_way.values().filter_map(Dial::deadline).min()
     }
 
     /// Returns the next attempt that has timed out. It has failed if its name is being resolved, and must be cancelled otherwise.
-    pub(super) fn poll_late(&mut self, now: Mono) -> Option<Late> {
+    pub(super) fn poll_expired(&mut self, now: Mono) -> Option<ExpiredDial> {
         let is_late = |dial: &Dial| dial.deadline().is_some_and(|deadline| deadline <= now);
         let (&token, dial) = self.under_way.iter_mut().find(|(_, dial)| is_late(dial))?;
         match &mut dial.stage {
             Stage::Connecting { operation, until } => {
                 *until = None;
-                Some(Late::Connecting(*operation))
+                Some(ExpiredDial::Connecting(*operation))
             }
             Stage::Resolving { host, .. } => {
                 let problem = format!("the name {host} is being looked up, and no name server answers");
                 self.under_way.remove(&token);
-                Some(Late::Resolving(token, DialError::Unresolved(problem)))
+                Some(ExpiredDial::Resolving(token, DialError::Unresolved(problem)))
             }
             Stage::Ready => None,
         }
@@ -164,7 +164,7 @@ impl Dials {
 
 /// An attempt that has timed out.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Late {
+pub(super) enum ExpiredDial {
     /// An address does not respond. Its operation must be cancelled.
     Connecting(OperationId),
     /// The name lookup timed out, so the attempt has failed.
@@ -182,7 +182,7 @@ impl Dial {
 }
 
 /// Ranks errors by how informative they are. A refusal says more than a timeout or an unreachable address.
-const fn weight(error: &DialError) -> u8 {
+const fn error_rank(error: &DialError) -> u8 {
     match error {
         DialError::Refused => 4,
         DialError::TimedOut => 3,
@@ -234,9 +234,9 @@ mod tests {
         assert_eq!(dials.next(DIAL, Mono(20)), Ok((loopback(1), Mono(60))));
         dials.handle_started(DIAL, OPERATION, Mono(60));
         assert_eq!(dials.deadline(), Some(Mono(60)));
-        assert_eq!(dials.poll_late(Mono(59)), None);
-        assert_eq!(dials.poll_late(Mono(60)), Some(Late::Connecting(OPERATION)));
-        assert_eq!((dials.poll_late(Mono(60)), dials.deadline()), (None, None), "it ends by itself now");
+        assert_eq!(dials.poll_expired(Mono(59)), None);
+        assert_eq!(dials.poll_expired(Mono(60)), Some(ExpiredDial::Connecting(OPERATION)));
+        assert_eq!((dials.poll_expired(Mono(60)), dials.deadline()), (None, None), "it ends by itself now");
         dials.handle_failed(DIAL, DialError::TimedOut);
         assert_eq!(dials.next(DIAL, Mono(61)), Ok((loopback(2), Mono(100))));
         dials.handle_started(DIAL, OPERATION, Mono(100));
@@ -249,9 +249,9 @@ mod tests {
     fn silent_name_server_is_awaited_until_the_timeout() {
         let mut dials = Dials::default();
         dials.insert_named(DIAL, "peer".to_owned(), 7, Mono(100));
-        assert_eq!(dials.poll_late(Mono(99)), None);
-        let late = dials.poll_late(Mono(100));
-        assert!(matches!(late, Some(Late::Resolving(DIAL, DialError::Unresolved(_)))), "{late:?}");
+        assert_eq!(dials.poll_expired(Mono(99)), None);
+        let late = dials.poll_expired(Mono(100));
+        assert!(matches!(late, Some(ExpiredDial::Resolving(DIAL, DialError::Unresolved(_)))), "{late:?}");
         assert_eq!(dials.handle_resolved("peer", &Ok(vec![loopback(1)])), [], "too late");
     }
 

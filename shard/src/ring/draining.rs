@@ -4,13 +4,13 @@ use super::clock;
 use super::completions::adopt;
 use super::engine::Engine;
 use super::error::RingError;
-use super::event_loop::Carrier;
+use super::event_loop::EventLoop;
 use super::operations::{FileCall, Operation};
 use super::tokens::{OperationId, Token};
 use crate::host::Host;
 use crate::time::Mono;
 
-impl<H: Host, N: Engine> Carrier<H, N> {
+impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Returns once no operation is in flight. Waits indefinitely for file operations, up to the linger time of a closing connection for
     /// sends, and for nothing else.
     pub(super) fn drain(&mut self) -> Result<(), RingError> {
@@ -43,7 +43,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             | Operation::Connect { .. }
             | Operation::ReceiveProvided { .. }
             | Operation::ReceiveInto { .. }
-            | Operation::Hear { .. } => true,
+            | Operation::ReadDoorbell { .. } => true,
             Operation::Send { .. } | Operation::File { .. } => false,
         };
         let waiting = self.engine.operations().filter(|(_, operation)| waits(operation));
@@ -75,7 +75,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             }
         }
         for connection in sending {
-            self.connections.get(connection).shut();
+            self.connections.get(connection).shut_down();
         }
     }
 }

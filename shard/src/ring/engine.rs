@@ -94,11 +94,11 @@ mod tests {
     use crate::event::ConnectionId;
     use crate::ring::epoll::Epoll;
     use crate::ring::outgoing::Outgoing;
-    use crate::ring::pacing::{PIECE_BYTES, TURN_BYTES};
+    use crate::ring::pacing::{CHUNK_BYTES, ITERATION_BYTES};
     use crate::ring::uring::Uring;
 
     /// Number of chunks that fit in one iteration.
-    const PIECES: usize = TURN_BYTES / PIECE_BYTES;
+    const PIECES: usize = ITERATION_BYTES / CHUNK_BYTES;
 
     fn connection(slot: u32) -> ConnectionId {
         ConnectionId { slot, generation: 0 }
@@ -138,7 +138,7 @@ mod tests {
     fn large_sends_take_turns(mut engine: impl Engine) {
         let pairs = pairs(2 * PIECES + 1);
         let (small, large) = pairs.split_first().expect("several");
-        let large: Vec<_> = large.iter().map(|(socket, _)| send(&mut engine, socket, PIECE_BYTES)).collect();
+        let large: Vec<_> = large.iter().map(|(socket, _)| send(&mut engine, socket, CHUNK_BYTES)).collect();
         let small = send(&mut engine, &small.0, 1);
 
         engine.submit_and_wait(None).expect("submitted");

@@ -25,16 +25,16 @@ use crate::mailbox::Mailbox;
 use crate::time::{Mono, Now};
 
 /// The maximum number of completions handled before the host may finish an iteration.
-const COMPLETIONS_PER_TURN_MAX: usize = 256;
+const COMPLETIONS_PER_ITERATION_MAX: usize = 256;
 /// The time budget for handling completions. The rest wait for the next iteration, so that finished responses are sent first.
 const COMPLETIONS_TIME_MAX: Duration = Duration::from_micros(500);
 /// How many times latency-critical work is submitted before the host may finish an iteration.
-const AWAITED_PER_TURN_MAX: usize = 4;
+const URGENT_SUBMITS_MAX: usize = 4;
 /// The maximum number of cross-shard messages handled before the host may finish an iteration.
-const MAIL_PER_TURN_MAX: usize = 256;
+const MAIL_PER_ITERATION_MAX: usize = 256;
 
 /// The event loop that executes one host's effects. Owned by the shard's thread.
-pub(super) struct Carrier<H: Host, N: Engine> {
+pub(super) struct EventLoop<H: Host, N: Engine> {
     pub(super) host: H,
     /// Effects that were requested but not yet started.
     pub(super) effects: Effects<H::Mail>,
@@ -49,7 +49,7 @@ pub(super) struct Carrier<H: Host, N: Engine> {
     pub(super) files: Files,
     pub(super) mailbox: Mailbox<H::Mail>,
     /// The descriptors for waking other shards, indexed by shard.
-    wakes: Vec<Arc<OwnedFd>>,
+    wake_fds: Vec<Arc<OwnedFd>>,
     pub(super) doorbell: Doorbell,
     pub(super) background: Option<Background>,
     /// Whether the shutdown event has been delivered to the host.
@@ -58,13 +58,13 @@ pub(super) struct Carrier<H: Host, N: Engine> {
     spin: Duration,
     pub(super) now: Now,
     /// The time of the last event, for spinning.
-    active: Mono,
+    last_event_at: Mono,
     /// The end of the last iteration, unless the loop has run out of work since.
     working_since: Option<Mono>,
     pub(super) stopping: Option<StopReason>,
 }
 
-impl<H: Host, N: Engine> Carrier<H, N> {
+impl<H: Host, N: Engine> EventLoop<H, N> {
     pub(super) fn carry(
         host: H,
         config: RingConfig,
@@ -72,7 +72,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         listeners: Listeners,
         mailbox: Mailbox<H::Mail>,
         doorbell: Doorbell,
-        wakes: Vec<Arc<OwnedFd>>,
+        wake_fds: Vec<Arc<OwnedFd>>,
     ) -> Self {
         let now = clock::now();
         Self {
@@ -88,16 +88,16 @@ impl<H: Host, N: Engine> Carrier<H, N> {
             dials: Dials::default(),
             resolver: Resolver::ringing(doorbell.clone()),
             computations: Computations::ringing(doorbell.clone()),
-            files: Files::below(config.data_directory, config.direct_io),
+            files: Files::in_directory(config.data_directory, config.direct_io),
             mailbox,
-            wakes,
+            wake_fds,
             doorbell,
             background: config.background,
             shutdown_delivered: false,
             linger: config.linger,
             spin: config.spin,
             now,
-            active: now.mono,
+            last_event_at: now.mono,
             working_since: None,
             stopping: None,
         }
@@ -107,7 +107,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     pub(super) fn run(mut self) -> Result<Ended, RingError> {
         self.arm_doorbell();
         loop {
-            self.turn()?;
+            self.run_iteration()?;
             if let Some(reason) = self.stopping.take() {
                 self.drain()?;
                 return Ok(Ended { reason, counters: *self.engine.counters() });
@@ -116,23 +116,21 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
     }
 
-    fn turn(&mut self) -> Result<(), RingError> {
+    fn run_iteration(&mut self) -> Result<(), RingError> {
         self.now = clock::now();
         let began = self.now.mono;
-        let happened = self.deliver_closed()
-            + self.deliver_late_dials()
-            + self.deliver_completions()
-            + self.deliver_mail();
+        let happened =
+            self.deliver_closed() + self.expire_dials() + self.deliver_completions() + self.deliver_mail();
         if happened > 0 {
             self.submit_urgent_work()?;
-            self.active = self.now.mono;
+            self.last_event_at = self.now.mono;
         }
         self.now.mono = clock::monotonic();
         self.host.finish_turn(self.now, &mut self.effects);
         self.start_effects();
         self.start_starved();
         self.start_accepts();
-        self.connections.cut_lingering(self.now.mono);
+        self.connections.close_lingering(self.now.mono);
         self.send_wakes();
         let ended = clock::monotonic();
         self.host.handle_turn(began, ended);
@@ -143,7 +141,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     /// Submits latency-critical work before the host handles the slower rest of the iteration. Most sends complete immediately, and more
     /// may have arrived in the meantime. Those completions are handled in the same iteration.
     fn submit_urgent_work(&mut self) -> Result<(), RingError> {
-        for _ in 0..AWAITED_PER_TURN_MAX {
+        for _ in 0..URGENT_SUBMITS_MAX {
             self.now.mono = clock::monotonic();
             self.host.poll_awaited(self.now, &mut self.effects);
             self.start_effects();
@@ -170,22 +168,22 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
     fn deliver_completions(&mut self) -> usize {
         let end = self.now.mono + COMPLETIONS_TIME_MAX;
-        for handled in 0..COMPLETIONS_PER_TURN_MAX {
+        for handled in 0..COMPLETIONS_PER_ITERATION_MAX {
             if handled > 0 && self.engine.has_completions() && clock::monotonic() > end {
                 return handled;
             }
             let Some(completion) = self.engine.completion() else { return handled };
             self.complete(completion);
         }
-        COMPLETIONS_PER_TURN_MAX
+        COMPLETIONS_PER_ITERATION_MAX
     }
 
     fn deliver_mail(&mut self) -> usize {
-        for handled in 0..MAIL_PER_TURN_MAX {
+        for handled in 0..MAIL_PER_ITERATION_MAX {
             let Some((from, mail)) = self.mailbox.receive() else { return handled };
             self.event(Event::Mail { from, mail });
         }
-        MAIL_PER_TURN_MAX
+        MAIL_PER_ITERATION_MAX
     }
 
     fn send_wakes(&mut self) {
@@ -195,12 +193,13 @@ impl<H: Host, N: Engine> Carrier<H, N> {
     }
 
     pub(super) fn wake(&mut self, shard: ShardId) {
-        self.engine.wake(shard, self.wakes[usize::from(shard.get())].as_raw_fd());
+        self.engine.wake(shard, self.wake_fds[usize::from(shard.get())].as_raw_fd());
     }
 
     /// Keeps a read armed on the doorbell.
     pub(super) fn arm_doorbell(&mut self) {
-        self.engine.start(Operation::Hear { doorbell: self.doorbell.as_raw_fd(), count: Box::new(0) });
+        self.engine
+            .start(Operation::ReadDoorbell { doorbell: self.doorbell.as_raw_fd(), count: Box::new(0) });
     }
 
     /// Submits the started operations, and returns when there is work.
@@ -252,7 +251,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
 
     /// Polls without sleeping while the last event is recent. Returns whether an iteration is due.
     fn spin_until(&mut self, deadline: Option<Mono>) -> Result<bool, RingError> {
-        let end = self.active + self.spin;
+        let end = self.last_event_at + self.spin;
         loop {
             // Enters the kernel only if operations were started or it has signalled pending completions.
             self.engine.submit()?;

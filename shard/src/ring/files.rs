@@ -23,7 +23,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    pub(super) const fn below(directory: OwnedFd, direct_io: bool) -> Self {
+    pub(super) const fn in_directory(directory: OwnedFd, direct_io: bool) -> Self {
         Self { directory, direct_io, open: BTreeMap::new() }
     }
 
@@ -40,14 +40,14 @@ impl Files {
             }
             FileOperation::Write { file, position, bytes, sync } => {
                 assert!(!bytes.is_empty(), "a write has at least a block");
-                assert_blocks(position, bytes.len());
+                assert_aligned(position, bytes.len());
                 assert!(bytes.as_ptr().addr().is_multiple_of(BLOCK_BYTES), "written memory is aligned");
                 FileCall::Write { file: self.descriptor(file), position, bytes, sync }
             }
             FileOperation::Read { file, position, length } => {
                 assert!(length > 0, "a read has at least a block");
                 let length = length as usize;
-                assert_blocks(position, length);
+                assert_aligned(position, length);
                 let buffer = aligned_buffer(length);
                 FileCall::Read { file: self.descriptor(file), position, length, buffer }
             }
@@ -133,9 +133,9 @@ pub(super) enum WriteProgress {
     /// All bytes were written.
     Whole,
     /// The blocks before this byte offset were written. The rest is retried, which reveals the cause of the short write.
-    GoesOn { behind: usize },
+    Partial { behind: usize },
     /// There was no space for even one block.
-    NoRoom,
+    NoSpace,
 }
 
 /// Classifies a write of `written` out of `length` bytes. When space runs out, write(2) writes what fits and returns no error.
@@ -144,9 +144,9 @@ pub(super) const fn write_progress(length: usize, written: usize) -> WriteProgre
     if written == length {
         WriteProgress::Whole
     } else if behind > 0 {
-        WriteProgress::GoesOn { behind }
+        WriteProgress::Partial { behind }
     } else {
-        WriteProgress::NoRoom
+        WriteProgress::NoSpace
     }
 }
 
@@ -161,7 +161,7 @@ fn aligned_buffer(length: usize) -> BytesMut {
     buffer
 }
 
-fn assert_blocks(position: u64, length: usize) {
+fn assert_aligned(position: u64, length: usize) {
     assert!(position.is_multiple_of(BLOCK_BYTES as u64), "position {position} is not at a block");
     assert!(length.is_multiple_of(BLOCK_BYTES), "{length} bytes are not whole blocks");
 }
@@ -205,10 +205,10 @@ mod tests {
     #[test]
     fn a_write_cut_short_goes_on_at_a_block_until_there_is_no_room_for_one() {
         assert_eq!(write_progress(8192, 8192), WriteProgress::Whole);
-        assert_eq!(write_progress(8192, 4096), WriteProgress::GoesOn { behind: 4096 });
-        assert_eq!(write_progress(8192, 5000), WriteProgress::GoesOn { behind: 4096 });
-        assert_eq!(write_progress(8192, 4095), WriteProgress::NoRoom);
-        assert_eq!(write_progress(8192, 0), WriteProgress::NoRoom);
+        assert_eq!(write_progress(8192, 4096), WriteProgress::Partial { behind: 4096 });
+        assert_eq!(write_progress(8192, 5000), WriteProgress::Partial { behind: 4096 });
+        assert_eq!(write_progress(8192, 4095), WriteProgress::NoSpace);
+        assert_eq!(write_progress(8192, 0), WriteProgress::NoSpace);
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub use uring::check_io_uring;
 
 use self::engine::Engine;
 use self::epoll::Epoll;
-use self::event_loop::Carrier;
+use self::event_loop::EventLoop;
 use self::rendezvous::Attendance;
 use self::sockets::Listeners;
 use self::uring::Uring;
@@ -177,7 +177,7 @@ pub fn run<H: Host, E>(
     make_host: impl FnOnce() -> Result<H, E>,
     listening: impl FnOnce(),
 ) -> Result<Ended, RunError<E>> {
-    let attendance = Attendance::at(Arc::clone(&parts.rendezvous));
+    let confirmation_status = Attendance::at(Arc::clone(&parts.rendezvous));
     let config = &parts.config;
     let cores = pin::allowed();
     if let Some(core) = config.core {
@@ -186,11 +186,11 @@ pub fn run<H: Host, E>(
     match config.driver {
         Driver::Uring => {
             let engine = Uring::create(config.receive_buffers, config.receive_buffer_bytes)?;
-            run_on(engine, parts, cores, attendance, make_host, listening)
+            run_on(engine, parts, cores, confirmation_status, make_host, listening)
         }
         Driver::Epoll => {
             let engine = Epoll::create(config.receive_buffer_bytes, cores)?;
-            run_on(engine, parts, cores, attendance, make_host, listening)
+            run_on(engine, parts, cores, confirmation_status, make_host, listening)
         }
     }
 }
@@ -199,21 +199,22 @@ fn run_on<H: Host, E>(
     engine: impl Engine,
     parts: ShardParts<H::Mail>,
     cores: Option<CpuSet>,
-    mut attendance: Attendance,
+    mut confirmation_status: Attendance,
     make_host: impl FnOnce() -> Result<H, E>,
     listening: impl FnOnce(),
 ) -> Result<Ended, RunError<E>> {
     let ShardParts { config, sockets, mailbox, doorbell, .. } = parts;
     let wake = engine.wake_descriptor().map_err(|error| RingError::call("fcntl(F_DUPFD)", &error))?;
-    let wakes = attendance.exchange_wakes(usize::from(mailbox.shard().get()), config.driver, wake)?;
+    let wakes =
+        confirmation_status.exchange_wake_fds(usize::from(mailbox.shard().get()), config.driver, wake)?;
     assert_eq!(wakes.len(), mailbox.shards(), "the rendezvous and the mesh are made for the same shards");
 
     let mut host = make_host().map_err(RunError::Host)?;
     host.begin(clock::now());
-    attendance.wait_for_all_hosts()?;
+    confirmation_status.wait_for_all_hosts()?;
     let listeners = Listeners::listen(sockets)?;
     listening();
-    let mut carrier = Carrier::carry(host, config, engine, listeners, mailbox, doorbell, wakes);
+    let mut carrier = EventLoop::carry(host, config, engine, listeners, mailbox, doorbell, wakes);
     carrier.computations.set_cores(cores);
     Ok(carrier.run()?)
 }

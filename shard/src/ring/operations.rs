@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use socket2::SockAddr;
 
 use super::outgoing::Outgoing;
-use super::pacing::PIECE_BYTES;
+use super::pacing::CHUNK_BYTES;
 use crate::effect::{DialToken, FileId, FileToken, WriteSync};
 use crate::event::ConnectionId;
 
@@ -26,7 +26,7 @@ pub(super) enum Operation {
     /// Send.
     Send { connection: ConnectionId, socket: RawFd, outgoing: Outgoing },
     /// Wait for the doorbell.
-    Hear { doorbell: RawFd, count: Box<u64> },
+    ReadDoorbell { doorbell: RawFd, count: Box<u64> },
     /// Perform a file operation.
     File { token: FileToken, call: FileCall },
 }
@@ -89,7 +89,7 @@ impl Operation {
         match self {
             // Bytes that the socket has not received yet are copied when they arrive.
             Self::ReceiveInto { poll_first: true, .. } => 0,
-            Self::ReceiveInto { buffer, .. } => (buffer.capacity() - buffer.len()).min(PIECE_BYTES),
+            Self::ReceiveInto { buffer, .. } => (buffer.capacity() - buffer.len()).min(CHUNK_BYTES),
             Self::Send { outgoing, .. } => outgoing.piece_bytes(),
             Self::File { call: FileCall::Read { length, buffer, .. }, .. } => length - buffer.len(),
             _ => 0,

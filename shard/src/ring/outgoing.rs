@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use libc::{iovec, msghdr};
 
-use super::pacing::PIECE_BYTES;
+use super::pacing::CHUNK_BYTES;
 
 /// Maximum number of segments in one system call (`UIO_MAXIOV`).
 const SEGMENTS_MAX: usize = 1024;
@@ -66,19 +66,19 @@ impl Outgoing {
     pub(super) fn piece_bytes(&self) -> usize {
         let mut bytes = self.segments[self.next].len() - self.next_bytes;
         for segment in self.segments[self.next + 1..].iter().take(SEGMENTS_MAX - 1) {
-            if bytes >= PIECE_BYTES {
+            if bytes >= CHUNK_BYTES {
                 break;
             }
             bytes += segment.len();
         }
-        bytes.min(PIECE_BYTES)
+        bytes.min(CHUNK_BYTES)
     }
 
     /// Returns the data for the next call: everything that is left, or a chunk of it.
-    pub(super) fn piece(&mut self) -> Piece<'_> {
+    pub(super) fn next_send(&mut self) -> Piece<'_> {
         let first = &self.segments[self.next][self.next_bytes..];
         if self.next + 1 == self.segments.len() {
-            return Piece::One(&first[..first.len().min(PIECE_BYTES)]);
+            return Piece::One(&first[..first.len().min(CHUNK_BYTES)]);
         }
         let gather = self.gather.get_or_insert_with(Gather::empty);
         gather.fill(first, &self.segments[self.next + 1..]);
@@ -98,7 +98,7 @@ impl Gather {
         self.vectors.clear();
         let mut bytes = 0;
         for segment in core::iter::once(first).chain(rest.iter().map(Bytes::as_ref)).take(SEGMENTS_MAX) {
-            let length = segment.len().min(PIECE_BYTES - bytes);
+            let length = segment.len().min(CHUNK_BYTES - bytes);
             if length == 0 {
                 break;
             }
@@ -138,7 +138,7 @@ mod tests {
     fn one_call_takes_a_bounded_number_of_segments() {
         let mut outgoing = Outgoing::whole(vec![Bytes::from_static(b"xy"); SEGMENTS_MAX + 5]);
         outgoing.advance(1);
-        outgoing.piece();
+        outgoing.next_send();
         let gather = outgoing.gather.as_ref().expect("many segments are gathered");
         assert_eq!(gather.vectors.len(), SEGMENTS_MAX);
         assert_eq!(gather.vectors[0].iov_len, 1);

@@ -18,7 +18,7 @@ struct State {
     /// The driver of the first shard to arrive. All others must use the same.
     driver: Option<Driver>,
     /// Each shard's wake descriptor, once its event loop exists.
-    wakes: Vec<Option<Arc<OwnedFd>>>,
+    wake_fds: Vec<Option<Arc<OwnedFd>>>,
     /// Number of shards that have created their host.
     hosts: usize,
     /// A shard failed to start, so the others stop waiting.
@@ -28,7 +28,7 @@ struct State {
 impl Rendezvous {
     /// Creates the barrier for a node with `shards` shards.
     pub fn of(shards: usize) -> Arc<Self> {
-        let state = State { driver: None, wakes: vec![None; shards], hosts: 0, failed: false };
+        let state = State { driver: None, wake_fds: vec![None; shards], hosts: 0, failed: false };
         Arc::new(Self { state: Mutex::new(state), changed: Condvar::new() })
     }
 
@@ -69,7 +69,7 @@ impl Attendance {
     ///
     /// # Panics
     /// Panics if another shard uses a different driver, because neither could wake the other.
-    pub(super) fn exchange_wakes(
+    pub(super) fn exchange_wake_fds(
         &self,
         shard: usize,
         driver: Driver,
@@ -77,17 +77,17 @@ impl Attendance {
     ) -> Result<Vec<Arc<OwnedFd>>, RingError> {
         let mut state = self.rendezvous.lock();
         assert_eq!(*state.driver.get_or_insert(driver), driver, "all shards of a node have the same driver");
-        let before = state.wakes[shard].replace(Arc::new(wake));
+        let before = state.wake_fds[shard].replace(Arc::new(wake));
         assert!(before.is_none(), "shard {shard} runs twice");
         drop(state);
-        let state = self.rendezvous.wait(|state| state.wakes.iter().all(Option::is_some))?;
-        Ok(state.wakes.iter().flatten().cloned().collect())
+        let state = self.rendezvous.wait(|state| state.wake_fds.iter().all(Option::is_some))?;
+        Ok(state.wake_fds.iter().flatten().cloned().collect())
     }
 
     /// Waits until all shards have created their hosts.
     pub(super) fn wait_for_all_hosts(&mut self) -> Result<(), RingError> {
         self.rendezvous.lock().hosts += 1;
-        let state = self.rendezvous.wait(|state| state.hosts == state.wakes.len())?;
+        let state = self.rendezvous.wait(|state| state.hosts == state.wake_fds.len())?;
         drop(state);
         self.serving = true;
         Ok(())
@@ -122,9 +122,9 @@ mod tests {
             .map(|shard| {
                 let mut attendance = Attendance::at(Arc::clone(&rendezvous));
                 thread::spawn(move || {
-                    let wakes = attendance.exchange_wakes(shard, Driver::Uring, any_descriptor())?;
+                    let wake_fds = attendance.exchange_wake_fds(shard, Driver::Uring, any_descriptor())?;
                     attendance.wait_for_all_hosts()?;
-                    Ok::<_, RingError>(wakes.len())
+                    Ok::<_, RingError>(wake_fds.len())
                 })
             })
             .collect();
@@ -139,7 +139,7 @@ mod tests {
         let waiting = Attendance::at(Arc::clone(&rendezvous));
         let failing = Attendance::at(rendezvous);
         let thread =
-            thread::spawn(move || waiting.exchange_wakes(0, Driver::Uring, any_descriptor()).map(|_| ()));
+            thread::spawn(move || waiting.exchange_wake_fds(0, Driver::Uring, any_descriptor()).map(|_| ()));
         drop(failing);
         assert_eq!(thread.join().expect("no panic"), Err(RingError::PeerFailed));
     }

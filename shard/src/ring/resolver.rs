@@ -17,14 +17,14 @@ const LOOKUPS_MAX: usize = 16;
 pub(super) struct Resolver {
     doorbell: Doorbell,
     under_way: BTreeSet<String>,
-    answers: Receiver<Answer>,
+    results: Receiver<Resolution>,
     /// Cloned for each lookup thread.
-    sender: Sender<Answer>,
+    sender: Sender<Resolution>,
 }
 
 /// The result of resolving one name.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct Resolution {
     pub(super) host: String,
     /// All addresses of the host, with port 0, in the system's order of preference.
     pub(super) addresses: Result<Vec<SocketAddr>, DialError>,
@@ -33,8 +33,8 @@ pub(super) struct Answer {
 impl Resolver {
     /// Creates a resolver that rings `doorbell` when a result is ready.
     pub(super) fn ringing(doorbell: Doorbell) -> Self {
-        let (sender, answers) = channel();
-        Self { doorbell, under_way: BTreeSet::new(), answers, sender }
+        let (sender, results) = channel();
+        Self { doorbell, under_way: BTreeSet::new(), results, sender }
     }
 
     /// Starts resolving `host`. [`poll`](Self::poll) returns the result.
@@ -49,7 +49,7 @@ impl Resolver {
         let thread = Builder::new().name("resolver".to_owned()).spawn(move || {
             let addresses = addresses_of(&name);
             // The receiver is gone if the shard has stopped.
-            if sender.send(Answer { host: name, addresses }).is_ok() {
+            if sender.send(Resolution { host: name, addresses }).is_ok() {
                 doorbell.ring();
             }
         });
@@ -59,8 +59,8 @@ impl Resolver {
     }
 
     /// Returns the next finished lookup, if any.
-    pub(super) fn poll(&mut self) -> Option<Answer> {
-        let resolved = self.answers.try_recv().ok()?;
+    pub(super) fn poll(&mut self) -> Option<Resolution> {
+        let resolved = self.results.try_recv().ok()?;
         self.under_way.remove(&resolved.host);
         Some(resolved)
     }

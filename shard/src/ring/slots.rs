@@ -16,7 +16,7 @@ struct Slot<S> {
     generation: u32,
     /// `None` while the slot is free or the operation is held elsewhere.
     operation: Option<Operation>,
-    note: S,
+    engine_state: S,
 }
 
 impl<S: Copy> Slots<S> {
@@ -38,14 +38,14 @@ impl<S: Copy> Slots<S> {
     }
 
     /// Reserves a slot for an in-flight operation that is held elsewhere until [`put`](Self::put).
-    pub(super) fn reserve(&mut self, note: S) -> OperationId {
+    pub(super) fn reserve(&mut self, engine_state: S) -> OperationId {
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { generation: 0, operation: None, note });
+            self.slots.push(Slot { generation: 0, operation: None, engine_state });
             u32::try_from(self.slots.len() - 1).expect("operations are bounded far below 2^32")
         });
         let entry = &mut self.slots[slot as usize];
         entry.generation = (entry.generation + 1) & GENERATION_MASK;
-        entry.note = note;
+        entry.engine_state = engine_state;
         self.under_way += 1;
         OperationId { slot, generation: entry.generation }
     }
@@ -61,7 +61,7 @@ impl<S: Copy> Slots<S> {
         if entry.generation != id.generation {
             return None;
         }
-        entry.operation.as_mut().map(|operation| (operation, &mut entry.note))
+        entry.operation.as_mut().map(|operation| (operation, &mut entry.engine_state))
     }
 
     /// Removes and returns the completed operation `id`.

@@ -54,7 +54,7 @@ impl BoundSocket {
     /// Returns the errors of `socket`, `setsockopt` and `bind`, including `AddrInUse` if another program listens on the port.
     pub fn bind_shared(address: SocketAddr, shards: usize) -> io::Result<Vec<Self>> {
         // Bind exclusively first: another program that also uses SO_REUSEPORT would otherwise share the port and get half of our clients.
-        let alone = Self::bind_alone(address)?;
+        let alone = Self::bind_with_retries(address)?;
         let address = alone.address;
         drop(alone);
         (0..shards).map(|_| Self::bind_with(address, true)).collect()
@@ -70,7 +70,7 @@ impl BoundSocket {
     ///
     /// # Errors
     /// Returns the same errors as `bind`.
-    pub fn bind_alone(address: SocketAddr) -> io::Result<Self> {
+    pub fn bind_with_retries(address: SocketAddr) -> io::Result<Self> {
         for _ in 0..IN_USE_RETRIES {
             match Self::bind_with(address, false) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
@@ -140,22 +140,22 @@ pub struct Sockets {
 /// The listening sockets of a shard, and the accept in flight on each.
 #[derive(Debug)]
 pub(super) struct Listeners {
-    all: Vec<Listening>,
+    all: Vec<ListenSocket>,
     closed: bool,
 }
 
 #[derive(Debug)]
-struct Listening {
+struct ListenSocket {
     socket: Socket,
     protocol: Listener,
-    state: Accepting,
+    state: AcceptState,
     /// The last accept failed, so the next failure is not reported again.
     failing: bool,
 }
 
 /// The accept state of a listening socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Accepting {
+enum AcceptState {
     /// No accept is in flight.
     Idle,
     /// An accept is in flight.
@@ -182,7 +182,12 @@ impl Listeners {
                 address: bound.address,
                 errno: error.raw_os_error().unwrap_or(0),
             })?;
-            all.push(Listening { socket: bound.socket, protocol, state: Accepting::Idle, failing: false });
+            all.push(ListenSocket {
+                socket: bound.socket,
+                protocol,
+                state: AcceptState::Idle,
+                failing: false,
+            });
         }
         Ok(Self { all, closed: false })
     }
@@ -192,23 +197,23 @@ impl Listeners {
         if self.closed {
             return None;
         }
-        let ready = |listening: &Listening| match listening.state {
-            Accepting::Idle => true,
-            Accepting::UnderWay(_) => false,
-            Accepting::PausedUntil(end) => end <= now,
+        let ready = |listening: &ListenSocket| match listening.state {
+            AcceptState::Idle => true,
+            AcceptState::UnderWay(_) => false,
+            AcceptState::PausedUntil(end) => end <= now,
         };
         let index = self.all.iter().position(ready)?;
         Some((index, self.all[index].socket.as_raw_fd()))
     }
 
     pub(super) fn started(&mut self, listener: usize, operation: OperationId) {
-        self.all[listener].state = Accepting::UnderWay(operation);
+        self.all[listener].state = AcceptState::UnderWay(operation);
     }
 
     /// Records that the accept on `listener` completed. Returns the listener's protocol, or `None` if it has been closed.
     pub(super) fn completed(&mut self, listener: usize, succeeded: bool) -> Option<Listener> {
         let listening = &mut self.all[listener];
-        listening.state = Accepting::Idle;
+        listening.state = AcceptState::Idle;
         listening.failing &= !succeeded;
         (!self.closed).then_some(listening.protocol)
     }
@@ -216,14 +221,14 @@ impl Listeners {
     /// Pauses accepting on `listener`. Returns whether this is the first failure in a row.
     pub(super) fn pause(&mut self, listener: usize, now: Mono) -> bool {
         let listening = &mut self.all[listener];
-        listening.state = Accepting::PausedUntil(now + ACCEPT_PAUSE);
+        listening.state = AcceptState::PausedUntil(now + ACCEPT_PAUSE);
         !core::mem::replace(&mut listening.failing, true)
     }
 
     /// Returns when the earliest pause ends.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let pauses = self.all.iter().filter_map(|listening| match listening.state {
-            Accepting::PausedUntil(end) if !self.closed => Some(end),
+            AcceptState::PausedUntil(end) if !self.closed => Some(end),
             _ => None,
         });
         pauses.min()
@@ -233,7 +238,7 @@ impl Listeners {
     pub(super) fn close(&mut self) -> Vec<OperationId> {
         self.closed = true;
         let under_way = self.all.iter().filter_map(|listening| match listening.state {
-            Accepting::UnderWay(operation) => Some(operation),
+            AcceptState::UnderWay(operation) => Some(operation),
             _ => None,
         });
         let under_way = under_way.collect();

@@ -7,17 +7,17 @@ use ringmain_wire::ids::ShardId;
 
 use super::connections::{Phase, Receive};
 use super::engine::Engine;
-use super::event_loop::Carrier;
+use super::event_loop::EventLoop;
 use super::operations::Operation;
 use super::outgoing::Outgoing;
-use crate::compaction::{Compacted, CompactionEvent, CompactionRequest, Obstacle};
+use crate::compaction::{Compacted, CompactionError, CompactionEvent, CompactionRequest};
 use crate::effect::{Effect, Effects};
 use crate::event::{ConnectionId, Event};
 use crate::host::Host;
 use crate::inspection::{Inspected, InspectionRequest, Unsound};
 use crate::mailbox::SendError;
 
-impl<H: Host, N: Engine> Carrier<H, N> {
+impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Starts the host's effects in order. Effects after `Stop` are dropped.
     pub(super) fn start_effects(&mut self) {
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
@@ -80,7 +80,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         }
         assert_eq!(connection.receive, Receive::Idle, "one receive at a time on {id:?}");
         let socket = connection.as_raw_fd();
-        let poll_first = connection.receive_emptied;
+        let poll_first = connection.is_drained;
         let operation = match into {
             None => Operation::ReceiveProvided { connection: id, socket, poll_first },
             Some(buffer) => {
@@ -143,7 +143,7 @@ impl<H: Host, N: Engine> Carrier<H, N> {
         match &mut self.background {
             Some(background) => background.compact(request),
             None => {
-                let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
+                let news = CompactionEvent::Ended(Err(CompactionError::Unavailable));
                 let compacted = Compacted { partition: request.partition, news };
                 self.host.handle(self.now, Event::Compacted { compacted }, &mut self.effects);
             }

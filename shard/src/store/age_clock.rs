@@ -16,7 +16,7 @@ const DISTRUST_PERIOD: Duration = Duration::from_secs(60 * 60);
 #[derive(Debug, Default)]
 pub(super) struct AgeClock {
     /// The last trusted reading.
-    believed: Option<Now>,
+    last_trusted: Option<Now>,
     /// The wall-clock time at which the broker last wrote before this run.
     last_seen: Option<TimestampMs>,
     /// Since when the wall clock has disagreed with the elapsed monotonic time.
@@ -32,10 +32,10 @@ impl AgeClock {
     /// Returns the current time for computing record ages. It is never ahead of the wall clock.
     pub(super) fn read(&mut self, now: Now) -> TimestampMs {
         let first = Now { wall: self.last_seen.unwrap_or(now.wall), ..now };
-        let believed = *self.believed.get_or_insert(first);
-        let passed_ms = now.mono.since(believed.mono).as_millis();
+        let last_trusted = *self.last_trusted.get_or_insert(first);
+        let passed_ms = now.mono.since(last_trusted.mono).as_millis();
         let passed_ms = i64::try_from(passed_ms).unwrap_or(i64::MAX);
-        let expected = TimestampMs(believed.wall.get().saturating_add(passed_ms));
+        let expected = TimestampMs(last_trusted.wall.get().saturating_add(passed_ms));
         let jump_ms = expected.get().abs_diff(now.wall.get());
         if u128::from(jump_ms) > JUMP_MIN.as_millis() {
             let since = *self.distrusted_since.get_or_insert(now.mono);
@@ -43,7 +43,7 @@ impl AgeClock {
                 return expected.min(now.wall);
             }
         }
-        self.believed = Some(now);
+        self.last_trusted = Some(now);
         self.distrusted_since = None;
         now.wall
     }

@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
-use super::{PartitionLimits, Resident, Store};
+use super::{PartitionEntry, PartitionLimits, Store};
 use crate::partition::tail::TailBatch;
 
 /// Number of due partitions flushed at a time. No log space is freed while they are flushed.
-const AT_A_TIME: usize = 64;
+const FLUSH_BATCH_MAX: usize = 64;
 
 /// Arrival time of the oldest record of each uncompacted segment started in this run, by base offset.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ pub(super) struct Arrivals(BTreeMap<Offset, TimestampMs>);
 
 /// Partitions with records that are due to be flushed because of their age.
 #[derive(Debug, Default)]
-pub(super) struct Aged(BTreeSet<PartitionId>);
+pub(super) struct AgedPartitions(BTreeSet<PartitionId>);
 
 /// The reference times for computing the age of records.
 #[derive(Clone, Copy, Debug)]
@@ -45,20 +45,20 @@ impl Arrivals {
     }
 }
 
-impl Aged {
+impl AgedPartitions {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Removes and returns the next few partitions.
     pub(super) fn take(&mut self) -> Vec<PartitionId> {
-        core::iter::from_fn(|| self.0.pop_first()).take(AT_A_TIME).collect()
+        core::iter::from_fn(|| self.0.pop_first()).take(FLUSH_BATCH_MAX).collect()
     }
 }
 
 impl Clock {
     /// Returns whether `came` is at least `age_ms` ago. A time in the future stems from a clock that has since been corrected.
-    fn is_past(self, came: TimestampMs, age_ms: u64) -> bool {
+    fn is_older_than(self, came: TimestampMs, age_ms: u64) -> bool {
         let came = if came > self.now { self.began } else { came };
         u64::try_from(self.now.get().saturating_sub(came.get())).is_ok_and(|passed_ms| passed_ms >= age_ms)
     }
@@ -77,10 +77,10 @@ impl PartitionLimits {
     }
 }
 
-impl Resident {
+impl PartitionEntry {
     /// Returns whether the partition has records that should be in a closed segment by now but are not.
-    pub(super) fn is_aged(&self, clock: Clock, aborted_kept: usize) -> bool {
-        if self.has_aborted_unclosed(aborted_kept) {
+    pub(super) fn is_aged(&self, clock: Clock, purge_threshold: usize) -> bool {
+        if self.has_aborted_unclosed(purge_threshold) {
             return true;
         }
         let Some(within_ms) = self.limits.closed_within_ms() else { return false };
@@ -88,11 +88,11 @@ impl Resident {
             Some(open) => Some(self.arrivals.0.get(&open.base).copied().unwrap_or(open.created)),
             None => self.partition.unsettled().next().map(|batch| clock.arrival(batch)),
         };
-        came.is_some_and(|came| clock.is_past(came, within_ms))
+        came.is_some_and(|came| clock.is_older_than(came, within_ms))
     }
 
     /// Returns whether one of these closed segments has records that are overdue for compaction (`max.compaction.lag.ms`).
-    pub(super) fn is_late(&self, extents: &[SegmentExtent], clock: Clock) -> bool {
+    pub(super) fn is_compaction_overdue(&self, extents: &[SegmentExtent], clock: Clock) -> bool {
         let (Some(compaction), Some(within_ms)) = (self.limits.compaction, self.limits.closed_within_ms())
         else {
             return false;
@@ -103,7 +103,7 @@ impl Resident {
             // For a segment from a previous run, all that is known is that no record had waited longer than `within_ms`.
             let at_least = || TimestampMs(extent.created.get().saturating_sub_unsigned(within_ms));
             let came = self.arrivals.0.get(&extent.base).copied().unwrap_or_else(at_least);
-            clock.is_past(came, compaction.lag_max_ms)
+            clock.is_older_than(came, compaction.lag_max_ms)
         })
     }
 }
@@ -111,18 +111,25 @@ impl Resident {
 impl Store {
     /// Closes segments that are old enough, and schedules a flush of records that should be in a segment.
     pub(super) fn check_aged_partitions(&mut self, clock: Clock) {
-        let aborted_kept = self.aborted_kept();
-        let is_free = |here: &&Resident| {
-            !here.partition.is_damaged() && !self.settling.works_on(here.partition.id(), None)
+        let purge_threshold = self.purge_threshold();
+        let is_free = |here: &&PartitionEntry| {
+            !here.partition.is_damaged() && !self.flushing.works_on(here.partition.id(), None)
         };
-        let aged =
-            self.residents.iter().flatten().filter(|here| here.is_aged(clock, aborted_kept)).filter(is_free);
+        let aged = self
+            .partition_entries
+            .iter()
+            .flatten()
+            .filter(|here| here.is_aged(clock, purge_threshold))
+            .filter(is_free);
         let aged: Vec<PartitionId> = aged.map(|here| here.partition.id()).collect();
         for id in aged {
             self.close_open_segment(id);
             let slot = self.slots[&id];
-            if self.residents[slot.0].as_ref().is_some_and(|here| here.is_aged(clock, aborted_kept)) {
-                self.settling.aged.0.insert(id);
+            if self.partition_entries[slot.0]
+                .as_ref()
+                .is_some_and(|here| here.is_aged(clock, purge_threshold))
+            {
+                self.flushing.aged.0.insert(id);
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::partition::producers::NewProducerPolicy;
 use crate::partition::transactions::MarkerCheck;
 
 use super::pending::PendingKind;
-use super::{Appended, Marked, ProduceOutcome, Slot, Store, Terms, Ticket, Until, code_of, resident};
+use super::{Appended, Marked, ProduceOutcome, Slot, Store, Terms, Ticket, Until, error_code, resident};
 
 impl Store {
     /// Appends a batch that passed [`check_produced`](ringmain_wire::batch::check_produced); `header` is its header. If given,
@@ -46,7 +46,7 @@ impl Store {
             return ProduceOutcome::Refused(Reason::UnknownTopicOrPartition);
         };
         let is_held_up = self.is_log_stalled();
-        let partition = &resident(&mut self.residents, slot).partition;
+        let partition = &resident(&mut self.partition_entries, slot).partition;
         let mut admission = partition.admit(header, newcomers);
         if matches!(admission, Admission::Append { .. })
             && !header.is_control()
@@ -77,11 +77,11 @@ impl Store {
         }
         if let Some(code) = self.pressure(is_urgent, batch.len()) {
             if !self.lacks_next_file() {
-                self.hurry_flush_for(is_urgent, batch.len());
+                self.request_flush_for(is_urgent, batch.len());
             }
             return ProduceOutcome::Refused(code);
         }
-        let here = self.residents[slot.0].as_ref().expect("a slot that is named is taken");
+        let here = self.partition_entries[slot.0].as_ref().expect("a slot that is named is taken");
         let is_replicated = here.partition.is_replicated();
         if is_replicated && !header.is_control() && !self.may_wait_for_majority(here, batch.len()) {
             return ProduceOutcome::Refused(Reason::OverBudget);
@@ -94,23 +94,25 @@ impl Store {
         // A batch must not become visible before the batches preceding it.
         let is_behind_synced = here.synced_upto > here.partition.high_watermark();
         // Transactional records are always synced: a commit must survive a power failure, like the transaction's other records.
-        let flush =
-            here.limits.flush_of(is_replicated).filter(|_| !is_behind_synced && !header.is_transactional());
+        let flush = here
+            .limits
+            .flush_bound(is_replicated)
+            .filter(|_| !is_behind_synced && !header.is_transactional());
         let options = AppendOptions { append_time, flush };
         let appended =
             self.commit.append_batch_with(id, leader_epoch, base_offset, header.offsets(), batch, options);
         match appended {
             Ok(sequence) => {
                 let header = append_time.map_or(*header, |time| header.with_append_time(time));
-                let place = self.log_place(sequence);
-                let here = resident(&mut self.residents, slot);
+                let place = self.log_position(sequence);
+                let here = resident(&mut self.partition_entries, slot);
                 let remembered = here.partition.producers().len();
                 let has_marked = here.partition.transactions().last_marker(header.producer).is_some();
                 here.partition.note_transactional(&header, batch);
                 here.partition.appended(&header, place);
                 self.compaction.want(header.is_control());
                 if here.partition.producers().len() > remembered || header.is_control() && !has_marked {
-                    self.settling.note_producer();
+                    self.flushing.note_producer();
                 }
                 let (next_offset, once_written) = (here.partition.end(), flush.is_some());
                 if !once_written {
@@ -129,10 +131,10 @@ impl Store {
                 self.pending.push(sequence, slot, kind);
                 self.counters.batches += 1;
                 self.counters.batch_bytes += batch.len() as u64;
-                self.update_crowded_since();
+                self.update_congested_since();
                 ProduceOutcome::Waiting
             }
-            Err(refused) => ProduceOutcome::Refused(code_of(refused)),
+            Err(refused) => ProduceOutcome::Refused(error_code(refused)),
         }
     }
 
@@ -179,11 +181,11 @@ impl Store {
         next_offset: Offset,
         (until, ticket): (Until, Option<Ticket>),
     ) -> ProduceOutcome {
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         let appended = Appended { base_offset, log_start: here.partition.log_start(), duplicate: true };
         if next_offset <= here.partition.high_watermark() {
             // The original was not acknowledged either. The producer retries until enough replicas have the batch.
-            let lacks_replicas = here.partition.is_replicated() && next_offset > here.answered;
+            let lacks_replicas = here.partition.is_replicated() && next_offset > here.acknowledged_upto;
             if lacks_replicas && until == Until::Committed {
                 return ProduceOutcome::Refused(Reason::TimedOut);
             }

@@ -9,8 +9,8 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use crate::effect::Effects;
 
 use super::pending::PendingKind;
-use super::removal::Void;
-use super::{Store, Ticket, code_of, resident};
+use super::removal::Obsolete;
+use super::{Store, Ticket, error_code, resident};
 
 impl Store {
     /// Removes a partition and fails its waiting requests as unknown. The removal is logged so that replay drops the partition. Its earlier
@@ -21,20 +21,20 @@ impl Store {
         self.fail(tickets, Reason::UnknownTopicOrPartition);
         let uncommitted = self.abandon_uncommitted(slot);
         self.fail(uncommitted, Reason::UnknownTopicOrPartition);
-        let gone = self.residents[slot.0].take().expect("a slot that is named is taken");
+        let gone = self.partition_entries[slot.0].take().expect("a slot that is named is taken");
         self.tail_bytes -= gone.partition.tail().charged_bytes();
         self.woken.extend(gone.watchers);
         if let Ok(sequence) = self.commit.append_entry(id, PartitionChange::PartitionDrop) {
-            self.pending.push_void(sequence);
+            self.pending.push_noop(sequence);
             let named = gone.partition.segments().extents().iter().map(SegmentExtent::name);
             let begun = gone.begun.iter().copied().map(SegmentName::from);
             let segments =
                 named.chain(begun).chain(self.compaction.begun(id)).chain(self.sharing.begun(id)).collect();
             let strays = gone.partition.segments().strays().to_vec();
             // The directory may exist even if no file is known to be in it.
-            self.removal.promise(sequence, Void::Partition { id, segments, strays });
+            self.removal.promise(sequence, Obsolete::Partition { id, segments, strays });
         }
-        self.settling.leaving.push(gone.partition.into_tail());
+        self.flushing.leaving.push(gone.partition.into_tail());
         self.reading.forget(id, None, effects);
         self.free.push(slot);
     }
@@ -61,12 +61,12 @@ impl Store {
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
-        let partition = &mut resident(&mut self.residents, slot).partition;
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         let end = end.min(partition.end());
         let change = PartitionChange::Truncate { offset: end, leader_epoch: partition.leader_epoch() };
-        let sequence = self.commit.append_entry(id, change).map_err(code_of)?;
-        let place = self.log_place(sequence);
-        let here = resident(&mut self.residents, slot);
+        let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
+        let place = self.log_position(sequence);
+        let here = resident(&mut self.partition_entries, slot);
         let charged = here.partition.tail().charged_bytes();
         let truncates_flushed = end < here.partition.flushed_end();
         let void = here.partition.truncate(end, place);
@@ -78,9 +78,9 @@ impl Store {
         }
         if !void.is_empty() {
             let names = void.iter().map(SegmentExtent::name).collect();
-            self.removal.promise(sequence, Void::Segments(id, names));
+            self.removal.promise(sequence, Obsolete::Segments(id, names));
         }
-        resident(&mut self.residents, slot).truncated = Some(sequence);
+        resident(&mut self.partition_entries, slot).truncated = Some(sequence);
         self.note_logged(sequence);
         let tickets = self.pending.cut(slot, Some(end));
         self.pending.push(sequence, slot, PendingKind::Truncate { end, ticket });
@@ -100,12 +100,13 @@ impl Store {
         ticket: Option<Ticket>,
     ) -> Result<(), Reason> {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
-        let partition = &resident(&mut self.residents, slot).partition;
+        let partition = &resident(&mut self.partition_entries, slot).partition;
         if offset > partition.high_watermark() {
             return Err(Reason::OffsetOutOfRange);
         }
-        let sequence = self.commit.append_entry(id, PartitionChange::LogStart { offset }).map_err(code_of)?;
-        resident(&mut self.residents, slot).partition.log_start_logging(offset);
+        let sequence =
+            self.commit.append_entry(id, PartitionChange::LogStart { offset }).map_err(error_code)?;
+        resident(&mut self.partition_entries, slot).partition.log_start_logging(offset);
         self.pending.push(sequence, slot, PendingKind::LogStart { offset, ticket });
         Ok(())
     }

@@ -12,10 +12,10 @@ use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::aging::Clock;
-use super::removal::Void;
-use super::{PartitionLimits, Resident, Store};
+use super::removal::Obsolete;
+use super::{PartitionEntry, PartitionLimits, Store};
 use crate::compaction::{
-    Compacted, CompactionEvent, CompactionGroup, CompactionRequest, Obstacle, Replacement,
+    Compacted, CompactionError, CompactionEvent, CompactionGroup, CompactionRequest, Replacement,
 };
 use crate::effect::{Effect, Effects};
 use crate::partition::Partition;
@@ -23,10 +23,10 @@ use crate::partition::transactions::AbortedSet;
 use crate::time::{Mono, Now};
 
 /// Backoff after a compaction that could not run for lack of disk space, descriptors or an executor.
-const REST: Duration = Duration::from_secs(60);
+const BACKOFF: Duration = Duration::from_secs(60);
 /// With time-based retention, segments are merged only if their newest records differ by at most the retention time divided by this,
 /// because old records are kept as long as the newest one in their segment.
-const PARTS_OF_RETENTION: u64 = 8;
+const RETENTION_DIVISOR: u64 = 8;
 
 /// The running compaction, the candidates, and the time of the next scan.
 #[derive(Debug, Default)]
@@ -38,13 +38,13 @@ pub(super) struct Compactions {
     candidates: Vec<PartitionId>,
     /// The time of the first scan in this run.
     began: Option<TimestampMs>,
-    under_way: Option<UnderWay>,
+    under_way: Option<RunningCompaction>,
     /// Partitions with an unreadable segment. They are skipped until the next restart.
-    set_aside: BTreeSet<PartitionId>,
+    unreadable: BTreeSet<PartitionId>,
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct RunningCompaction {
     partition: PartitionId,
     /// The partition's truncation count when the compaction began. The result is void if it has changed.
     truncations: u64,
@@ -65,8 +65,8 @@ impl Compactions {
     }
 
     /// Makes a partition eligible again after it was reset, which removed its unreadable segments.
-    pub(super) fn begin_anew(&mut self, partition: PartitionId) {
-        self.set_aside.remove(&partition);
+    pub(super) fn reset_partition(&mut self, partition: PartitionId) {
+        self.unreadable.remove(&partition);
     }
 
     /// Makes a partition the next candidate.
@@ -111,7 +111,7 @@ impl Store {
 
     /// Starts a compaction if one is due, and cancels one that is void or blocks other work.
     pub(super) fn compact<M>(&mut self, now: Now, effects: &mut Effects<M>) {
-        if self.is_compaction_void()
+        if self.is_compaction_obsolete()
             && let Some(under_way) = &mut self.compaction.under_way
         {
             under_way.is_cancelled = true;
@@ -124,12 +124,12 @@ impl Store {
         let clock = self.clock(now);
         if self.compaction.due.is_none_or(|due| due <= now.mono) {
             self.compaction.due = Some(now.mono + self.config.upkeep.compaction_every);
-            self.compaction.is_wanted =
-                self.sparse.has_found() || self.residents.iter().flatten().any(Resident::may_be_compacted);
+            self.compaction.is_wanted = self.sparse.has_found()
+                || self.partition_entries.iter().flatten().any(PartitionEntry::may_be_compacted);
             if self.is_ready() {
                 self.check_aged_partitions(clock);
                 if self.sparse.has_found()
-                    && self.residents.iter().flatten().all(|here| self.copyable(here).is_none())
+                    && self.partition_entries.iter().flatten().all(|here| self.copyable(here).is_none())
                 {
                     self.sparse.take_next();
                 }
@@ -138,17 +138,17 @@ impl Store {
         }
         // A rewrite needs space before its sources free any: on disk, and in the log, where the partition's state is written with every
         // segment.
-        if self.is_disk_full() || self.lacks_log(false, self.commit.gathered_bytes()) {
+        if self.is_disk_full() || self.lacks_log_space(false, self.commit.buffered_bytes()) {
             return self.compaction.candidates.clear();
         }
         let mut candidates = core::mem::take(&mut self.compaction.candidates);
         let next = core::iter::from_fn(|| candidates.pop()).find_map(|id| {
-            let sifting = self.compaction_of(id, clock).or_else(|| self.purge_of(id, clock));
-            sifting.map(|request| (request, false)).or_else(|| Some((self.copy_of(id, clock)?, true)))
+            let sifting = self.compaction_request(id, clock).or_else(|| self.purge_request(id, clock));
+            sifting.map(|request| (request, false)).or_else(|| Some((self.copy_request(id, clock)?, true)))
         });
         self.compaction.candidates = candidates;
         if let Some((request, is_copy)) = next {
-            self.compaction.under_way = Some(UnderWay {
+            self.compaction.under_way = Some(RunningCompaction {
                 partition: request.partition,
                 truncations: self.partition(request.partition).map_or(0, Partition::truncations),
                 groups: request.groups.clone(),
@@ -163,9 +163,9 @@ impl Store {
 
     /// Records that all replicas of a partition have its log below `offset`, so tombstones there may be dropped when they expire. The
     /// offset may move back when a replica is reset.
-    pub fn note_held_by_all(&mut self, id: PartitionId, offset: Offset) {
+    pub fn note_fully_replicated(&mut self, id: PartitionId, offset: Offset) {
         if let Some(&slot) = self.slots.get(&id) {
-            super::resident(&mut self.residents, slot).held_by_all = offset;
+            super::resident(&mut self.partition_entries, slot).fully_replicated_upto = offset;
         }
     }
 
@@ -179,12 +179,12 @@ impl Store {
             CompactionEvent::Written(replacement) => {
                 let drops_needed_records = self.drops_needed_records();
                 // The remaining log space is reserved for the entries that free log files; without them the shard would stall.
-                let lacks_log = self.lacks_log(true, self.commit.gathered_bytes());
+                let lacks_log_space = self.lacks_log_space(true, self.commit.buffered_bytes());
                 let under_way = self.compaction.under_way.as_mut().expect("a compaction is under way");
                 let group = under_way.groups.remove(0);
-                let is_void = under_way.is_cancelled || drops_needed_records || lacks_log;
+                let is_void = under_way.is_cancelled || drops_needed_records || lacks_log_space;
                 if is_void || !self.replace(id, *replacement, effects) {
-                    self.remove_begun(id, vec![group.target]);
+                    self.remove_unreferenced_targets(id, vec![group.target]);
                     // The remaining groups depend on the one that could not be replaced.
                     if let Some(under_way) = &mut self.compaction.under_way
                         && !core::mem::replace(&mut under_way.is_cancelled, true)
@@ -194,18 +194,21 @@ impl Store {
                 }
             }
             CompactionEvent::Ended(result) => {
-                let is_void = self.is_compaction_void();
+                let is_void = self.is_compaction_obsolete();
                 let under_way = self.compaction.under_way.take().expect("a compaction ends once");
-                self.remove_begun(id, under_way.groups.iter().map(|group| group.target).collect());
+                self.remove_unreferenced_targets(
+                    id,
+                    under_way.groups.iter().map(|group| group.target).collect(),
+                );
                 self.handle_compaction_result(now.mono, id, is_void || under_way.is_cancelled, result);
             }
         }
     }
 
     /// Removes target segments that were written but never referenced. Those of a removed partition are removed with it.
-    fn remove_begun(&mut self, id: PartitionId, begun: Vec<SegmentName>) {
+    fn remove_unreferenced_targets(&mut self, id: PartitionId, begun: Vec<SegmentName>) {
         if !begun.is_empty() && self.partition(id).is_some() {
-            self.removal.remove(Void::Segments(id, begun));
+            self.removal.remove(Obsolete::Segments(id, begun));
         }
     }
 
@@ -214,7 +217,7 @@ impl Store {
         now: Mono,
         id: PartitionId,
         is_void: bool,
-        result: Result<(), Obstacle>,
+        result: Result<(), CompactionError>,
     ) {
         let (path, problem) = match result {
             Ok(()) => {
@@ -222,22 +225,22 @@ impl Store {
                 // More may remain that did not fit into this pass.
                 return self.compaction.add(id);
             }
-            Err(Obstacle::Cancelled) => return,
-            Err(Obstacle::Unavailable) => return self.compaction.rest(now + REST),
-            Err(Obstacle::Failed { error, .. }) if error.is_shortage() => {
+            Err(CompactionError::Cancelled) => return,
+            Err(CompactionError::Unavailable) => return self.compaction.rest(now + BACKOFF),
+            Err(CompactionError::Failed { error, .. }) if error.is_shortage() => {
                 self.counters.compactions_failed += 1;
-                return self.compaction.rest(now + REST);
+                return self.compaction.rest(now + BACKOFF);
             }
             // The source may have become obsolete, and its file may have been removed legitimately.
             Err(_) if is_void => return,
-            Err(Obstacle::Damaged { path, position, reason }) => {
+            Err(CompactionError::Damaged { path, position, reason }) => {
                 self.damaged.insert(id);
                 (path, format!("damaged at byte {position}: {reason}; its partition is not compacted"))
             }
-            Err(Obstacle::Failed { path, error }) => (path, format!("cannot be compacted: {error}")),
+            Err(CompactionError::Failed { path, error }) => (path, format!("cannot be compacted: {error}")),
         };
         self.counters.compactions_failed += 1;
-        self.compaction.set_aside.insert(id);
+        self.compaction.unreadable.insert(id);
         self.note_fault(id, path, problem);
     }
 
@@ -248,7 +251,7 @@ impl Store {
         let only_aborted = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.only_aborted);
         let is_copy = self.compaction.under_way.as_ref().is_some_and(|under_way| under_way.is_copy);
         let Some(&slot) = self.slots.get(&id) else { return false };
-        let partition = &mut super::resident(&mut self.residents, slot).partition;
+        let partition = &mut super::resident(&mut self.partition_entries, slot).partition;
         if Some(partition.truncations()) != truncations
             || !partition.compacted(&sources, segment, compacted_upto.filter(|_| !only_aborted))
         {
@@ -259,27 +262,27 @@ impl Store {
         // The records of these transactions were dropped in an earlier pass, so they are no longer read.
         partition.forget_aborted(forgotten_upto);
         if !only_aborted {
-            super::resident(&mut self.residents, slot).arrivals.forget_below(segment.end);
+            super::resident(&mut self.partition_entries, slot).arrivals.forget_below(segment.end);
         } else if !is_copy {
             self.handle_purged(slot, segment.end);
         }
         for source in &sources {
             self.reading.forget(id, Some(source.base), effects);
         }
-        self.learn_index(id, segment.name(), &index);
+        self.cache_index(id, segment.name(), &index);
         self.upkeep.want(id, segment.base);
         let bytes: u64 = sources.iter().map(|source| source.bytes).sum();
         self.counters.compacted_away_bytes += bytes.saturating_sub(segment.bytes);
         // This fails only while the log is closing. The next run then finds the sources and compacts them again.
         if let Ok(sequence) = self.log_state(id) {
             let names = sources.iter().map(SegmentExtent::name).collect();
-            self.removal.promise(sequence, Void::Segments(id, names));
+            self.removal.promise(sequence, Obsolete::Segments(id, names));
         }
         true
     }
 
     /// Returns whether the running compaction can no longer succeed, or blocks a removal.
-    fn is_compaction_void(&self) -> bool {
+    fn is_compaction_obsolete(&self) -> bool {
         let under_way = self.compaction.under_way.as_ref().filter(|under_way| !under_way.is_cancelled);
         under_way.is_some_and(|under_way| {
             let id = under_way.partition;
@@ -288,7 +291,7 @@ impl Store {
             self.closing
                 || truncations != Some(under_way.truncations)
                 || self.drops_needed_records()
-                || sources.any(|source| self.removal.concerns_segment(id, source.name()))
+                || sources.any(|source| self.removal.has_pending_segment(id, source.name()))
         })
     }
 
@@ -300,9 +303,10 @@ impl Store {
             return false;
         };
         let slot = self.slots.get(&under_way.partition);
-        let here = slot.and_then(|slot| self.residents[slot.0].as_ref());
+        let here = slot.and_then(|slot| self.partition_entries[slot.0].as_ref());
         here.is_some_and(|here| {
-            let is_held = !here.partition.is_replicated() || here.held_by_all >= under_way.deletions_upto;
+            let is_held =
+                !here.partition.is_replicated() || here.fully_replicated_upto >= under_way.deletions_upto;
             here.limits.compaction.is_none() || !is_held
         })
     }
@@ -315,8 +319,8 @@ impl Store {
 
     /// Returns the partitions that are dirty enough or overdue. The overdue and the dirtiest ones come last.
     fn dirty_partitions(&self, clock: Clock) -> Vec<PartitionId> {
-        let dirty = self.residents.iter().flatten().filter_map(|here| {
-            let purge = || here.purgeable(self.aborted_kept()).map(|_| (true, 0));
+        let dirty = self.partition_entries.iter().flatten().filter_map(|here| {
+            let purge = || here.purgeable(self.purge_threshold()).map(|_| (true, 0));
             let copy = || self.copyable(here).map(|_| (false, 0));
             let urgency =
                 self.compactable(here, clock).map(|(_, urgency)| urgency).or_else(purge).or_else(copy)?;
@@ -331,7 +335,7 @@ impl Store {
     /// million.
     fn compactable<'a>(
         &self,
-        here: &'a Resident,
+        here: &'a PartitionEntry,
         clock: Clock,
     ) -> Option<(&'a [SegmentExtent], (bool, u32))> {
         let (partition, limits) = (&here.partition, here.limits.compaction?);
@@ -340,26 +344,27 @@ impl Store {
         partition.segments().extents().last().filter(|last| last.end > compacted_upto)?;
         let extents = old_enough(partition, &here.limits, clock.now);
         let parts = dirty_parts(extents, compacted_upto);
-        let is_late = parts > 0 && here.is_late(extents, clock);
-        let is_possible = (is_late || parts > limits.dirty_parts) && self.can_rewrite(partition, extents);
-        is_possible.then_some((extents, (is_late, parts)))
+        let is_compaction_overdue = parts > 0 && here.is_compaction_overdue(extents, clock);
+        let is_possible =
+            (is_compaction_overdue || parts > limits.dirty_parts) && self.can_rewrite(partition, extents);
+        is_possible.then_some((extents, (is_compaction_overdue, parts)))
     }
 
     fn can_rewrite(&self, partition: &Partition, extents: &[SegmentExtent]) -> bool {
         let is_free = |extent: &SegmentExtent| {
             let names = [extent.name(), next_name(extent)];
-            !names.into_iter().any(|name| self.removal.concerns_segment(partition.id(), name))
+            !names.into_iter().any(|name| self.removal.has_pending_segment(partition.id(), name))
         };
         !partition.is_damaged()
-            && !self.compaction.set_aside.contains(&partition.id())
+            && !self.compaction.unreadable.contains(&partition.id())
             && extents.iter().all(is_free)
     }
 
     /// Returns a request that drops only a partition's aborted records, if that is due.
-    fn purge_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
-        let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+    fn purge_request(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
+        let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
         let extents =
-            here.purgeable(self.aborted_kept()).filter(|it| self.can_rewrite(&here.partition, it))?;
+            here.purgeable(self.purge_threshold()).filter(|it| self.can_rewrite(&here.partition, it))?;
         let alone =
             |extent: &SegmentExtent| CompactionGroup { sources: vec![*extent], target: next_name(extent) };
         let request = self.request_for(here, extents.iter().map(alone).collect(), clock)?;
@@ -368,13 +373,13 @@ impl Store {
     }
 
     /// Returns the partition's segments in linked files that are being emptied.
-    fn copyable(&self, here: &Resident) -> Option<Vec<SegmentExtent>> {
+    fn copyable(&self, here: &PartitionEntry) -> Option<Vec<SegmentExtent>> {
         self.sparse.segments_of(&here.partition).filter(|it| self.can_rewrite(&here.partition, it))
     }
 
     /// Returns a request that copies segments, unchanged, out of mostly unused linked files into files of their own.
-    fn copy_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
-        let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+    fn copy_request(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
+        let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
         let extents = self.copyable(here)?;
         let request = self.request_for(here, group(&extents, &here.limits), clock)?;
         let (aborted, compacted_upto) = (AbortedSet::default(), extents.last()?.end);
@@ -382,15 +387,15 @@ impl Store {
     }
 
     /// Returns a request to compact a partition, if that is due.
-    fn compaction_of(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
-        let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+    fn compaction_request(&self, id: PartitionId, clock: Clock) -> Option<CompactionRequest> {
+        let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
         let (extents, _) = self.compactable(here, clock)?;
         self.request_for(here, group(extents, &here.limits), clock)
     }
 
     fn request_for(
         &self,
-        here: &Resident,
+        here: &PartitionEntry,
         groups: Vec<CompactionGroup>,
         clock: Clock,
     ) -> Option<CompactionRequest> {
@@ -406,7 +411,11 @@ impl Store {
             only_aborted: false,
             compacted_upto: partition.segments().compacted_upto(),
             log_start: partition.log_start(),
-            deletions_upto: if partition.is_replicated() { here.held_by_all } else { Offset(i64::MAX) },
+            deletions_upto: if partition.is_replicated() {
+                here.fully_replicated_upto
+            } else {
+                Offset(i64::MAX)
+            },
             epochs: partition.epochs().clone(),
             remembered,
             aborted: partition.transactions().aborted_within(Offset::ZERO..end).collect(),
@@ -429,8 +438,9 @@ fn old_enough<'a>(
     let open = partition.segments().open().map(|open| open.base);
     let lag_ms = limits.compaction.map_or(0, |compaction| compaction.lag_ms);
     let lag_ms = i64::try_from(lag_ms).unwrap_or(i64::MAX);
-    let is_young =
-        |extent: &SegmentExtent| lag_ms > 0 && newest_of(extent).get() > now.get().saturating_sub(lag_ms);
+    let is_young = |extent: &SegmentExtent| {
+        lag_ms > 0 && newest_timestamp(extent).get() > now.get().saturating_sub(lag_ms)
+    };
     let stable_end = partition.stable_end();
     let end = extents
         .iter()
@@ -439,7 +449,7 @@ fn old_enough<'a>(
 }
 
 /// Returns the timestamp of a segment's newest record, or its creation time if no record has a timestamp.
-const fn newest_of(extent: &SegmentExtent) -> TimestampMs {
+const fn newest_timestamp(extent: &SegmentExtent) -> TimestampMs {
     if extent.max_timestamp.get() < 0 { extent.created } else { extent.max_timestamp }
 }
 
@@ -453,7 +463,7 @@ fn dirty_parts(extents: &[SegmentExtent], compacted_upto: Offset) -> u32 {
 
 /// Returns the name that a segment gets when it is rewritten.
 const fn next_name(extent: &SegmentExtent) -> SegmentName {
-    SegmentName { base: extent.base, revision: extent.revision + 1, is_shared: false }
+    SegmentName { base: extent.base, revision: extent.revision + 1, is_linked: false }
 }
 
 /// Groups adjacent segments that fit into one segment and expire at about the same time. Each group's target is the next revision of its
@@ -462,8 +472,8 @@ fn group(extents: &[SegmentExtent], limits: &PartitionLimits) -> Vec<CompactionG
     // Spans are aligned to a fixed origin, so repeated merging cannot widen them.
     let span_of = |extent: &SegmentExtent| {
         limits.retention_ms.map(|age_ms| {
-            let span_ms = i64::try_from(age_ms / PARTS_OF_RETENTION).unwrap_or(i64::MAX).max(1);
-            newest_of(extent).get().div_euclid(span_ms)
+            let span_ms = i64::try_from(age_ms / RETENTION_DIVISOR).unwrap_or(i64::MAX).max(1);
+            newest_timestamp(extent).get().div_euclid(span_ms)
         })
     };
     let mut groups: Vec<CompactionGroup> = Vec::new();

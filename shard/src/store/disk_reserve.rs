@@ -20,10 +20,10 @@ const FILE: FileId = FileId((1 << 29) + 1);
 #[derive(Debug, Default)]
 pub(super) struct DiskReserve {
     /// Whether the reserve file gets recreated as soon as there is space for it.
-    comes_back: bool,
+    is_recreated: bool,
     state: State,
     /// The other shards have yet to be notified that the reserve was released.
-    is_news: bool,
+    needs_broadcast: bool,
     /// While the reserve is released: whether flushing frees more space than it uses.
     allows_flush: bool,
 }
@@ -31,16 +31,16 @@ pub(super) struct DiskReserve {
 #[derive(Debug, Default)]
 enum State {
     #[default]
-    Kept,
+    Held,
     /// Released. The next check for the file is at this time.
     GivenUp(Mono),
     /// A check for the file is in flight.
-    Looking,
+    Checking,
 }
 
 impl DiskReserve {
-    pub(super) fn is_given_up(&self) -> bool {
-        !matches!(self.state, State::Kept)
+    pub(super) fn is_released(&self) -> bool {
+        !matches!(self.state, State::Held)
     }
 
     /// Returns when to check for the reserve file next.
@@ -49,11 +49,11 @@ impl DiskReserve {
     }
 
     pub(super) fn blocks_flushing(&self) -> bool {
-        self.is_given_up() && !self.allows_flush
+        self.is_released() && !self.allows_flush
     }
 
-    fn give_up(&mut self, now: Mono) {
-        if self.comes_back && !self.is_given_up() {
+    fn release(&mut self, now: Mono) {
+        if self.is_recreated && !self.is_released() {
             self.state = State::GivenUp(now + RETRY_AFTER);
             self.allows_flush = false;
         }
@@ -63,31 +63,31 @@ impl DiskReserve {
 impl Store {
     /// Declares that a reserve file is kept in the data directory, and is recreated after a release as soon as there is space.
     pub fn set_room_kept(&mut self) {
-        self.kept_room.comes_back = true;
+        self.reserve.is_recreated = true;
     }
 
     /// Returns whether this shard has released the reserve since the last call. If so, the other shards must be
     /// [notified](Self::note_reserve_released).
     pub fn poll_reserve_released(&mut self) -> bool {
-        core::mem::take(&mut self.kept_room.is_news)
+        core::mem::take(&mut self.reserve.needs_broadcast)
     }
 
     /// Records that another shard has released the reserve.
     pub fn note_reserve_released(&mut self, now: Mono) {
-        self.kept_room.give_up(now);
+        self.reserve.release(now);
     }
 
     /// Releases the reserve because the disk has no space for a write that cannot wait.
     pub(super) fn release_disk_reserve(&mut self, now: Mono) {
-        let was_given_up = self.kept_room.is_given_up();
-        self.kept_room.give_up(now);
-        self.kept_room.is_news |= self.kept_room.is_given_up() && !was_given_up;
+        let was_given_up = self.reserve.is_released();
+        self.reserve.release(now);
+        self.reserve.needs_broadcast |= self.reserve.is_released() && !was_given_up;
         self.removal.release_reserve();
     }
 
     /// Returns whether the released space is being saved for deletions, so that nothing else may use it.
     pub(super) fn is_conserving_space(&self) -> bool {
-        self.kept_room.is_given_up()
+        self.reserve.is_released()
             && self.ready
             && !self.commit.waits_for_file()
             && self.fits_prepared_files(0)
@@ -95,8 +95,8 @@ impl Store {
 
     /// Checks whether the reserve file is back, if the check is due.
     pub(super) fn check_disk_reserve<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        if !self.closing && self.kept_room.deadline().is_some_and(|due| due <= now) {
-            self.kept_room.state = State::Looking;
+        if !self.closing && self.reserve.deadline().is_some_and(|due| due <= now) {
+            self.reserve.state = State::Checking;
             let operation =
                 FileOperation::Open { file: FILE, path: RESERVE.to_owned(), mode: OpenMode::Read };
             effects.push(Effect::File { token: StoreToken::DiskReserve.encode(), operation });
@@ -110,19 +110,19 @@ impl Store {
         result: Result<FileOutcome, FileError>,
         effects: &mut Effects<M>,
     ) {
-        self.kept_room.state = State::GivenUp(now + RETRY_AFTER);
+        self.reserve.state = State::GivenUp(now + RETRY_AFTER);
         if result.is_ok() {
             let close = FileOperation::Close { file: FILE };
-            effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation: close });
+            effects.push(Effect::File { token: StoreToken::Cleanup.encode(), operation: close });
             // The file may exist only because its removal is still in flight.
             if !self.removal.is_releasing() {
-                self.kept_room.state = State::Kept;
+                self.reserve.state = State::Held;
                 return;
             }
         }
-        self.kept_room.allows_flush = self.flush_frees_log_files(self.config.commit.first_file_bytes / 2);
-        if self.kept_room.allows_flush {
-            self.settling.note_refusal(false);
+        self.reserve.allows_flush = self.flush_frees_log_files(self.config.commit.first_file_bytes / 2);
+        if self.reserve.allows_flush {
+            self.flushing.note_refusal(false);
         }
     }
 }

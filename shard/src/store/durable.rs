@@ -5,18 +5,18 @@ use ringmain_wal::group::{EntryKind, Sequence};
 use ringmain_wal::state::SegmentExtent;
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, WriteSync};
-use crate::partition::tail::{Carried, LogPlace};
+use crate::partition::tail::{Carried, LogPosition};
 use crate::time::{Mono, Now};
 
 use super::pending::{PendingEntry, PendingKind, StoredBatch};
-use super::removal::Void;
+use super::removal::Obsolete;
 use super::token::StoreToken;
-use super::{Appended, Completion, Resident, Store, resident};
+use super::{Appended, Completion, PartitionEntry, Store, resident};
 
 impl Store {
     /// Starts writing the gathered commit groups early. [`finish_turn`](Self::finish_turn) also does so, but after all its other work.
     pub fn start_groups_early<M>(&mut self, now: Now, effects: &mut Effects<M>) {
-        if self.failed || self.abandoned || self.commit.gathered_bytes() == 0 {
+        if self.failed || self.abandoned || self.commit.buffered_bytes() == 0 {
             return;
         }
         self.start_groups(now, effects);
@@ -42,14 +42,15 @@ impl Store {
         let batches = group.entries.iter().filter(|entry| is_batch(entry.head.kind)).count();
         let charge = group.bytes.len().checked_div(batches).unwrap_or(0);
         let has_new = group.entries.iter().any(|entry| entry.head.kind == EntryKind::Append);
-        let place = LogPlace { generation: self.config.commit.generation, sequence: group.sequence };
+        let place = LogPosition { generation: self.config.commit.generation, sequence: group.sequence };
         let mut contents = self.sharing.contents();
         for (entry, placed) in entries.iter().zip(&mut group.entries).filter(|(entry, _)| !entry.cut) {
             let bytes = core::mem::take(&mut placed.bytes);
             match entry.kind {
                 PendingKind::Append { .. } => {
                     self.stages.queue.record(now.mono.since(entry.since), 1);
-                    let Resident { partition, limits, .. } = resident(&mut self.residents, entry.slot);
+                    let PartitionEntry { partition, limits, .. } =
+                        resident(&mut self.partition_entries, entry.slot);
                     contents.add(bytes.len(), limits);
                     let position = u32::try_from(group.position + u64::from(placed.head.position)).ok();
                     partition.frozen(bytes, position, charge, now.wall);
@@ -61,7 +62,8 @@ impl Store {
                 // The relogged batch replaces the old one in memory immediately. The log keeps the old one until this one is durable,
                 // because no file is recycled before the flush cycle ends.
                 PendingKind::Carried { base_offset } => {
-                    let Resident { partition, limits, .. } = resident(&mut self.residents, entry.slot);
+                    let PartitionEntry { partition, limits, .. } =
+                        resident(&mut self.partition_entries, entry.slot);
                     contents.add(bytes.len(), limits);
                     let charged = partition.tail().charged_bytes();
                     partition.carried(base_offset, Carried { bytes, charge, place });
@@ -76,7 +78,7 @@ impl Store {
         }
         self.sharing.note_group(&group, contents, !self.writing.is_empty(), self.config.commit.file_bytes);
         if has_new {
-            self.settling.note_group(place, group.bytes.len(), &self.config.settle);
+            self.flushing.note_group(place, group.bytes.len(), &self.config.settle);
         }
         self.counters.groups += 1;
         self.counters.group_bytes += group.bytes.len() as u64;
@@ -91,7 +93,7 @@ impl Store {
     }
 
     /// Handles a possible advance of the log's durable and written positions.
-    pub(super) fn handle_marks<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
+    pub(super) fn handle_log_progress<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         while let Some(mark) = self.commit.poll_durable() {
             self.handle_durable(mark, now, effects);
         }
@@ -103,7 +105,7 @@ impl Store {
     /// Handles that all commit groups up to `stored` are written. Batches that need no sync become visible and are acknowledged.
     fn handle_stored(&mut self, stored: Sequence, now: Mono) {
         for batch in self.pending.take_stored(stored) {
-            let partition = &mut resident(&mut self.residents, batch.slot).partition;
+            let partition = &mut resident(&mut self.partition_entries, batch.slot).partition;
             if partition.is_replicated() {
                 self.advanced.insert(batch.slot);
             }
@@ -145,7 +147,7 @@ impl Store {
             // The durable LSN advances in order, so no write is in flight on earlier files.
             for old in core::mem::replace(&mut self.file_oldest, file)..file {
                 let operation = FileOperation::Close { file: FileId(old) };
-                effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation });
+                effects.push(Effect::File { token: StoreToken::Cleanup.encode(), operation });
             }
         }
     }
@@ -157,8 +159,8 @@ impl Store {
         duplicate: bool,
         effects: &mut Effects<M>,
     ) {
-        let place = self.log_place(sequence);
-        let here = resident(&mut self.residents, entry.slot);
+        let place = self.log_position(sequence);
+        let here = resident(&mut self.partition_entries, entry.slot);
         let truncated = here.truncated;
         let partition = &mut here.partition;
         let (ticket, base_offset, moved) = match entry.kind {
@@ -175,7 +177,7 @@ impl Store {
                 }
                 let charged = partition.tail().charged_bytes();
                 let (gone, batches) = partition.move_log_start(offset, place);
-                self.settling.leaving.push(batches);
+                self.flushing.leaving.push(batches);
                 self.tail_bytes -= charged - partition.tail().charged_bytes();
                 if !gone.is_empty() {
                     let id = partition.id();
@@ -185,7 +187,7 @@ impl Store {
                     let names = gone.iter().map(SegmentExtent::name).collect();
                     // Some segments may end below the log start only because of a truncation that is not durable yet.
                     let void_with = truncated.map_or(sequence, |truncated| truncated.max(sequence));
-                    self.removal.promise(void_with, Void::Segments(id, names));
+                    self.removal.promise(void_with, Obsolete::Segments(id, names));
                 }
                 let ticket =
                     ticket.and_then(|ticket| self.handle_deleted_locally(entry.slot, offset, ticket));
@@ -194,7 +196,7 @@ impl Store {
             PendingKind::State { flushed_end, truncations } => {
                 partition.state_logged(place, flushed_end, truncations);
                 let charged = partition.tail().charged_bytes();
-                self.settling.leaving.push(partition.evict_compacted());
+                self.flushing.leaving.push(partition.evict_compacted());
                 self.tail_bytes -= charged - partition.tail().charged_bytes();
                 return;
             }
@@ -206,7 +208,7 @@ impl Store {
             }
         };
         if let Some(ticket) = ticket {
-            let partition = &resident(&mut self.residents, entry.slot).partition;
+            let partition = &resident(&mut self.partition_entries, entry.slot).partition;
             let appended = Appended { base_offset, log_start: partition.log_start(), duplicate };
             self.completions.push_back(Completion { ticket, result: Ok(appended) });
         }

@@ -24,12 +24,12 @@ impl Store {
             (StoreToken::Group(sequence), Ok(_)) => {
                 self.under_way.handle_written(sequence);
                 self.commit.handle_written(sequence);
-                self.handle_marks(now.mono, effects);
+                self.handle_log_progress(now.mono, effects);
             }
             (StoreToken::SyncLog(_), Ok(_)) => {
                 self.under_way.sync = None;
                 self.commit.handle_synced();
-                self.handle_marks(now.mono, effects);
+                self.handle_log_progress(now.mono, effects);
             }
             (StoreToken::SyncLog(file), Err(error)) => {
                 self.commit.handle_sync_failed();
@@ -65,7 +65,7 @@ impl Store {
                     Err(error) => self.stop(&format!("preparing {path} failed: {error}"), effects),
                 }
             }
-            (StoreToken::Settle(job), result) => {
+            (StoreToken::Flush(job), result) => {
                 if let Err(problem) = self.handle_flush_step(now, job, result, effects) {
                     self.stop(&problem, effects);
                 }
@@ -84,8 +84,8 @@ impl Store {
             (StoreToken::Read(step), result) => self.handle_read_step(step, result, effects),
             (StoreToken::Remove, result) => self.handle_removal_step(now.mono, result, effects),
             (StoreToken::DiskReserve, result) => self.handle_disk_reserve_check(now.mono, result, effects),
-            (StoreToken::Tidy, Ok(_)) => {}
-            (StoreToken::Tidy, Err(error)) => {
+            (StoreToken::Cleanup, Ok(_)) => {}
+            (StoreToken::Cleanup, Err(error)) => {
                 self.stop(&format!("closing a file failed: {error}"), effects);
             }
         }

@@ -16,7 +16,7 @@ use crate::effect::{Effect, Effects, FileId, FileOperation, OpenMode, WriteSync}
 use crate::event::{FileError, FileOutcome};
 use crate::time::Mono;
 
-use super::paced::PIECE_BYTES;
+use super::paced::CHUNK_BYTES;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store};
 
@@ -27,16 +27,16 @@ const ZEROES_BYTES_MAX: u64 = 2 * 1024 * 1024;
 /// Minimum size of the first log file, however little disk space there is.
 const FIRST_FILE_BYTES_MIN: u64 = 1024 * 1024;
 /// How long unused spare log files are kept.
-const SPARES_KEPT: Duration = Duration::from_secs(60);
+const SPARE_RETENTION: Duration = Duration::from_secs(60);
 /// Minimum number of chunks in which a file is zero-filled, since it is prepared while another one is being filled.
-const PIECES_MIN: u64 = 8;
+const CHUNKS_MIN: u64 = 8;
 
 /// Prepares log files one at a time, as the log requests them.
 #[derive(Debug)]
 pub(super) struct Preparation {
     zeroes: Bytes,
     /// Minimum size of a zero write.
-    piece_bytes: u64,
+    chunk_bytes: u64,
     step: Step,
     /// Spare log files, oldest first, so that each is reused long before its number wraps around.
     spares: VecDeque<String>,
@@ -68,7 +68,7 @@ enum Step {
     /// A resource ran out, and the partial file is being removed.
     Discarding(Target),
     /// The removal failed too, and is retried at this time.
-    Discardable(Target, Mono),
+    DiscardPending(Target, Mono),
     /// Preparation is retried at this time.
     Waiting(Target, Mono),
 }
@@ -91,10 +91,10 @@ impl Target {
 impl Preparation {
     /// Creates the state for preparing files of up to `file_bytes`.
     pub(super) fn new(file_bytes: u64) -> Self {
-        let piece = |bytes_max| round_up((file_bytes / PIECES_MIN).min(bytes_max) as usize);
+        let piece = |bytes_max| round_up((file_bytes / CHUNKS_MIN).min(bytes_max) as usize);
         Self {
             zeroes: Bytes::from(aligned_zeroes(piece(ZEROES_BYTES_MAX))),
-            piece_bytes: piece(ZEROES_BYTES) as u64,
+            chunk_bytes: piece(ZEROES_BYTES) as u64,
             step: Step::Idle,
             spares: VecDeque::new(),
             spares_until: Mono(0),
@@ -111,7 +111,7 @@ impl Preparation {
     }
 
     /// Returns whether the next file is waiting for disk space or a file descriptor.
-    pub(super) fn is_held_up(&self) -> bool {
+    pub(super) fn is_stalled(&self) -> bool {
         self.shortage.is_some()
     }
 
@@ -133,7 +133,7 @@ impl Preparation {
             | Step::Syncing(target)
             | Step::Renaming(target)
             | Step::Discarding(target)
-            | Step::Discardable(target, _)
+            | Step::DiscardPending(target, _)
             | Step::Waiting(target, _) => target.name(),
             Step::SyncingDirectory(target) => &target.path,
         }
@@ -147,7 +147,7 @@ impl Preparation {
     /// Keeps a full-size log file that is no longer needed as a spare.
     pub(super) fn add_spare(&mut self, now: Mono, path: String) {
         self.spares.push_back(path);
-        self.spares_until = now + SPARES_KEPT;
+        self.spares_until = now + SPARE_RETENTION;
     }
 
     /// Returns whether the log has needed spares recently.
@@ -168,7 +168,7 @@ impl Preparation {
 
     fn retry_at(&self) -> Option<Mono> {
         match self.step {
-            Step::Discardable(_, due) | Step::Waiting(_, due) => Some(due),
+            Step::DiscardPending(_, due) | Step::Waiting(_, due) => Some(due),
             _ => None,
         }
     }
@@ -183,14 +183,14 @@ impl Preparation {
     }
 
     /// Continues zero-filling until `wanted_bytes` are written, or the whole file if records are refused until it is ready. No write
-    /// exceeds `piece_bytes`.
-    fn zero_fill_until<M>(&mut self, wanted_bytes: u64, piece_bytes: usize, effects: &mut Effects<M>) {
+    /// exceeds `chunk_bytes`.
+    fn zero_fill_until<M>(&mut self, wanted_bytes: u64, chunk_bytes: usize, effects: &mut Effects<M>) {
         if let Step::Pausing(target, written) = &self.step
-            && (*written < wanted_bytes || self.is_held_up())
+            && (*written < wanted_bytes || self.is_stalled())
         {
             let behind =
-                wanted_bytes.saturating_sub(*written).clamp(self.piece_bytes, self.zeroes.len() as u64);
-            let (next, operation) = self.zero(target.clone(), *written, behind.min(piece_bytes as u64));
+                wanted_bytes.saturating_sub(*written).clamp(self.chunk_bytes, self.zeroes.len() as u64);
+            let (next, operation) = self.zero(target.clone(), *written, behind.min(chunk_bytes as u64));
             self.step = next;
             effects.push(Effect::File { token: StoreToken::Prepare.encode(), operation });
         }
@@ -218,7 +218,7 @@ impl Preparation {
         }
         match core::mem::replace(&mut self.step, Step::Idle) {
             Step::Waiting(Target { file, path, .. }, _) => self.open(file, path, effects),
-            Step::Discardable(target, _) => self.discard(target, effects),
+            Step::DiscardPending(target, _) => self.discard(target, effects),
             step => unreachable!("{step:?} waits for nothing"),
         }
     }
@@ -234,7 +234,7 @@ impl Preparation {
         effects: &mut Effects<M>,
     ) -> Result<Option<PrepareFile>, FileError> {
         match result {
-            Err(error) if error.is_shortage() => self.give_up(now, error, effects),
+            Err(error) if error.is_shortage() => self.abort(now, error, effects),
             Err(error) if error.is_missing() && self.is_opening_spare() => self.skip_missing_spare(effects),
             Err(error) => match &self.step {
                 Step::Allocating(target, written) if error.is_unsupported() => {
@@ -242,20 +242,20 @@ impl Preparation {
                 }
                 _ => return Err(error),
             },
-            Ok(_) => return Ok(self.go_on(now, effects)),
+            Ok(_) => return Ok(self.advance(now, effects)),
         }
         Ok(None)
     }
 
     /// Advances after the current step succeeded.
-    fn go_on<M>(&mut self, now: Mono, effects: &mut Effects<M>) -> Option<PrepareFile> {
+    fn advance<M>(&mut self, now: Mono, effects: &mut Effects<M>) -> Option<PrepareFile> {
         let (next, operation) = match core::mem::replace(&mut self.step, Step::Idle) {
             Step::Opening(target) if target.spare.is_some() => {
                 let operation =
                     FileOperation::Rename { from: target.name().to_owned(), to: target.path.clone() };
                 (Step::Renaming(target), operation)
             }
-            Step::Opening(target) => self.zero(target, 0, self.piece_bytes.min(PIECE_BYTES as u64)),
+            Step::Opening(target) => self.zero(target, 0, self.chunk_bytes.min(CHUNK_BYTES as u64)),
             Step::Zeroing(target, written) if written < target.file.bytes => {
                 self.step = Step::Pausing(target, written);
                 return None;
@@ -289,7 +289,7 @@ impl Preparation {
                 self.step = Step::Waiting(target, due);
                 return None;
             }
-            step @ (Step::Idle | Step::Pausing(..) | Step::Discardable(..) | Step::Waiting(..)) => {
+            step @ (Step::Idle | Step::Pausing(..) | Step::DiscardPending(..) | Step::Waiting(..)) => {
                 unreachable!("an outcome without a step: {step:?}")
             }
         };
@@ -344,7 +344,7 @@ impl Preparation {
     }
 
     /// Removes the partial file, so that it is never mistaken for a complete one.
-    fn give_up<M>(&mut self, now: Mono, shortage: FileError, effects: &mut Effects<M>) {
+    fn abort<M>(&mut self, now: Mono, shortage: FileError, effects: &mut Effects<M>) {
         self.shortage = Some(shortage);
         let target = match core::mem::replace(&mut self.step, Step::Idle) {
             // The directory entry may exist even though the open failed.
@@ -355,15 +355,15 @@ impl Preparation {
             | Step::Renaming(target)
             | Step::SyncingDirectory(target) => {
                 let close = FileOperation::Close { file: FileId(target.file.number) };
-                effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation: close });
+                effects.push(Effect::File { token: StoreToken::Cleanup.encode(), operation: close });
                 target
             }
             // Some filesystems need free space to remove a file.
             Step::Discarding(target) => {
-                self.step = Step::Discardable(target, now + RETRY_AFTER);
+                self.step = Step::DiscardPending(target, now + RETRY_AFTER);
                 return;
             }
-            step @ (Step::Idle | Step::Pausing(..) | Step::Discardable(..) | Step::Waiting(..)) => {
+            step @ (Step::Idle | Step::Pausing(..) | Step::DiscardPending(..) | Step::Waiting(..)) => {
                 unreachable!("{shortage} without a step: {step:?}")
             }
         };
@@ -381,8 +381,8 @@ impl Store {
     /// Drives the preparation of the log files that the log needs.
     pub(super) fn prepare<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         self.preparation.handle_time(now, effects);
-        self.commit.allow_exceeding_limit(self.settling.may_exceed_log());
-        self.commit.set_extra_bytes(self.settling.stranded.log_bytes);
+        self.commit.allow_exceeding_limit(self.flushing.may_exceed_log());
+        self.commit.set_extra_bytes(self.flushing.stranded.log_bytes);
         if !self.awaits_spare()
             && let Some(file) = self.commit.poll_prepare()
         {
@@ -394,7 +394,7 @@ impl Store {
         if is_bulk
             && self.sharing.is_busy()
             && self.preparation.can_allocate
-            && !self.preparation.is_held_up()
+            && !self.preparation.is_stalled()
         {
             // Preallocate late, so that the file can still be zero-filled if the load ends.
             if wanted_bytes >= file_bytes / 2 {
@@ -405,15 +405,15 @@ impl Store {
         {
             // Small batches would be slow until the preallocated file is full, so switch to a zero-filled one.
             self.preparation.zero_fill_until(u64::MAX, usize::MAX, effects);
-            let has_room = !self.lacks_log(false, self.commit.gathered_bytes() + file_bytes as usize);
+            let has_room = !self.lacks_log_space(false, self.commit.buffered_bytes() + file_bytes as usize);
             if has_room && !self.is_disk_full() && self.commit.leave_file() {
-                self.sharing.note_left_early();
+                self.sharing.note_partly_written();
             }
         } else {
             // The file in use is three quarters full by then.
-            let is_late = wanted_bytes >= file_bytes / 2 * 3 || self.preparation.is_held_up();
-            if let Some(piece_bytes) = self.background_write_limit(is_late) {
-                self.preparation.zero_fill_until(wanted_bytes, piece_bytes, effects);
+            let is_late = wanted_bytes >= file_bytes / 2 * 3 || self.preparation.is_stalled();
+            if let Some(chunk_bytes) = self.background_write_limit(is_late) {
+                self.preparation.zero_fill_until(wanted_bytes, chunk_bytes, effects);
             }
         }
     }

@@ -44,7 +44,7 @@ impl PartitionLimits {
 
     /// Returns the bound on unsynced data that applies to the partition. There is none if it is replicated and compacted: tombstones are
     /// dropped once all replicas have them, so a replica that lost some in a power failure could never rejoin.
-    pub fn flush_of(&self, is_replicated: bool) -> Option<FlushBound> {
+    pub fn flush_bound(&self, is_replicated: bool) -> Option<FlushBound> {
         self.flush.filter(|_| !is_replicated || self.compaction.is_none())
     }
 }

@@ -21,7 +21,7 @@ impl Store {
         ticket: Ticket,
     ) -> Result<bool, Reason> {
         let slot = *self.slots.get(&id).ok_or(Reason::UnknownTopicOrPartition)?;
-        let is_lasting = resident(&mut self.residents, slot).uncommitted.has_deleted(offset);
+        let is_lasting = resident(&mut self.partition_entries, slot).uncommitted.has_deleted(offset);
         Ok(!is_lasting && self.handle_deleted_locally(slot, offset, ticket).is_none())
     }
 
@@ -33,7 +33,7 @@ impl Store {
         offset: Offset,
         ticket: Ticket,
     ) -> Option<Ticket> {
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         let partition = &here.partition;
         if !partition.is_replicated() {
             return Some(ticket);
@@ -55,7 +55,7 @@ impl Store {
 
     /// Completes waiting deletions now that a majority has everything below `committed` and the start of this leader's epoch.
     pub(super) fn complete_deletions(&mut self, slot: Slot, committed: Offset) {
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         let committed = Position { epoch: here.partition.leader_epoch(), offset: committed };
         let log_start = here.partition.log_start();
         let deleted = here.uncommitted.take_deleted(committed);
@@ -69,7 +69,7 @@ impl Store {
     pub fn poll_deleting(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.deleting.pop_first()?;
-            if let Some(here) = &self.residents[slot] {
+            if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }
         }
@@ -78,13 +78,13 @@ impl Store {
     /// Returns the log end at the time of the first waiting deletion. An entry beyond that position must be committed to complete it.
     pub fn deletion_waits_behind(&self, id: PartitionId) -> Option<Position> {
         let Slot(slot) = *self.slots.get(&id)?;
-        self.residents[slot].as_ref()?.uncommitted.deletion_waits_behind()
+        self.partition_entries[slot].as_ref()?.uncommitted.deletion_waits_behind()
     }
 
     /// Fails the partition's waiting deletions with a timeout. The records stay deleted on this node.
     pub fn time_out_deletions(&mut self, id: PartitionId) {
         if let Some(&slot) = self.slots.get(&id) {
-            let tickets = resident(&mut self.residents, slot).uncommitted.take_deletions();
+            let tickets = resident(&mut self.partition_entries, slot).uncommitted.take_deletions();
             self.fail(tickets, Reason::TimedOut);
         }
     }

@@ -51,7 +51,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, StopReason};
 use crate::partition::Partition;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 use crate::time::{Mono, Now};
 
 pub use counters::StoreCounters;
@@ -75,7 +75,7 @@ use reading::{Reading, ReadingConfig};
 use removal::Removal;
 use replicated::Advanced;
 use retention::Retention;
-use settle::{SegmentFlushConfig, Settling};
+use settle::{FlushState, SegmentFlushConfig};
 use sharing::{Sharing, Sparse};
 use token::StoreToken;
 use uncommitted::Uncommitted;
@@ -117,7 +117,7 @@ pub struct StoreConfig {
 struct Slot(usize);
 
 #[derive(Debug)]
-struct Resident {
+struct PartitionEntry {
     partition: Partition,
     /// Fetches to wake when the high watermark moves.
     watchers: BTreeSet<Ticket>,
@@ -127,7 +127,7 @@ struct Resident {
     /// The commit group of the partition's last truncation since the node started.
     truncated: Option<Sequence>,
     /// When the partition was last flushed since the node started.
-    settled_at: Option<TimestampMs>,
+    flushed_at: Option<TimestampMs>,
     /// Whether the partition's directory is known to exist.
     has_directory: bool,
     /// Segments that were started but are not, or no longer, listed in a logged state. Their files may exist.
@@ -137,14 +137,14 @@ struct Resident {
     /// Arrival times of the records that await compaction.
     arrivals: Arrivals,
     /// If replicated: the offset below which all replicas are known to have the log.
-    held_by_all: Offset,
+    fully_replicated_upto: Offset,
     /// If replicated and led by this node: the batches that a majority does not have yet.
     uncommitted: Uncommitted,
     /// Records below this offset reached as many replicas as producers require while this node was the leader.
-    answered: Offset,
+    acknowledged_upto: Offset,
 }
 
-impl Resident {
+impl PartitionEntry {
     fn new(partition: Partition) -> Self {
         Self {
             has_directory: !partition.segments().extents().is_empty(),
@@ -153,13 +153,13 @@ impl Resident {
             limits: PartitionLimits::default(),
             synced_upto: Offset::ZERO,
             truncated: None,
-            settled_at: None,
+            flushed_at: None,
             begun: BTreeSet::new(),
             open_index: None,
             arrivals: Arrivals::default(),
-            held_by_all: Offset::ZERO,
+            fully_replicated_upto: Offset::ZERO,
             uncommitted: Uncommitted::default(),
-            answered: Offset::ZERO,
+            acknowledged_upto: Offset::ZERO,
         }
     }
 }
@@ -173,15 +173,15 @@ pub struct Store {
     pauses: Pauses,
     /// Oldest log file that is still open.
     file_oldest: u32,
-    residents: Vec<Option<Resident>>,
+    partition_entries: Vec<Option<PartitionEntry>>,
     free: Vec<Slot>,
     slots: BTreeMap<PartitionId, Slot>,
     pending: Pending,
-    settling: Settling,
+    flushing: FlushState,
     sharing: Sharing,
     sparse: Sparse,
     removal: Removal,
-    kept_room: DiskReserve,
+    reserve: DiskReserve,
     retention: Retention,
     reading: Reading,
     upkeep: Upkeep,
@@ -194,7 +194,7 @@ pub struct Store {
     /// Bytes that a majority does not have yet, over all partitions led here.
     uncommitted_bytes: usize,
     /// The batch count at which uncommitted bytes began to use the reserve for first batches. `None` while they do not.
-    crowded_since: Option<u64>,
+    congested_since: Option<u64>,
     completions: VecDeque<Completion>,
     woken: Vec<Ticket>,
     advanced: Advanced,
@@ -226,18 +226,18 @@ impl Store {
             preparation: Preparation::new(config.commit.file_bytes),
             pauses: Pauses::default(),
             file_oldest: 0,
-            residents: Vec::new(),
+            partition_entries: Vec::new(),
             free: Vec::new(),
             slots: BTreeMap::new(),
             pending: Pending::default(),
-            settling: Settling::new(
+            flushing: FlushState::new(
                 &config.settle,
-                LogPlace { generation: config.commit.generation, sequence: Sequence::ZERO },
+                LogPosition { generation: config.commit.generation, sequence: Sequence::ZERO },
             ),
             sharing: Sharing::new(config.settle.sharing.clone()),
             sparse: Sparse::new(config.settle.sharing.clone(), has_shared),
             removal: Removal::default(),
-            kept_room: DiskReserve::default(),
+            reserve: DiskReserve::default(),
             retention: Retention::new(config.upkeep.retention_every),
             reading: Reading::new(ReadingConfig::default()),
             upkeep: Upkeep::new(config.upkeep.clone()),
@@ -246,7 +246,7 @@ impl Store {
             under_way: UnderWay::default(),
             tail_bytes: 0,
             uncommitted_bytes: 0,
-            crowded_since: None,
+            congested_since: None,
             completions: VecDeque::new(),
             woken: Vec::new(),
             advanced: Advanced::new(),
@@ -268,21 +268,21 @@ impl Store {
             store.tail_bytes += partition.tail().charged_bytes();
             store.insert(partition);
         }
-        store.settling.note_recovered(store.tail_bytes);
+        store.flushing.note_recovered(store.tail_bytes);
         store
     }
 
     /// Returns a partition of this shard.
     pub fn partition(&self, id: PartitionId) -> Option<&Partition> {
         let slot = *self.slots.get(&id)?;
-        self.residents[slot.0].as_ref().map(|resident| &resident.partition)
+        self.partition_entries[slot.0].as_ref().map(|resident| &resident.partition)
     }
 
     /// Returns all partitions, ordered by ID.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.slots
             .values()
-            .filter_map(|slot| self.residents[slot.0].as_ref())
+            .filter_map(|slot| self.partition_entries[slot.0].as_ref())
             .map(|resident| &resident.partition)
     }
 
@@ -306,7 +306,7 @@ impl Store {
         let owner = |name, bytes, bytes_max| MemoryOwner { name, bytes, bytes_max: Some(bytes_max) };
         vec![
             owner("tails", self.tail_bytes, self.config.tail_bytes_max),
-            owner("log_groups", self.commit.gathered_bytes(), self.config.gathered_bytes_max),
+            owner("log_groups", self.commit.buffered_bytes(), self.config.gathered_bytes_max),
             owner("segment_reads", self.reading.held_bytes(), self.reading.held_bytes_max()),
             owner("indexes", self.reading.index_bytes(), self.reading.index_bytes_max()),
             MemoryOwner {
@@ -358,10 +358,10 @@ impl Store {
         }
         let preparation = self.preparation.deadline().filter(|_| !self.is_conserving_space());
         let log = [mark, preparation, self.under_way.deadline(), self.removal.deadline()];
-        let background = [self.settling.deadline(), self.retention.deadline(), self.upkeep.deadline()];
+        let background = [self.flushing.deadline(), self.retention.deadline(), self.upkeep.deadline()];
         let background = background.into_iter().chain([
             self.compaction.deadline(),
-            self.kept_room.deadline(),
+            self.reserve.deadline(),
             self.sparse.deadline(),
             self.should_prefault().then(Mono::default),
         ]);
@@ -381,8 +381,8 @@ impl Store {
     /// Sets the segment, retention and compaction limits of a partition.
     pub fn set_limits(&mut self, id: PartitionId, limits: PartitionLimits) {
         if let Some(&slot) = self.slots.get(&id) {
-            resident(&mut self.residents, slot).limits = limits;
-            self.compaction.want(resident(&mut self.residents, slot).may_be_compacted());
+            resident(&mut self.partition_entries, slot).limits = limits;
+            self.compaction.want(resident(&mut self.partition_entries, slot).may_be_compacted());
         }
     }
 
@@ -397,25 +397,25 @@ impl Store {
     /// truncated or removed.
     pub fn watch(&mut self, id: PartitionId, ticket: Ticket) {
         if let Some(&slot) = self.slots.get(&id) {
-            resident(&mut self.residents, slot).watchers.insert(ticket);
+            resident(&mut self.partition_entries, slot).watchers.insert(ticket);
         }
     }
 
     /// Cancels a [`watch`](Self::watch).
     pub fn unwatch(&mut self, id: PartitionId, ticket: Ticket) {
         if let Some(&slot) = self.slots.get(&id) {
-            resident(&mut self.residents, slot).watchers.remove(&ticket);
+            resident(&mut self.partition_entries, slot).watchers.remove(&ticket);
         }
     }
 
     /// Fails the requests that wait for disk space or a file descriptor. Their batches may or may not have been stored.
     pub fn abandon(&mut self) {
-        let lacks_room = self.preparation.is_disk_full() || self.under_way.lacks_room();
-        if lacks_room || self.preparation.is_held_up() {
+        let lacks_space = self.preparation.is_disk_full() || self.under_way.lacks_space();
+        if lacks_space || self.preparation.is_stalled() {
             self.abandoned = true;
             self.commit.abandon();
             let tickets = self.pending.drain_tickets();
-            self.fail(tickets, if lacks_room { Reason::DiskFull } else { Reason::OverBudget });
+            self.fail(tickets, if lacks_space { Reason::DiskFull } else { Reason::OverBudget });
         }
     }
 
@@ -428,7 +428,7 @@ impl Store {
     /// While closing, abandons work that would have to wait for disk space or a file descriptor. Call this once no request is waiting. The
     /// next startup does not need that work.
     pub fn abandon_leftovers(&mut self) {
-        if self.closing && (self.commit.waits_for_file() || self.under_way.lacks_room()) {
+        if self.closing && (self.commit.waits_for_file() || self.under_way.lacks_space()) {
             self.abandon();
         }
     }
@@ -455,12 +455,12 @@ impl Store {
         self.discard_unneeded_spares(now.mono);
         self.retain(now);
         self.settle(now, effects);
-        self.keep_up(now, effects);
+        self.drive_inspections(now, effects);
         self.scan_for_sparse_files(now.mono, effects);
         self.compact(now, effects);
         let is_busy = |id, base| {
             let is_inspected = self.upkeep.works_on(id, base);
-            let is_settled = self.settling.works_on(id, base) || self.sharing.works_on(id, base);
+            let is_settled = self.flushing.works_on(id, base) || self.sharing.works_on(id, base);
             is_settled || is_inspected || self.compaction.works_on(id, base)
         };
         self.removal.poll(now.mono, is_busy, effects);
@@ -489,12 +489,12 @@ impl Store {
 
     fn insert(&mut self, partition: Partition) {
         let id = partition.id();
-        let resident = Some(Resident::new(partition));
+        let resident = Some(PartitionEntry::new(partition));
         let slot = self.free.pop().unwrap_or_else(|| {
-            self.residents.push(None);
-            Slot(self.residents.len() - 1)
+            self.partition_entries.push(None);
+            Slot(self.partition_entries.len() - 1)
         });
-        self.residents[slot.0] = resident;
+        self.partition_entries[slot.0] = resident;
         assert!(self.slots.insert(id, slot).is_none(), "partition {id} is here already");
     }
 
@@ -508,7 +508,7 @@ impl Store {
     }
 
     fn wake_watchers(&mut self, slot: Slot) {
-        let watchers = &mut resident(&mut self.residents, slot).watchers;
+        let watchers = &mut resident(&mut self.partition_entries, slot).watchers;
         // Pop one at a time, so that the set keeps its allocation for the next fetch.
         self.woken.extend(core::iter::from_fn(|| watchers.pop_first()));
     }
@@ -525,8 +525,8 @@ impl Store {
         effects.push(Effect::Stop { reason: StopReason::StorageFailed { message: message.to_owned() } });
     }
 
-    fn log_place(&self, sequence: Sequence) -> LogPlace {
-        LogPlace { generation: self.config.commit.generation, sequence }
+    fn log_position(&self, sequence: Sequence) -> LogPosition {
+        LogPosition { generation: self.config.commit.generation, sequence }
     }
 
     fn path(&self, number: u32) -> String {
@@ -534,11 +534,11 @@ impl Store {
     }
 }
 
-fn resident(residents: &mut [Option<Resident>], slot: Slot) -> &mut Resident {
-    residents[slot.0].as_mut().expect("entries of a partition are cut before its slot is freed")
+fn resident(partition_entries: &mut [Option<PartitionEntry>], slot: Slot) -> &mut PartitionEntry {
+    partition_entries[slot.0].as_mut().expect("entries of a partition are cut before its slot is freed")
 }
 
-fn code_of(refused: Refused) -> Reason {
+fn error_code(refused: Refused) -> Reason {
     match refused {
         Refused::Poisoned => Reason::StorageFailed,
         Refused::Closed => Reason::ShuttingDown,

@@ -7,9 +7,9 @@ use super::Store;
 use crate::time::Mono;
 
 /// Chunk size for paced zero-filling and flushing.
-pub(super) const PIECE_BYTES: usize = 128 << 10;
+pub(super) const CHUNK_BYTES: usize = 128 << 10;
 /// Paced writes wait while the log has more than this many bytes to write.
-const LARGE_BYTES: u64 = 64 << 10;
+const LARGE_BACKLOG_BYTES: u64 = 64 << 10;
 /// The measurement interval. Pauses count as long if the log had a large backlog for some of it, but no more than an eighth.
 const MEASUREMENT_INTERVAL: Duration = Duration::from_millis(250);
 const LARGE_PARTS: u32 = 8;
@@ -22,41 +22,42 @@ pub(super) struct Pauses {
     /// Until when pauses count as long.
     long_until: Mono,
     are_long: bool,
-    judged: Mono,
+    measured_at: Mono,
     /// Time with a large backlog in the current interval, up to the last iteration.
-    large_for: Duration,
+    backlog_time: Duration,
     /// The time of the last iteration, if the backlog was large then.
-    large_at: Option<Mono>,
+    backlog_at: Option<Mono>,
 }
 
 impl Pauses {
     /// Records the log's unwritten bytes at the end of an iteration.
     pub(super) fn note(&mut self, now: Mono, unwritten_bytes: u64) {
-        let before = core::mem::replace(&mut self.large_at, (unwritten_bytes > LARGE_BYTES).then_some(now));
-        self.large_for += before.map_or(Duration::ZERO, |before| now.since(before));
-        let passed = now.since(self.judged);
-        let is_much = self.large_for > passed.max(MEASUREMENT_INTERVAL) / LARGE_PARTS;
+        let before =
+            core::mem::replace(&mut self.backlog_at, (unwritten_bytes > LARGE_BACKLOG_BYTES).then_some(now));
+        self.backlog_time += before.map_or(Duration::ZERO, |before| now.since(before));
+        let passed = now.since(self.measured_at);
+        let is_much = self.backlog_time > passed.max(MEASUREMENT_INTERVAL) / LARGE_PARTS;
         if is_much {
             self.long_until = now;
         }
         if passed >= MEASUREMENT_INTERVAL {
-            if !is_much && !self.large_for.is_zero() {
+            if !is_much && !self.backlog_time.is_zero() {
                 self.long_until = now + PAUSE_MAX;
             }
-            (self.judged, self.large_for) = (now, Duration::ZERO);
+            (self.measured_at, self.backlog_time) = (now, Duration::ZERO);
         }
         self.are_long = now < self.long_until;
     }
 }
 
 impl Store {
-    /// Returns the maximum size of one background write, or `None` if it must wait for the log's backlog. Work that `is_late` is neither
+    /// Returns the maximum size of one background write, or `None` if it must wait for the log's backlog. Work that `is_compaction_overdue` is neither
     /// delayed nor chunked, because producers would soon wait for it.
-    pub(super) fn background_write_limit(&self, is_late: bool) -> Option<usize> {
-        if !self.pauses.are_long || is_late {
+    pub(super) fn background_write_limit(&self, is_compaction_overdue: bool) -> Option<usize> {
+        if !self.pauses.are_long || is_compaction_overdue {
             return Some(usize::MAX);
         }
-        (self.commit.unwritten_bytes() <= LARGE_BYTES).then_some(PIECE_BYTES)
+        (self.commit.unwritten_bytes() <= LARGE_BACKLOG_BYTES).then_some(CHUNK_BYTES)
     }
 
     /// Returns whether now is a good time to pre-fault memory for the next large batch.

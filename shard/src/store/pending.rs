@@ -108,7 +108,7 @@ impl Pending {
     }
 
     /// Adds an entry that triggers nothing to group `sequence`.
-    pub(super) fn push_void(&mut self, sequence: Sequence) {
+    pub(super) fn push_noop(&mut self, sequence: Sequence) {
         let slot = Slot(usize::MAX);
         let kind = PendingKind::Truncate { end: Offset::ZERO, ticket: None };
         self.put(sequence, PendingEntry { slot, cut: true, since: Mono::default(), kind });
@@ -166,7 +166,7 @@ impl Pending {
         }
         let group = self.groups.pop_front()?;
         for Slot(slot) in group.entries.iter().map(|entry| entry.slot) {
-            // Entries added by `push_void` are not counted.
+            // Entries added by `push_noop` are not counted.
             if let Some(left) = self.left.get_mut(slot) {
                 *left -= 1;
             }

@@ -3,7 +3,7 @@
 use crate::reason::Reason;
 use ringmain_wire::ids::PartitionId;
 
-use super::{Resident, Slot, Store, Ticket, resident};
+use super::{PartitionEntry, Slot, Store, Ticket, resident};
 
 /// Batches replicated from other leaders may exceed the memory limit by the limit divided by this.
 const FOLLOWER_MEMORY_DIVISOR: usize = 8;
@@ -13,12 +13,12 @@ const FIRST_BATCH_RESERVE_DIVISOR: usize = 4;
 impl Store {
     /// Returns whether the disk has no space for the next write. Records are refused until it has.
     pub fn is_disk_full(&self) -> bool {
-        self.lacks_next_file() || self.settling.is_disk_full()
+        self.lacks_next_file() || self.flushing.is_disk_full()
     }
 
     /// Returns whether the disk has no space for the next log file, or the free space must last until something is deleted.
     pub(super) fn lacks_next_file(&self) -> bool {
-        self.preparation.is_disk_full() || self.kept_room.is_given_up()
+        self.preparation.is_disk_full() || self.reserve.is_released()
     }
 
     /// Returns whether the disk has no space for new records, or even for those that the log has accepted.
@@ -34,7 +34,7 @@ impl Store {
     /// Returns the bytes of a partition that wait for a majority of its replicas.
     pub fn uncommitted_bytes(&self, id: PartitionId) -> u64 {
         let slot = (self.uncommitted_bytes > 0).then(|| self.slots.get(&id)).flatten();
-        let resident = slot.and_then(|slot| self.residents[slot.0].as_ref());
+        let resident = slot.and_then(|slot| self.partition_entries[slot.0].as_ref());
         resident.map_or(0, |resident| resident.uncommitted.bytes() as u64)
     }
 
@@ -52,9 +52,9 @@ impl Store {
             return true;
         }
         match self.pressure(false, bytes) {
-            None => !self.settling.falls_behind(self.counters.flushed_bytes, &self.config.settle),
+            None => !self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle),
             Some(Reason::OverBudget) => {
-                self.hurry_flush_for(false, bytes);
+                self.request_flush_for(false, bytes);
                 false
             }
             Some(_) => true,
@@ -67,29 +67,29 @@ impl Store {
     }
 
     /// Prompts flushing to free space for a batch that did not fit.
-    pub(super) fn hurry_flush_for(&mut self, is_metadata: bool, bytes: usize) {
-        let gathered = self.commit.gathered_bytes() + bytes;
-        let lacks_log = self.lacks_log(is_metadata, gathered);
+    pub(super) fn request_flush_for(&mut self, is_metadata: bool, bytes: usize) {
+        let gathered = self.commit.buffered_bytes() + bytes;
+        let lacks_log_space = self.lacks_log_space(is_metadata, gathered);
         // Only the disk is behind. A flush cycle would free nothing and would copy data needlessly.
         let has_memory = bytes <= self.config.gathered_bytes_max
             && self.limited_tail_bytes() + gathered <= self.config.tail_bytes_max;
-        let is_costly = self.sharing.is_bulk() || self.settling.stranded.raises_limits();
-        if is_costly && has_memory && !lacks_log || self.settling.may_relog_stranded() {
+        let is_costly = self.sharing.is_bulk() || self.flushing.stranded.raises_limits();
+        if is_costly && has_memory && !lacks_log_space || self.flushing.may_relog_stranded() {
             return;
         }
-        self.settling.note_refusal(lacks_log);
+        self.flushing.note_refusal(lacks_log_space);
     }
 
     /// Memory held by batches that counts against the limit, in bytes.
     pub(super) fn limited_tail_bytes(&self) -> usize {
-        self.tail_bytes.saturating_sub(self.settling.stranded.memory_bytes)
+        self.tail_bytes.saturating_sub(self.flushing.stranded.memory_bytes)
     }
 
     /// Returns why a batch of `bytes` cannot be accepted now. Metadata changes are never refused for lack of memory, since deleting topics
     /// frees it. Nor are they refused if the log is full of data that cannot be flushed for lack of a majority or of disk space, since a
     /// metadata change may unblock that.
     pub(super) fn pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
-        let gathered = self.commit.gathered_bytes() + bytes;
+        let gathered = self.commit.buffered_bytes() + bytes;
         // The rest of the current file is reserved for deletions and for the entries that free log files.
         if self.lacks_next_file() && !(is_metadata && self.fits_prepared_files(gathered)) {
             return Some(Reason::DiskFull);
@@ -97,12 +97,12 @@ impl Store {
         let held = self.limited_tail_bytes() + gathered;
         let memory_is_full = gathered > self.config.gathered_bytes_max || held > self.config.tail_bytes_max;
         // If flushing is blocked by a full disk, that is the real cause.
-        let code = if self.settling.is_disk_full() { Reason::DiskFull } else { Reason::OverBudget };
+        let code = if self.flushing.is_disk_full() { Reason::DiskFull } else { Reason::OverBudget };
         let is_clogged = || {
-            self.settling.may_exceed_log()
-                || self.settling.is_disk_full() && self.fits_prepared_files(gathered)
+            self.flushing.may_exceed_log()
+                || self.flushing.is_disk_full() && self.fits_prepared_files(gathered)
         };
-        let log_is_full = self.lacks_log(is_metadata, gathered) && !(is_metadata && is_clogged());
+        let log_is_full = self.lacks_log_space(is_metadata, gathered) && !(is_metadata && is_clogged());
         (log_is_full || memory_is_full && !is_metadata).then_some(code)
     }
 
@@ -113,14 +113,14 @@ impl Store {
     /// whenever memory is not scarce.
     pub(super) fn follower_pressure(&self, is_metadata: bool, bytes: usize) -> Option<Reason> {
         let code = self.pressure(is_metadata, bytes)?;
-        let gathered = self.commit.gathered_bytes() + bytes;
+        let gathered = self.commit.buffered_bytes() + bytes;
         let held_max = self.config.tail_bytes_max / FOLLOWER_MEMORY_DIVISOR * (FOLLOWER_MEMORY_DIVISOR + 1);
         let memory_is_full = if bytes > self.config.gathered_bytes_max {
             self.is_memory_scarce()
         } else {
             gathered > self.config.gathered_bytes_max || self.limited_tail_bytes() + gathered > held_max
         };
-        let is_over = self.lacks_next_file() || memory_is_full || self.lacks_log(true, gathered);
+        let is_over = self.lacks_next_file() || memory_is_full || self.lacks_log_space(true, gathered);
         is_over.then_some(code)
     }
 
@@ -133,22 +133,22 @@ impl Store {
     pub fn request_capacity_as_follower(&mut self, id: PartitionId, bytes: usize) -> bool {
         let has_capacity = self.has_capacity_as_follower(id, bytes);
         if !has_capacity && !self.lacks_next_file() {
-            self.hurry_flush_for(id == PartitionId::METADATA, bytes);
+            self.request_flush_for(id == PartitionId::METADATA, bytes);
         }
         has_capacity
     }
 
     /// Returns whether a batch of `bytes` may join those that wait for a majority. A single batch always may, and so may metadata.
     ///
-    /// A flush cycle relogs all uncommitted batches, so they must fit into one file, for which [space](Self::lacks_log) is always left.
+    /// A flush cycle relogs all uncommitted batches, so they must fit into one file, for which [space](Self::lacks_log_space) is always left.
     /// They use at most half of the memory; the rest is for committed batches and those replicated from other leaders. One partition may
     /// use half of what the others leave, and never the reserve for first batches. Very many partitions could fill that reserve too, so
     /// half of it is only for partitions whose replicas have responded since it came into use. Unresponsive replicas of some partitions
     /// thus do not stall the others.
-    pub(super) fn may_wait_for_majority(&self, here: &Resident, bytes: usize) -> bool {
+    pub(super) fn may_wait_for_majority(&self, here: &PartitionEntry, bytes: usize) -> bool {
         let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_responsive =
-            self.crowded_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
+            self.congested_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
         let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
         let fits = self.uncommitted_bytes == 0 || self.uncommitted_bytes + bytes <= first_max;
         let others_bytes = self.uncommitted_bytes - here.uncommitted.bytes();
@@ -164,28 +164,28 @@ impl Store {
         (bytes_max, bytes_max / FIRST_BATCH_RESERVE_DIVISOR)
     }
 
-    /// Updates `crowded_since` after the number of uncommitted bytes has changed.
-    pub(super) fn update_crowded_since(&mut self) {
+    /// Updates `congested_since` after the number of uncommitted bytes has changed.
+    pub(super) fn update_congested_since(&mut self) {
         let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_crowded = self.uncommitted_bytes > bytes_max - kept_bytes;
-        self.crowded_since = is_crowded.then(|| self.crowded_since.unwrap_or(self.counters.batches));
+        self.congested_since = is_crowded.then(|| self.congested_since.unwrap_or(self.counters.batches));
     }
 
     /// Stops tracking a partition's uncommitted batches, whose outcome this node will not learn. Returns the waiting tickets.
     pub(super) fn abandon_uncommitted(&mut self, slot: Slot) -> Vec<Ticket> {
-        let uncommitted = &mut resident(&mut self.residents, slot).uncommitted;
+        let uncommitted = &mut resident(&mut self.partition_entries, slot).uncommitted;
         self.uncommitted_bytes -= uncommitted.bytes();
         let waiting = uncommitted.take_all();
-        self.update_crowded_since();
+        self.update_congested_since();
         waiting
     }
 
     /// Returns whether the log is too full for `gathered` bytes. Its remainder is reserved for the entries that free log files, and part of
     /// that for metadata changes and batches replicated from other leaders. Every partition state counts twice, because the running flush
     /// cycle may not be a thorough one and may free little.
-    pub(super) fn lacks_log(&self, is_favoured: bool, gathered: usize) -> bool {
+    pub(super) fn lacks_log_space(&self, is_favoured: bool, gathered: usize) -> bool {
         let files_kept = if is_favoured { 1 } else { 2 };
-        let kept_bytes = files_kept * self.config.commit.file_bytes + 2 * self.settling.states_bytes();
+        let kept_bytes = files_kept * self.config.commit.file_bytes + 2 * self.flushing.states_bytes();
         self.commit.spare_bytes() < gathered as u64 + kept_bytes
     }
 

@@ -4,15 +4,15 @@
 use ringmain_wal::state::{SegmentExtent, TransactionsState};
 use ringmain_wire::ids::Offset;
 
-use super::{Resident, Slot, Store, resident};
+use super::{PartitionEntry, Slot, Store, resident};
 use crate::partition::transactions::ABORTED_MAX;
 
 /// The aborted transactions of all partitions may take up the log size divided by this.
-const PARTS_OF_LOG: u64 = 32;
+const ABORTED_LOG_DIVISOR: u64 = 32;
 /// Lower and upper bound of the per-partition purge threshold. The upper bound leaves headroom for aborts during a purge.
-const KEPT: (usize, usize) = (100, ABORTED_MAX / 10);
+const PURGE_THRESHOLD_BOUNDS: (usize, usize) = (100, ABORTED_MAX / 10);
 
-impl Resident {
+impl PartitionEntry {
     /// Returns whether the periodic compaction scan must consider this partition.
     pub(super) fn may_be_compacted(&self) -> bool {
         self.limits.compaction.is_some() || self.partition.transactions().aborted_count() > 0
@@ -45,17 +45,19 @@ impl Resident {
 
 impl Store {
     /// Returns how many aborted transactions a partition may have before it is purged.
-    pub(super) fn aborted_kept(&self) -> usize {
-        let [.., bytes_each] = TransactionsState::BYTES_EACH;
-        let bytes = usize::try_from(self.config.commit.log_bytes_max / PARTS_OF_LOG).unwrap_or(usize::MAX);
-        (bytes / bytes_each / self.slots.len().max(1)).clamp(KEPT.0, KEPT.1)
+    pub(super) fn purge_threshold(&self) -> usize {
+        let [.., bytes_each] = TransactionsState::ENCODED_SIZES;
+        let bytes =
+            usize::try_from(self.config.commit.log_bytes_max / ABORTED_LOG_DIVISOR).unwrap_or(usize::MAX);
+        (bytes / bytes_each / self.slots.len().max(1))
+            .clamp(PURGE_THRESHOLD_BOUNDS.0, PURGE_THRESHOLD_BOUNDS.1)
     }
 
     /// Handles that no segment below `end` has aborted records any more, and drops them from memory too.
     pub(super) fn handle_purged(&mut self, slot: Slot, end: Offset) {
-        let partition = &mut resident(&mut self.residents, slot).partition;
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         let charged = partition.tail().charged_bytes();
-        self.settling.leaving.push(partition.evict_flushed_below(end));
+        self.flushing.leaving.push(partition.evict_flushed_below(end));
         self.tail_bytes -= charged - partition.tail().charged_bytes();
         partition.forget_aborted(end);
     }

@@ -174,9 +174,9 @@ impl Store {
         let partition = self.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
         let log_start = partition.log_start();
         let in_memory_from = partition.tail().start().unwrap_or(partition.end());
-        let may_hold = |SegmentAge { extent, is_doubted, followed }: &SegmentAge<'_>| {
+        let may_hold = |SegmentAge { extent, is_unverified, followed }: &SegmentAge<'_>| {
             // A record's timestamp is rarely later than its arrival.
-            let is_young = *is_doubted && followed.is_none_or(|followed| followed >= timestamp);
+            let is_young = *is_unverified && followed.is_none_or(|followed| followed >= timestamp);
             (extent.max_timestamp >= timestamp || is_young)
                 && behind.is_none_or(|behind| behind < extent.base)
                 && extent.base < in_memory_from
@@ -315,7 +315,7 @@ impl Store {
     }
 
     /// Caches the segment index that a flush job has built.
-    pub(super) fn learn_index(&mut self, id: PartitionId, name: SegmentName, index: &IndexBuilder) {
+    pub(super) fn cache_index(&mut self, id: PartitionId, name: SegmentName, index: &IndexBuilder) {
         self.reading.learn(id, name, index.index().clone());
     }
 

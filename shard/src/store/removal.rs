@@ -25,7 +25,7 @@ pub const RESERVE: &str = "reserve";
 #[derive(Debug, Default)]
 pub(super) struct Removal {
     /// Removals that wait until the commit group that makes them obsolete is durable, oldest first.
-    promised: VecDeque<(Sequence, Void)>,
+    scheduled: VecDeque<(Sequence, Obsolete)>,
     /// The steps to perform, in order. Those for a linked segment are expanded only when it is reached, since there may be tens of
     /// thousands.
     steps: VecDeque<(Target, Option<FileOperation>)>,
@@ -56,7 +56,7 @@ pub(super) enum Target {
 
 /// Obsolete data to remove.
 #[derive(Clone, Debug)]
-pub(super) enum Void {
+pub(super) enum Obsolete {
     /// Segments of a partition.
     Segments(PartitionId, Vec<SegmentName>),
     /// A partition with all its segments, and the stray files of earlier segments.
@@ -67,7 +67,7 @@ pub(super) enum Void {
     Spares(VecDeque<String>),
 }
 
-impl Void {
+impl Obsolete {
     /// Returns the targets that count as busy until the removal is done. A partition includes its segments.
     fn targets(&self) -> Vec<Target> {
         match self {
@@ -80,18 +80,18 @@ impl Void {
 
 impl Removal {
     /// Schedules a removal for when commit group `sequence` is durable.
-    pub(super) fn promise(&mut self, sequence: Sequence, void: Void) {
+    pub(super) fn promise(&mut self, sequence: Sequence, void: Obsolete) {
         for target in void.targets() {
             *self.left.entry(target).or_insert(0) += 1;
         }
-        let behind = self.promised.partition_point(|(promised, _)| *promised <= sequence);
-        self.promised.insert(behind, (sequence, void));
+        let behind = self.scheduled.partition_point(|(scheduled, _)| *scheduled <= sequence);
+        self.scheduled.insert(behind, (sequence, void));
     }
 
     /// Queues the removals whose commit group is covered by the durable LSN `mark`.
     pub(super) fn handle_durable(&mut self, mark: Sequence) {
-        while self.promised.front().is_some_and(|(sequence, _)| *sequence <= mark) {
-            if let Some((_, void)) = self.promised.pop_front() {
+        while self.scheduled.front().is_some_and(|(sequence, _)| *sequence <= mark) {
+            if let Some((_, void)) = self.scheduled.pop_front() {
                 let targets = void.targets();
                 self.remove(void);
                 targets.into_iter().for_each(|target| self.release(target));
@@ -100,10 +100,10 @@ impl Removal {
     }
 
     /// Queues a removal immediately.
-    pub(super) fn remove(&mut self, void: Void) {
+    pub(super) fn remove(&mut self, void: Obsolete) {
         match void {
-            Void::Segments(id, names) => self.push_segments(id, &names),
-            Void::Partition { id, segments, strays } => {
+            Obsolete::Segments(id, names) => self.push_segments(id, &names),
+            Obsolete::Partition { id, segments, strays } => {
                 self.push_segments(id, &segments);
                 for stray in strays {
                     self.push(
@@ -114,7 +114,7 @@ impl Removal {
                 let path = partition_directory(id);
                 self.push(Target::Partition(id), FileOperation::RemoveDirectory { path });
             }
-            Void::LogFile { path, spare } => {
+            Obsolete::LogFile { path, spare } => {
                 let operation = match spare {
                     Some(spare) => FileOperation::Rename { from: path, to: spare },
                     None => FileOperation::Remove { path },
@@ -124,7 +124,7 @@ impl Removal {
                 let path = LOG_DIRECTORY.to_owned();
                 self.push_for_log(FileOperation::SyncDirectory { path });
             }
-            Void::Spares(paths) => {
+            Obsolete::Spares(paths) => {
                 for path in paths {
                     self.push_for_log(FileOperation::Remove { path });
                 }
@@ -154,13 +154,17 @@ impl Removal {
     }
 
     /// Returns whether files of this segment await removal, promised or queued. Nothing may be created under their names until then.
-    pub(super) fn concerns_segment(&self, partition: PartitionId, segment: impl Into<SegmentName>) -> bool {
+    pub(super) fn has_pending_segment(
+        &self,
+        partition: PartitionId,
+        segment: impl Into<SegmentName>,
+    ) -> bool {
         let target = Target::Segment(partition, segment.into());
-        self.concerns_partition(partition) || self.left.contains_key(&target)
+        self.has_pending_partition(partition) || self.left.contains_key(&target)
     }
 
     /// Returns whether the whole of `partition` awaits removal.
-    pub(super) fn concerns_partition(&self, partition: PartitionId) -> bool {
+    pub(super) fn has_pending_partition(&self, partition: PartitionId) -> bool {
         self.left.contains_key(&Target::Partition(partition))
     }
 
@@ -223,11 +227,11 @@ impl Removal {
 
     /// Returns whether the failure of the step in flight can be ignored. A partition's path that leads to nothing removable affects nothing
     /// else. A log file that was removed externally is found missing when it is renamed for reuse.
-    fn is_left(&self, error: FileError) -> bool {
+    fn is_failure_ignorable(&self, error: FileError) -> bool {
         match &self.under_way {
             Some((Target::Log, FileOperation::Rename { .. })) => error.is_missing(),
             Some((Target::Log, _)) | None => false,
-            Some(_) => error.is_about_path(),
+            Some(_) => error.is_path_error(),
         }
     }
 
@@ -283,7 +287,7 @@ impl Removal {
     fn push_segments(&mut self, id: PartitionId, names: &[SegmentName]) {
         for &name in names {
             let target = Target::Segment(id, name);
-            if name.is_shared {
+            if name.is_linked {
                 *self.left.entry(target).or_insert(0) += 1;
                 self.steps.push_back((target, None));
                 continue;
@@ -343,7 +347,7 @@ impl Store {
                 }
                 return;
             }
-            Err(error) if error != FileError::NotEmpty && !self.removal.is_left(error) => {
+            Err(error) if error != FileError::NotEmpty && !self.removal.is_failure_ignorable(error) => {
                 let problem = format!("{} failed: {error}", self.removal.work());
                 return self.stop(&problem, effects);
             }
@@ -351,13 +355,13 @@ impl Store {
         }
         if self.removal.is_releasing_now() {
             // Retry the stalled log writes before something else takes the freed space.
-            self.under_way.hurry(now);
+            self.under_way.expedite_retry(now);
         }
         let target = self.removal.handle_step();
         while let Some(path) = self.removal.poll_spare() {
             self.keep_spare(now, path);
         }
-        self.settling.unblock();
+        self.flushing.unblock();
         if let (Target::Partition(partition) | Target::Segment(partition, _), Err(error)) = (target, &result)
         {
             let path = partition_directory(partition);
@@ -412,7 +416,7 @@ impl Store {
         if self.can_keep_spare(now) {
             self.preparation.add_spare(now, path);
         } else {
-            self.removal.remove(Void::Spares(VecDeque::from([path])));
+            self.removal.remove(Obsolete::Spares(VecDeque::from([path])));
         }
     }
 
@@ -432,11 +436,11 @@ impl Store {
 
     /// Removes the spares if the disk is full, to free space for flushing, or if they went unused, to free it for other shards too.
     pub(super) fn discard_unneeded_spares(&mut self, now: Mono) {
-        let is_scarce = self.settling.is_disk_full() || self.kept_room.is_given_up();
+        let is_scarce = self.flushing.is_disk_full() || self.reserve.is_released();
         let are_wanted = !is_scarce && self.preparation.are_spares_wanted(now);
         if !are_wanted && self.preparation.spares() > 0 {
             let spares = self.preparation.take_spares();
-            self.removal.remove(Void::Spares(spares));
+            self.removal.remove(Obsolete::Spares(spares));
         }
     }
 }
@@ -449,7 +453,7 @@ mod tests {
     fn a_log_file_is_spare_once_its_former_name_is_gone_for_good() {
         let mut removal = Removal::default();
         let (path, spare) = ("logs/1.log".to_owned(), "logs/1.spare".to_owned());
-        removal.promise(Sequence(1), Void::LogFile { path, spare: Some(spare.clone()) });
+        removal.promise(Sequence(1), Obsolete::LogFile { path, spare: Some(spare.clone()) });
         removal.handle_durable(Sequence(1));
         let mut seen = Vec::new();
         for _ in 0..2 {
@@ -466,7 +470,7 @@ mod tests {
         for (steps_before, wanted) in [(0, removed("logs/1.log")), (1, removed("logs/1.spare"))] {
             let mut removal = Removal::default();
             let (path, spare) = ("logs/1.log".to_owned(), Some("logs/1.spare".to_owned()));
-            removal.remove(Void::LogFile { path, spare });
+            removal.remove(Obsolete::LogFile { path, spare });
             let mut seen = Vec::new();
             for step in 0..4 {
                 let mut effects: Effects<()> = Vec::new();
@@ -488,14 +492,14 @@ mod tests {
     fn what_is_promised_is_concerned_until_its_last_step_has_ended() {
         let (id, other) = (PartitionId::METADATA, PartitionId::default());
         let mut removal = Removal::default();
-        removal.promise(Sequence(1), Void::Segments(other, vec![Offset(3).into()]));
+        removal.promise(Sequence(1), Obsolete::Segments(other, vec![Offset(3).into()]));
         removal.promise(
             Sequence(2),
-            Void::Partition { id, segments: vec![Offset(7).into()], strays: Vec::new() },
+            Obsolete::Partition { id, segments: vec![Offset(7).into()], strays: Vec::new() },
         );
         let concerns = |removal: &Removal| {
-            let others = [3, 4].map(|base| removal.concerns_segment(other, Offset(base)));
-            (others, removal.concerns_partition(id))
+            let others = [3, 4].map(|base| removal.has_pending_segment(other, Offset(base)));
+            (others, removal.has_pending_partition(id))
         };
         assert_eq!(concerns(&removal), ([true, false], true));
         let mut steps_left = Vec::new();

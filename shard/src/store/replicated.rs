@@ -16,14 +16,14 @@ use crate::replica::position::Position;
 use crate::time::Mono;
 
 use super::pending::PendingKind;
-use super::removal::Void;
-use super::{Appended, Completion, Slot, Store, code_of, resident};
+use super::removal::Obsolete;
+use super::{Appended, Completion, Slot, Store, error_code, resident};
 
 impl Store {
     /// Adds an empty replica of a partition. An existing partition keeps its data and becomes a replica.
     pub fn create_replica(&mut self, id: PartitionId) {
         match self.slots.get(&id) {
-            Some(&slot) => resident(&mut self.residents, slot).partition.replicate(),
+            Some(&slot) => resident(&mut self.partition_entries, slot).partition.replicate(),
             None => self.insert(Partition::new_replica(id)),
         }
     }
@@ -32,21 +32,21 @@ impl Store {
     /// waiting.
     pub fn replicate(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            resident(&mut self.residents, slot).partition.replicate_held();
+            resident(&mut self.partition_entries, slot).partition.replicate_paused();
         }
     }
 
     /// Adds an empty replica of a partition that is moving to this node. Returns false, and does nothing, while files of an earlier replica
     /// are being removed.
-    pub fn create_arriving(&mut self, id: PartitionId) -> bool {
-        if self.slots.contains_key(&id) || self.removal.concerns_partition(id) {
+    pub fn create_incoming_replica(&mut self, id: PartitionId) -> bool {
+        if self.slots.contains_key(&id) || self.removal.has_pending_partition(id) {
             return false;
         }
         // Logs of previous runs may contain an earlier replica that a startup skipped without recording it.
         let Ok(sequence) = self.commit.append_entry(id, PartitionChange::PartitionDrop) else { return false };
-        self.pending.push_void(sequence);
+        self.pending.push_noop(sequence);
         self.insert(Partition::new_replica(id));
-        self.compaction.begin_anew(id);
+        self.compaction.reset_partition(id);
         self.forget_damage(id);
         true
     }
@@ -76,7 +76,7 @@ impl Store {
     pub fn poll_advanced(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.advanced.pop_first()?;
-            if let Some(here) = &self.residents[slot] {
+            if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }
         }
@@ -86,7 +86,7 @@ impl Store {
     pub fn poll_frozen(&mut self) -> Option<PartitionId> {
         loop {
             let Slot(slot) = self.frozen.pop_first()?;
-            if let Some(here) = &self.residents[slot] {
+            if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }
         }
@@ -104,10 +104,10 @@ impl Store {
     pub fn vote(&mut self, id: PartitionId, vote: Vote) -> Result<(), Reason> {
         let slot = self.slot(id)?;
         let change = PartitionChange::Vote { epoch: vote.epoch, candidate: vote.candidate };
-        let sequence = self.commit.append_entry(id, change).map_err(code_of)?;
-        let place = self.log_place(sequence);
-        resident(&mut self.residents, slot).partition.voted(vote, place);
-        self.pending.push_void(sequence);
+        let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
+        let place = self.log_position(sequence);
+        resident(&mut self.partition_entries, slot).partition.voted(vote, place);
+        self.pending.push_noop(sequence);
         self.note_logged(sequence);
         Ok(())
     }
@@ -124,12 +124,12 @@ impl Store {
         leads: bool,
     ) -> Result<(), Reason> {
         let slot = self.slot(id)?;
-        let partition = &resident(&mut self.residents, slot).partition;
+        let partition = &resident(&mut self.partition_entries, slot).partition;
         let (offset, log_start) = (partition.end(), partition.log_start());
         let before = Position { epoch: partition.leader_epoch(), offset };
-        let sequence = self.commit.append_epoch_start(id, epoch, offset, &voters).map_err(code_of)?;
-        let place = self.log_place(sequence);
-        let here = resident(&mut self.residents, slot);
+        let sequence = self.commit.append_epoch_start(id, epoch, offset, &voters).map_err(error_code)?;
+        let place = self.log_position(sequence);
+        let here = resident(&mut self.partition_entries, slot);
         here.partition.epoch_started(epoch, voters, leads, place);
         if leads {
             // The epoch start follows all earlier deletions, so a repeated deletion needs no further entry.
@@ -154,28 +154,28 @@ impl Store {
     /// Returns an error if the partition is unknown or the log accepts no more entries.
     pub fn note_forgotten(&mut self, id: PartitionId, upto: Offset) -> Result<(), Reason> {
         let slot = self.slot(id)?;
-        resident(&mut self.residents, slot).partition.note_forgotten(upto);
-        self.log_state(id).map(drop).map_err(code_of)
+        resident(&mut self.partition_entries, slot).partition.note_forgotten(upto);
+        self.log_state(id).map(drop).map_err(error_code)
     }
 
     /// Pauses produce requests for the partition. Requests that wait for a majority keep waiting.
     pub fn hold(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            resident(&mut self.residents, slot).partition.hold(true);
+            resident(&mut self.partition_entries, slot).partition.hold(true);
         }
     }
 
     /// Resumes produce requests for a partition that this node still leads.
     pub fn resume(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            resident(&mut self.residents, slot).partition.hold(false);
+            resident(&mut self.partition_entries, slot).partition.hold(false);
         }
     }
 
     /// Stops the partition from accepting produce requests, and redirects the waiting ones to the next leader.
     pub fn step_down(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            let has_led = resident(&mut self.residents, slot).partition.step_down();
+            let has_led = resident(&mut self.partition_entries, slot).partition.step_down();
             let mut tickets = self.abandon_uncommitted(slot);
             if has_led {
                 tickets.extend(self.pending.take_tickets(slot));
@@ -197,9 +197,9 @@ impl Store {
     ) -> Result<(), Reason> {
         let slot = self.slot(id)?;
         let change = PartitionChange::Cut { offset: position.offset, epoch: position.epoch };
-        let sequence = self.commit.append_entry(id, change).map_err(code_of)?;
-        let place = self.log_place(sequence);
-        let here = resident(&mut self.residents, slot);
+        let sequence = self.commit.append_entry(id, change).map_err(error_code)?;
+        let place = self.log_position(sequence);
+        let here = resident(&mut self.partition_entries, slot);
         let charged = here.partition.tail().charged_bytes();
         let truncates_flushed = position.offset < here.partition.flushed_end();
         let void = here.partition.cut(position, place);
@@ -212,7 +212,7 @@ impl Store {
         }
         if !void.is_empty() {
             let names = void.iter().map(SegmentExtent::name).collect();
-            self.removal.promise(sequence, Void::Segments(id, names));
+            self.removal.promise(sequence, Obsolete::Segments(id, names));
         }
         self.note_logged(sequence);
         let tickets = self.pending.cut(slot, Some(position.offset));
@@ -236,31 +236,31 @@ impl Store {
             return Err(Reason::ShuttingDown);
         }
         let slot = self.slot(id)?;
-        if resident(&mut self.residents, slot).partition.end() != header.base_offset {
+        if resident(&mut self.partition_entries, slot).partition.end() != header.base_offset {
             return Err(Reason::OffsetOutOfRange);
         }
         let is_metadata = id == PartitionId::METADATA;
         if let Some(code) = self.follower_pressure(is_metadata, batch.len()) {
             if !self.lacks_next_file() {
-                self.hurry_flush_for(is_metadata, batch.len());
+                self.request_flush_for(is_metadata, batch.len());
             }
             return Err(code);
         }
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         if header.is_transactional() {
             here.synced_upto = header.next_offset();
         }
         // An unsynced batch must not make a preceding transaction count as durable.
         let flush =
-            here.limits.flush_of(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
+            here.limits.flush_bound(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
         let options = AppendOptions { append_time: None, flush };
         let (epoch, base_offset) = (header.leader_epoch, header.base_offset);
         let sequence = self
             .commit
             .append_batch_with(id, epoch, base_offset, header.offsets(), batch, options)
-            .map_err(code_of)?;
-        let place = self.log_place(sequence);
-        let partition = &mut resident(&mut self.residents, slot).partition;
+            .map_err(error_code)?;
+        let place = self.log_position(sequence);
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         partition.note_transactional(header, batch);
         self.compaction.want(header.is_control());
         // Leaders of older versions accept batches whose header lacks the maximum timestamp.
@@ -278,25 +278,25 @@ impl Store {
         self.commit_as_leader(id, offset, Offset(-1));
     }
 
-    /// Like `commit`, for a partition that this node leads. Acknowledges the requests for records below `answered`; later records are on
+    /// Like `commit`, for a partition that this node leads. Acknowledges the requests for records below `acknowledged_upto`; later records are on
     /// too few replicas.
-    pub fn commit_as_leader(&mut self, id: PartitionId, offset: Offset, answered: Offset) {
+    pub fn commit_as_leader(&mut self, id: PartitionId, offset: Offset, acknowledged_upto: Offset) {
         let Ok(slot) = self.slot(id) else { return };
         self.complete_deletions(slot, offset);
-        let here = resident(&mut self.residents, slot);
-        here.answered = here.answered.max(answered);
+        let here = resident(&mut self.partition_entries, slot);
+        here.acknowledged_upto = here.acknowledged_upto.max(acknowledged_upto);
         let has_moved = here.partition.commit(offset);
         if !has_moved && !here.uncommitted.has_unacknowledged() {
             return;
         }
         let log_start = here.partition.log_start();
         let waited_bytes = here.uncommitted.bytes();
-        let committed = here.uncommitted.take_committed(here.partition.high_watermark(), answered);
+        let committed = here.uncommitted.take_committed(here.partition.high_watermark(), acknowledged_upto);
         let committed_bytes = waited_bytes - here.uncommitted.bytes();
         if committed_bytes > 0 {
-            here.uncommitted.note_answered(self.counters.batches);
+            here.uncommitted.note_responded(self.counters.batches);
             self.uncommitted_bytes -= committed_bytes;
-            self.update_crowded_since();
+            self.update_congested_since();
         }
         self.completions.extend(committed.into_iter().map(|committed| {
             let (base_offset, duplicate) = (committed.base_offset, committed.duplicate);
@@ -313,32 +313,32 @@ impl Store {
 
     /// Returns whether a fetch is waiting for the partition's high watermark to move.
     pub fn is_watched(&self, id: PartitionId) -> bool {
-        let here = self.slots.get(&id).and_then(|slot| self.residents[slot.0].as_ref());
+        let here = self.slots.get(&id).and_then(|slot| self.partition_entries[slot.0].as_ref());
         here.is_some_and(|here| !here.watchers.is_empty())
     }
 
     /// Returns whether so many bytes are uncommitted that the remaining budget is only for partitions with responsive replicas.
-    pub fn is_crowded(&self) -> bool {
-        self.crowded_since.is_some()
+    pub fn is_congested(&self) -> bool {
+        self.congested_since.is_some()
     }
 
     /// Records that the partition's replicas are responsive, as far as can be known while it has no uncommitted batches.
     pub fn note_replicas_responsive(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            resident(&mut self.residents, slot).uncommitted.note_answered(self.counters.batches);
+            resident(&mut self.partition_entries, slot).uncommitted.note_responded(self.counters.batches);
         }
     }
 
     /// Returns whether a request is waiting for more replicas to receive committed records.
     pub fn has_unacknowledged(&self, id: PartitionId) -> bool {
-        let here = self.slots.get(&id).and_then(|slot| self.residents[slot.0].as_ref());
+        let here = self.slots.get(&id).and_then(|slot| self.partition_entries[slot.0].as_ref());
         here.is_some_and(|here| here.uncommitted.has_unacknowledged())
     }
 
     /// Times out the requests that wait for more replicas, since none are expected for now.
     pub fn time_out_unacknowledged(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            let tickets = resident(&mut self.residents, slot).uncommitted.take_unacknowledged();
+            let tickets = resident(&mut self.partition_entries, slot).uncommitted.take_unacknowledged();
             self.fail(tickets, Reason::TimedOut);
         }
     }
@@ -346,7 +346,7 @@ impl Store {
     /// Times out the requests that wait for a majority, since none is expected for now. Their batches keep waiting.
     pub fn time_out_majority_waiters(&mut self, id: PartitionId) {
         if let Ok(slot) = self.slot(id) {
-            let tickets = resident(&mut self.residents, slot).uncommitted.take_tickets();
+            let tickets = resident(&mut self.partition_entries, slot).uncommitted.take_tickets();
             self.fail(tickets, Reason::TimedOut);
         }
     }
@@ -362,9 +362,10 @@ impl Store {
         effects: &mut Effects<M>,
     ) -> Result<(), Reason> {
         let slot = self.slot(id)?;
-        let sequence = self.commit.append_restart(id, state.flushed_end, &state.encode()).map_err(code_of)?;
-        let place = self.log_place(sequence);
-        let here = resident(&mut self.residents, slot);
+        let sequence =
+            self.commit.append_restart(id, state.flushed_end, &state.encode()).map_err(error_code)?;
+        let place = self.log_position(sequence);
+        let here = resident(&mut self.partition_entries, slot);
         let before = here.partition.restarted(state, place);
         let position = here.partition.shape().end_position();
         here.synced_upto = Offset::ZERO;
@@ -372,11 +373,11 @@ impl Store {
         here.open_index = None;
         self.tail_bytes -= before.tail().charged_bytes();
         let names: Vec<_> = before.segments().extents().iter().map(SegmentExtent::name).collect();
-        self.settling.leaving.push(before.into_tail());
-        self.compaction.begin_anew(id);
+        self.flushing.leaving.push(before.into_tail());
+        self.compaction.reset_partition(id);
         self.forget_damage(id);
         if !names.is_empty() {
-            self.removal.promise(sequence, Void::Segments(id, names));
+            self.removal.promise(sequence, Obsolete::Segments(id, names));
         }
         self.reading.forget(id, None, effects);
         self.note_logged(sequence);

@@ -11,7 +11,7 @@ use crate::partition::tail::TailBatch;
 use crate::time::{Mono, Now};
 
 use super::age_clock::AgeClock;
-use super::{PartitionLimits, Resident, Store};
+use super::{PartitionEntry, PartitionLimits, Store};
 
 /// The schedule and clock of retention checks.
 #[derive(Debug)]
@@ -70,18 +70,18 @@ impl Store {
         self.retention.due = Some(now.mono + every);
         let time = self.retention.clock.read(now);
         let began = self.retention.began;
-        let starts: Vec<(PartitionId, Offset)> = leading(&self.residents)
+        let starts: Vec<(PartitionId, Offset)> = leading(&self.partition_entries)
             .filter_map(|here| Some((here.partition.id(), retention_log_start(here, began, time)?)))
             .collect();
         self.retention.held_back = (time < now.wall).then(|| HeldBack {
             ahead: Duration::from_millis(now.wall.get().abs_diff(time.get())),
-            partitions: leading(&self.residents)
+            partitions: leading(&self.partition_entries)
                 .filter(|here| {
                     retention_log_start(here, began, now.wall) > retention_log_start(here, began, time)
                 })
                 .count(),
         });
-        let doubted: Vec<(PartitionId, Offset)> = leading(&self.residents)
+        let doubted: Vec<(PartitionId, Offset)> = leading(&self.partition_entries)
             .filter_map(|here| Some((here.partition.id(), retained_for_unknown_age(here, began, time)?)))
             .collect();
         doubted.into_iter().for_each(|segment| self.request_newest_time(segment));
@@ -93,13 +93,14 @@ impl Store {
 }
 
 /// Returns the partitions led here, to which retention applies. Followers take their log start from the leader.
-fn leading(residents: &[Option<Resident>]) -> impl Iterator<Item = &Resident> {
-    residents.iter().flatten().filter(|here| here.partition.is_leading())
+fn leading(partition_entries: &[Option<PartitionEntry>]) -> impl Iterator<Item = &PartitionEntry> {
+    partition_entries.iter().flatten().filter(|here| here.partition.is_leading())
 }
 
 /// Returns the log start that retention calls for at `now`, if it is above the current or pending one.
-fn retention_log_start(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
-    let Resident { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } = here;
+fn retention_log_start(here: &PartitionEntry, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
+    let PartitionEntry { partition, limits: PartitionLimits { retention_ms, retention_bytes, .. }, .. } =
+        here;
     let ages = Ages::of(here, began, now);
     let by_age = retention_ms.and_then(|age_ms| first_younger(partition, age_ms, ages));
     let by_size = retention_bytes.and_then(|bytes| first_within(partition, bytes));
@@ -107,13 +108,13 @@ fn retention_log_start(here: &Resident, began: TimestampMs, now: TimestampMs) ->
 }
 
 /// Returns the base of the oldest retained segment, if it is retained only because it may hold newer records than is known.
-fn retained_for_unknown_age(here: &Resident, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
+fn retained_for_unknown_age(here: &PartitionEntry, began: TimestampMs, now: TimestampMs) -> Option<Offset> {
     let (ages, age_ms) = (Ages::of(here, began, now), here.limits.retention_ms?);
     let kept =
         here.partition.segments().ages().find(|&segment| !ages.is_old(ages.of_segment(segment), age_ms))?;
     let &SegmentExtent { base, created, max_timestamp: newest, .. } = kept.extent;
     let known = if newest.get() < 0 { created } else { newest };
-    (kept.is_doubted && ages.is_old(known, age_ms)).then_some(base)
+    (kept.is_unverified && ages.is_old(known, age_ms)).then_some(base)
 }
 
 /// The reference times for computing the age of records. A timestamp in the future says nothing about age, so the arrival time, or its
@@ -124,12 +125,12 @@ struct Ages {
     /// When this run began. All recovered records had arrived by then.
     began: TimestampMs,
     /// An upper bound on when the last segment was written to.
-    settled_at: TimestampMs,
+    flushed_at: TimestampMs,
 }
 
 impl Ages {
-    fn of(here: &Resident, began: TimestampMs, now: TimestampMs) -> Self {
-        Self { now, began, settled_at: here.settled_at.unwrap_or(began) }
+    fn of(here: &PartitionEntry, began: TimestampMs, now: TimestampMs) -> Self {
+        Self { now, began, flushed_at: here.flushed_at.unwrap_or(began) }
     }
 
     fn is_old(self, time: TimestampMs, age_ms: u64) -> bool {
@@ -139,11 +140,11 @@ impl Ages {
 
     /// A segment without timestamps is as old as its last modification, as in Kafka.
     fn of_segment(self, segment: SegmentAge<'_>) -> TimestampMs {
-        let changed = segment.followed.unwrap_or(self.settled_at);
+        let changed = segment.followed.unwrap_or(self.flushed_at);
         match segment.extent.max_timestamp {
             none if none.get() < 0 => changed,
             ahead if ahead > self.now => changed,
-            newest if segment.is_doubted => newest.max(changed),
+            newest if segment.is_unverified => newest.max(changed),
             newest => newest,
         }
     }
@@ -191,7 +192,7 @@ mod tests {
     use ringmain_wire::ids::LeaderEpoch;
 
     use super::*;
-    use crate::partition::tail::LogPlace;
+    use crate::partition::tail::LogPosition;
     use crate::partition::testing::{batch, header};
 
     /// The arrival time of the records in the log.
@@ -209,7 +210,7 @@ mod tests {
         for number in 0..3 {
             let header = BatchHeader { max_timestamp: in_log, ..header(1, 0, number * 2, 2) };
             let sequence = Sequence(u64::from(number.unsigned_abs()) + 1);
-            partition.appended(&header, LogPlace { generation: Generation(1), sequence });
+            partition.appended(&header, LogPosition { generation: Generation(1), sequence });
             partition.frozen(batch(1, 0, number * 2, 2), None, 4096, TimestampMs(ARRIVED));
         }
         partition.advance(Offset(6));
@@ -230,12 +231,12 @@ mod tests {
 
     fn wanted(retention_ms: Option<u64>, retention_bytes: Option<u64>, now: i64) -> Option<Offset> {
         let limits = PartitionLimits { retention_ms, retention_bytes, ..PartitionLimits::default() };
-        let here = Resident { limits, ..Resident::new(partition()) };
+        let here = PartitionEntry { limits, ..PartitionEntry::new(partition()) };
         retention_log_start(&here, TimestampMs(now), TimestampMs(now))
     }
 
     fn ages(now: i64) -> Ages {
-        Ages { now: TimestampMs(now), began: TimestampMs(900), settled_at: TimestampMs(600) }
+        Ages { now: TimestampMs(now), began: TimestampMs(900), flushed_at: TimestampMs(600) }
     }
 
     #[test]

@@ -14,9 +14,9 @@ pub(super) enum StoreToken {
     /// A step in preparing a log file.
     Prepare,
     /// A cleanup operation whose result matters only if it failed.
-    Tidy,
+    Cleanup,
     /// A step of the flush job with this index.
-    Settle(u64),
+    Flush(u64),
     /// A step of a read from segments.
     Read(u64),
     /// A step in removing obsolete files.
@@ -38,8 +38,8 @@ impl StoreToken {
         let (kind, value) = match self {
             Self::Group(sequence) => (0, sequence.0),
             Self::Prepare => (1, 0),
-            Self::Tidy => (2, 0),
-            Self::Settle(job) => (3, job),
+            Self::Cleanup => (2, 0),
+            Self::Flush(job) => (3, job),
             Self::Read(step) => (4, step),
             Self::Remove => (5, 0),
             Self::SyncLog(file) => (6, u64::from(file)),
@@ -57,8 +57,8 @@ impl StoreToken {
         match token.0 >> KIND_SHIFT {
             0 => Self::Group(Sequence(value)),
             1 => Self::Prepare,
-            2 => Self::Tidy,
-            3 => Self::Settle(value),
+            2 => Self::Cleanup,
+            3 => Self::Flush(value),
             4 => Self::Read(value),
             5 => Self::Remove,
             6 => Self::SyncLog(u32::try_from(value).expect("log files have small numbers")),

@@ -11,10 +11,10 @@ use super::Ticket;
 /// The uncommitted batches and deletions of one partition that this node leads, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Uncommitted {
-    batches: VecDeque<Waiting>,
+    batches: VecDeque<WaitingBatch>,
     bytes: usize,
     /// Batches that are committed, but not yet on as many replicas as their producers require.
-    unanswered: VecDeque<Waiting>,
+    unacknowledged: VecDeque<WaitingBatch>,
     /// The store's batch count when the partition's replicas last responded, as far as is known.
     responded_at: u64,
     deletions: VecDeque<Deletion>,
@@ -32,7 +32,7 @@ struct Deletion {
 }
 
 #[derive(Debug)]
-struct Waiting {
+struct WaitingBatch {
     base_offset: Offset,
     next_offset: Offset,
     bytes: usize,
@@ -61,7 +61,7 @@ impl Uncommitted {
     }
 
     /// Records that the replicas responded when the store's batch count was `batches`.
-    pub(super) fn note_answered(&mut self, batches: u64) {
+    pub(super) fn note_responded(&mut self, batches: u64) {
         self.responded_at = batches;
     }
 
@@ -79,7 +79,13 @@ impl Uncommitted {
         ticket: Option<Ticket>,
     ) {
         self.bytes += bytes;
-        self.batches.push_back(Waiting { base_offset, next_offset, bytes, ticket, duplicates: Vec::new() });
+        self.batches.push_back(WaitingBatch {
+            base_offset,
+            next_offset,
+            bytes,
+            ticket,
+            duplicates: Vec::new(),
+        });
     }
 
     /// Makes `ticket` wait for a batch that was appended earlier, possibly by a previous leader.
@@ -89,23 +95,25 @@ impl Uncommitted {
             Some(batch) if batch.base_offset == base_offset => batch.duplicates.push(ticket),
             _ => {
                 let duplicates = vec![ticket];
-                let batch = Waiting { base_offset, next_offset, bytes: 0, ticket: None, duplicates };
+                let batch = WaitingBatch { base_offset, next_offset, bytes: 0, ticket: None, duplicates };
                 self.batches.insert(index, batch);
             }
         }
     }
 
-    /// Records that everything below `offset` is committed and everything below `answered` is on enough replicas. Returns the requests that
+    /// Records that everything below `offset` is committed and everything below `acknowledged_upto` is on enough replicas. Returns the requests that
     /// can be acknowledged.
-    pub(super) fn take_committed(&mut self, offset: Offset, answered: Offset) -> Vec<Committed> {
+    pub(super) fn take_committed(&mut self, offset: Offset, acknowledged_upto: Offset) -> Vec<Committed> {
         while let Some(batch) = self.batches.pop_front_if(|batch| batch.next_offset <= offset) {
             self.bytes -= batch.bytes;
             if batch.ticket.is_some() || !batch.duplicates.is_empty() {
-                self.unanswered.push_back(batch);
+                self.unacknowledged.push_back(batch);
             }
         }
         let mut committed = Vec::new();
-        while let Some(batch) = self.unanswered.pop_front_if(|batch| batch.next_offset <= answered) {
+        while let Some(batch) =
+            self.unacknowledged.pop_front_if(|batch| batch.next_offset <= acknowledged_upto)
+        {
             let base_offset = batch.base_offset;
             let first = batch.ticket.map(|ticket| Committed { ticket, base_offset, duplicate: false });
             let again = batch.duplicates.into_iter();
@@ -117,12 +125,12 @@ impl Uncommitted {
 
     /// Returns whether a request is waiting for more replicas to receive committed records.
     pub(super) fn has_unacknowledged(&self) -> bool {
-        !self.unanswered.is_empty()
+        !self.unacknowledged.is_empty()
     }
 
     /// Takes the tickets of the requests that wait for more replicas.
     pub(super) fn take_unacknowledged(&mut self) -> Vec<Ticket> {
-        let batches = self.unanswered.drain(..);
+        let batches = self.unacknowledged.drain(..);
         batches.flat_map(|batch| batch.ticket.into_iter().chain(batch.duplicates)).collect()
     }
 
@@ -159,7 +167,7 @@ impl Uncommitted {
 
     /// Takes the tickets of the requests that wait for a majority. Their batches stay tracked.
     pub(super) fn take_tickets(&mut self) -> Vec<Ticket> {
-        let take = |batch: &mut Waiting| {
+        let take = |batch: &mut WaitingBatch| {
             batch.ticket.take().into_iter().chain(core::mem::take(&mut batch.duplicates))
         };
         let mut tickets: Vec<Ticket> = self.batches.iter_mut().flat_map(take).collect();
@@ -170,7 +178,7 @@ impl Uncommitted {
     /// Removes all batches and deletions, whose outcome this node will not learn, and returns their tickets.
     pub(super) fn take_all(&mut self) -> Vec<Ticket> {
         self.bytes = 0;
-        self.unanswered.extend(self.batches.drain(..));
+        self.unacknowledged.extend(self.batches.drain(..));
         let mut tickets = self.take_unacknowledged();
         tickets.extend(self.take_deletions());
         tickets

@@ -23,28 +23,28 @@ const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The in-flight writes of commit groups, oldest first, and the in-flight log sync.
 #[derive(Debug, Default)]
 pub(super) struct UnderWay {
-    writes: VecDeque<GroupWriting>,
+    writes: VecDeque<InFlightWrite>,
     pub(super) sync: Option<Mono>,
     /// When the postponed writes are retried.
     retry_at: Option<Mono>,
     /// Since when the disk has had no space for entries that the log has accepted.
-    held_up_since: Option<Mono>,
+    stalled_since: Option<Mono>,
 }
 
 #[derive(Debug)]
-struct GroupWriting {
+struct InFlightWrite {
     group: Sequence,
     since: Mono,
     operation: FileOperation,
     /// The write failed for lack of disk space and has not succeeded since.
-    lacks_room: bool,
+    lacks_space: bool,
     /// The write is waiting for a retry.
-    is_put_off: bool,
+    is_deferred: bool,
 }
 
-impl GroupWriting {
+impl InFlightWrite {
     fn begin<M>(&mut self, effects: &mut Effects<M>) {
-        self.is_put_off = false;
+        self.is_deferred = false;
         let token = StoreToken::Group(self.group).encode();
         effects.push(Effect::File { token, operation: self.operation.clone() });
     }
@@ -59,7 +59,8 @@ impl UnderWay {
         now: Mono,
         effects: &mut Effects<M>,
     ) {
-        let mut writing = GroupWriting { group, since: now, operation, lacks_room: false, is_put_off: false };
+        let mut writing =
+            InFlightWrite { group, since: now, operation, lacks_space: false, is_deferred: false };
         writing.begin(effects);
         self.writes.push_back(writing);
     }
@@ -72,20 +73,20 @@ impl UnderWay {
     /// Postpones a commit group's write after it failed for lack of disk space.
     pub(super) fn put_off(&mut self, group: Sequence, now: Mono) {
         for writing in self.writes.iter_mut().filter(|writing| writing.group == group) {
-            (writing.lacks_room, writing.is_put_off) = (true, true);
+            (writing.lacks_space, writing.is_deferred) = (true, true);
         }
         self.retry_at.get_or_insert(now + RETRY_AFTER);
     }
 
     /// Makes the retry due now, because space may have been freed.
-    pub(super) fn hurry(&mut self, now: Mono) {
+    pub(super) fn expedite_retry(&mut self, now: Mono) {
         self.retry_at = self.retry_at.map(|due| due.min(now));
     }
 
     /// Retries the postponed writes if they are due.
     pub(super) fn retry<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.retry_at.take_if(|due| *due <= now).is_some() {
-            let put_off = self.writes.iter_mut().filter(|writing| writing.is_put_off);
+            let put_off = self.writes.iter_mut().filter(|writing| writing.is_deferred);
             put_off.for_each(|writing| writing.begin(effects));
         }
     }
@@ -96,8 +97,8 @@ impl UnderWay {
     }
 
     /// Returns whether a write is stalled for lack of disk space.
-    pub(super) fn lacks_room(&self) -> bool {
-        self.writes.iter().any(|writing| writing.lacks_room)
+    pub(super) fn lacks_space(&self) -> bool {
+        self.writes.iter().any(|writing| writing.lacks_space)
     }
 
     /// Returns the start time of the oldest unfinished write or sync.
@@ -111,25 +112,25 @@ impl Store {
     /// Returns whether the disk has no space for entries that the log has accepted, not even to overwrite existing blocks. Nothing becomes
     /// durable until it has.
     pub fn is_log_stalled(&self) -> bool {
-        self.under_way.lacks_room() || self.preparation.is_disk_full() && self.commit.waits_for_file()
+        self.under_way.lacks_space() || self.preparation.is_disk_full() && self.commit.waits_for_file()
     }
 
     /// Returns whether the log has been stalled by a full disk for longer than a request may wait.
     pub fn is_log_stalled_too_long(&self, now: Mono) -> bool {
-        self.under_way.held_up_since.is_some_and(|since| now.since(since) >= SPACE_WAIT_MAX)
+        self.under_way.stalled_since.is_some_and(|since| now.since(since) >= SPACE_WAIT_MAX)
     }
 
     /// Times out the requests that have waited too long for disk space. Call this every iteration. Their batches still become durable once
     /// there is space. Metadata changes keep waiting, because nothing can be decided until their outcome is known.
     pub fn time_out_stalled_requests(&mut self, now: Mono) {
         let is_held_up = self.is_log_stalled();
-        self.under_way.held_up_since = self.under_way.held_up_since.or(Some(now)).filter(|_| is_held_up);
+        self.under_way.stalled_since = self.under_way.stalled_since.or(Some(now)).filter(|_| is_held_up);
         if self.is_log_stalled_too_long(now) {
             let metadata = self.slots.get(&PartitionId::METADATA).copied();
             let mut tickets = self.pending.take_tickets_except(metadata);
             // Requests that wait for a majority depend on this disk too: other replicas are not sent what has no space here.
             for slot in self.pending.slots().into_iter().filter(|slot| Some(*slot) != metadata) {
-                tickets.extend(resident(&mut self.residents, slot).uncommitted.take_tickets());
+                tickets.extend(resident(&mut self.partition_entries, slot).uncommitted.take_tickets());
             }
             self.fail(tickets, Reason::TimedOut);
         }
@@ -145,6 +146,6 @@ impl Store {
     /// Returns whether the log ends with commit groups that were abandoned for lack of disk space. The next startup recovers what there is
     /// of them, as after a crash.
     pub fn leaves_log_unfinished(&self) -> bool {
-        self.abandoned && self.under_way.lacks_room()
+        self.abandoned && self.under_way.lacks_space()
     }
 }

@@ -13,7 +13,7 @@ use super::{Store, resident};
 use crate::compaction::KEYS_MAX;
 use crate::effect::{Effect, Effects};
 use crate::event::FileError;
-use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Sound, Unsound};
+use crate::inspection::{Inspected, InspectionKind, InspectionRequest, Intact, Unsound};
 use crate::partition::segments::SegmentAge;
 use crate::time::{Mono, Now};
 
@@ -57,8 +57,8 @@ impl Default for UpkeepConfig {
 
 /// Initial backoff when inspection is impossible for lack of an executor, descriptors or disk space. It doubles with each failure, up to an
 /// hour.
-const REST: Duration = Duration::from_secs(60);
-const REST_MAX: Duration = Duration::from_secs(60 * 60);
+const BACKOFF: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// Identifies a segment by partition and base offset.
 type SegmentName = (PartitionId, Offset);
@@ -70,13 +70,13 @@ pub(super) struct Upkeep {
     /// Segments known to lack an index file, in order of discovery.
     unsealed: VecDeque<SegmentName>,
     /// The segments in `unsealed`, as a set for lookups.
-    awaited: BTreeSet<SegmentName>,
-    under_way: Vec<UnderWay>,
+    unsealed_set: BTreeSet<SegmentName>,
+    under_way: Vec<RunningInspection>,
     scrub: Scrub,
     /// Segments found corrupt and not found sound since.
     corrupt: BTreeSet<SegmentName>,
     /// After a failed attempt, no inspection starts before this time.
-    rests_until: Option<Mono>,
+    backoff_until: Option<Mono>,
     /// The next backoff.
     rest: Duration,
     /// Whether the last failed inspection found the disk full.
@@ -84,7 +84,7 @@ pub(super) struct Upkeep {
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct RunningInspection {
     request: InspectionRequest,
     /// The partition's truncation count when the inspection began. The result is void if it has changed.
     truncations: u64,
@@ -107,19 +107,19 @@ impl Upkeep {
         Self {
             config,
             unsealed: VecDeque::new(),
-            awaited: BTreeSet::new(),
+            unsealed_set: BTreeSet::new(),
             under_way: Vec::new(),
             scrub: Scrub::default(),
             corrupt: BTreeSet::new(),
-            rests_until: None,
-            rest: REST,
+            backoff_until: None,
+            rest: BACKOFF,
             lacked_disk_space: false,
         }
     }
 
     /// Queues a segment for sealing, which writes its missing index file.
     pub(super) fn want(&mut self, partition: PartitionId, base: Offset) {
-        if self.awaited.insert((partition, base)) {
+        if self.unsealed_set.insert((partition, base)) {
             self.unsealed.push_back((partition, base));
         }
     }
@@ -134,17 +134,17 @@ impl Upkeep {
 
     /// Returns when the next scrub step or retry is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let scrub = self.scrub.due.filter(|_| !self.is_under_way(InspectionKind::Scrub));
-        let scrub = scrub.map(|due| self.rests_until.map_or(due, |until| until.max(due)));
-        let has_unsealed = !self.unsealed.is_empty() && !self.is_under_way(InspectionKind::Seal);
-        [scrub, self.rests_until.filter(|_| has_unsealed)].into_iter().flatten().min()
+        let scrub = self.scrub.due.filter(|_| !self.is_running(InspectionKind::Scrub));
+        let scrub = scrub.map(|due| self.backoff_until.map_or(due, |until| until.max(due)));
+        let has_unsealed = !self.unsealed.is_empty() && !self.is_running(InspectionKind::Seal);
+        [scrub, self.backoff_until.filter(|_| has_unsealed)].into_iter().flatten().min()
     }
 
     /// Backs off and requeues an inspection that failed for a transient reason.
     fn put_off(&mut self, now: Mono, kind: InspectionKind, name: SegmentName) {
-        if self.rests_until.is_none_or(|until| until <= now) {
-            self.rests_until = Some(now + self.rest);
-            self.rest = (2 * self.rest).min(REST_MAX);
+        if self.backoff_until.is_none_or(|until| until <= now) {
+            self.backoff_until = Some(now + self.rest);
+            self.rest = (2 * self.rest).min(BACKOFF_MAX);
         }
         match kind {
             InspectionKind::Seal => self.want(name.0, name.1),
@@ -152,30 +152,30 @@ impl Upkeep {
         }
     }
 
-    fn is_under_way(&self, kind: InspectionKind) -> bool {
+    fn is_running(&self, kind: InspectionKind) -> bool {
         self.under_way.iter().any(|under_way| under_way.request.kind == kind)
     }
 }
 
 impl Store {
     /// Starts the inspections that are due, and cancels those that block a removal or the shutdown.
-    pub(super) fn keep_up<M>(&mut self, now: Now, effects: &mut Effects<M>) {
+    pub(super) fn drive_inspections<M>(&mut self, now: Now, effects: &mut Effects<M>) {
         if self.upkeep.config.scrub_every.is_some() {
             let scrub_after = self.upkeep.config.scrub_after;
             self.upkeep.scrub.due.get_or_insert(now.mono + scrub_after);
         }
         for under_way in self.upkeep.under_way.iter_mut().filter(|under_way| !under_way.is_cancelled) {
             let InspectionRequest { partition, extent, .. } = &under_way.request;
-            if self.closing || self.removal.concerns_segment(*partition, extent.name()) {
+            if self.closing || self.removal.has_pending_segment(*partition, extent.name()) {
                 under_way.is_cancelled = true;
                 effects.push(Effect::CancelInspection { kind: under_way.request.kind });
             }
         }
-        self.upkeep.rests_until = self.upkeep.rests_until.filter(|&until| now.mono < until);
-        if self.closing || self.upkeep.rests_until.is_some() {
+        self.upkeep.backoff_until = self.upkeep.backoff_until.filter(|&until| now.mono < until);
+        if self.closing || self.upkeep.backoff_until.is_some() {
             return;
         }
-        if !self.upkeep.is_under_way(InspectionKind::Seal)
+        if !self.upkeep.is_running(InspectionKind::Seal)
             && let Some((id, extent)) = self.next_unsealed()
         {
             self.inspect(InspectionKind::Seal, id, extent, effects);
@@ -197,7 +197,7 @@ impl Store {
     pub fn request_newest_times(&mut self, id: PartitionId) {
         let Some(partition) = self.partition(id) else { return };
         let is_open =
-            |segment: &SegmentAge<'_>| segment.is_doubted && segment.extent.max_timestamp.get() <= 0;
+            |segment: &SegmentAge<'_>| segment.is_unverified && segment.extent.max_timestamp.get() <= 0;
         let open: Vec<Offset> =
             partition.segments().ages().filter(is_open).map(|segment| segment.extent.base).collect();
         open.into_iter().for_each(|base| self.request_newest_time((id, base)));
@@ -206,7 +206,7 @@ impl Store {
     /// Returns whether inspections are blocked because the last attempt lacked an executor, descriptors or memory. A full disk is reported
     /// separately, and its effect ends when space is freed.
     pub fn is_upkeep_stalled(&self) -> bool {
-        self.upkeep.rest > REST && !self.upkeep.lacked_disk_space
+        self.upkeep.rest > BACKOFF && !self.upkeep.lacked_disk_space
     }
 
     /// Returns the number of segments that inspections have found corrupt since startup and that still exist unrepaired.
@@ -236,11 +236,13 @@ impl Store {
                 && found.is_some_and(|found| found.name() == name)
         });
         match result {
-            Ok(Sound { index_was_written, index_damage, newest }) => {
+            Ok(Intact { index_was_written, index_damage, newest }) => {
                 if is_current && let Some(&slot) = self.slots.get(&id) {
-                    resident(&mut self.residents, slot).partition.prove_newest_time(&request.extent, newest);
+                    resident(&mut self.partition_entries, slot)
+                        .partition
+                        .prove_newest_time(&request.extent, newest);
                 }
-                self.upkeep.rest = REST;
+                self.upkeep.rest = BACKOFF;
                 // A previously corrupt file has been restored.
                 self.unserved.remove(&(id, base));
                 self.upkeep.corrupt.remove(&(id, base));
@@ -339,7 +341,11 @@ impl Store {
         let (epochs, truncations) =
             (inspected.epochs().within(extent.base, extent.end), inspected.truncations());
         let request = InspectionRequest { kind, partition, extent, epochs, bytes_per_second };
-        self.upkeep.under_way.push(UnderWay { request: request.clone(), truncations, is_cancelled: false });
+        self.upkeep.under_way.push(RunningInspection {
+            request: request.clone(),
+            truncations,
+            is_cancelled: false,
+        });
         effects.push(Effect::Inspect { request });
     }
 
@@ -352,7 +358,7 @@ impl Store {
                 continue;
             }
             self.upkeep.unsealed.remove(index);
-            self.upkeep.awaited.remove(&(id, base));
+            self.upkeep.unsealed_set.remove(&(id, base));
             if let Some(extent) = self.sealed_extent((id, base)) {
                 return Some((id, extent));
             }
@@ -377,6 +383,6 @@ impl Store {
         let segments = self.partition(id)?.segments();
         let extent = *segments.based(base)?;
         let is_open = segments.open().is_some_and(|open| open.base == base);
-        (!is_open && !self.removal.concerns_segment(id, extent.name())).then_some(extent)
+        (!is_open && !self.removal.has_pending_segment(id, extent.name())).then_some(extent)
     }
 }

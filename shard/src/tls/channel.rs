@@ -30,7 +30,7 @@ enum Side {
 
 /// The state of a TLS connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Standing {
+pub(super) enum ChannelState {
     /// The handshake needs more input before application data can be sent.
     Handshaking,
     /// Both ends may send.
@@ -41,16 +41,16 @@ pub(super) enum Standing {
 
 /// What to do once application data may be sent.
 #[derive(Clone, Copy)]
-enum Wish<'a> {
+enum Action<'a> {
     Nothing,
-    Say(&'a [u8]),
+    Write(&'a [u8]),
     End,
 }
 
 /// The outcome of one rustls step.
 enum Step {
     /// Another step may make progress.
-    GoesOn,
+    Continue,
     PeerClosed,
     /// No progress is possible until more bytes arrive.
     Waits,
@@ -90,17 +90,17 @@ impl Channel {
     /// Processes received bytes. Appends the plaintext to `plain`, and any bytes to send in response to `out`.
     ///
     /// # Errors
-    /// Returns an error if the input is invalid. [`last_words`](Self::last_words) then yields the alert for the peer.
+    /// Returns an error if the input is invalid. [`write_error_alert`](Self::write_error_alert) then yields the alert for the peer.
     pub(super) fn receive(
         &mut self,
         arrived: &[u8],
         plain: &mut BytesMut,
         out: &mut Vec<u8>,
-    ) -> Result<Standing, Error> {
+    ) -> Result<ChannelState, Error> {
         self.received.extend_from_slice(arrived);
-        let standing = self.go_on(Wish::Nothing, plain, out)?;
+        let standing = self.go_on(Action::Nothing, plain, out)?;
         // rustls would buffer multi-record messages, which are not needed after the handshake.
-        if standing == Standing::Open && self.received.len() > WIRE_BYTES_MAX {
+        if standing == ChannelState::Open && self.received.len() > WIRE_BYTES_MAX {
             return Err(Error::InvalidMessage(InvalidMessage::MessageTooLarge));
         }
         Ok(standing)
@@ -108,23 +108,23 @@ impl Channel {
 
     /// Encrypts the data and appends the ciphertext to `out`. The connection must be open.
     pub(super) fn send(&mut self, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), Error> {
-        self.speak(Wish::Say(plaintext), out)
+        self.perform_action(Action::Write(plaintext), out)
     }
 
     /// Appends a `close_notify` alert to `out`.
     pub(super) fn end(&mut self, out: &mut Vec<u8>) -> Result<(), Error> {
-        self.speak(Wish::End, out)
+        self.perform_action(Action::End, out)
     }
 
     /// Appends the alert to send to the peer after an error to `out`.
-    pub(super) fn last_words(&mut self, out: &mut Vec<u8>) {
+    pub(super) fn write_error_alert(&mut self, out: &mut Vec<u8>) {
         while self.side.common().wants_write() {
             // The connection has already failed.
-            let _ = self.side.step(&mut self.received, Wish::Nothing, &mut BytesMut::new(), out);
+            let _ = self.side.step(&mut self.received, Action::Nothing, &mut BytesMut::new(), out);
         }
     }
 
-    fn speak(&mut self, action: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+    fn perform_action(&mut self, action: Action<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
         let mut plain = BytesMut::new();
         self.go_on(action, &mut plain, out)?;
         assert!(plain.is_empty(), "what had arrived was taken in when it did");
@@ -133,15 +133,15 @@ impl Channel {
 
     fn go_on(
         &mut self,
-        action: Wish<'_>,
+        action: Action<'_>,
         plain: &mut BytesMut,
         out: &mut Vec<u8>,
-    ) -> Result<Standing, Error> {
+    ) -> Result<ChannelState, Error> {
         loop {
             let (used, step) = self.side.step(&mut self.received, action, plain, out);
             self.received.advance(used);
             match step? {
-                Step::GoesOn => {}
+                Step::Continue => {}
                 Step::PeerClosed => self.has_ended = true,
                 Step::Waits => break,
             }
@@ -151,10 +151,10 @@ impl Channel {
             self.received = BytesMut::new();
         }
         Ok(match self.has_ended {
-            true => Standing::Ended,
+            true => ChannelState::Ended,
             // A server may send before the client is authenticated, which is never wanted here.
-            false if self.side.common().is_handshaking() => Standing::Handshaking,
-            false => Standing::Open,
+            false if self.side.common().is_handshaking() => ChannelState::Handshaking,
+            false => ChannelState::Open,
         })
     }
 }
@@ -178,7 +178,7 @@ impl Side {
     fn step(
         &mut self,
         received: &mut [u8],
-        action: Wish<'_>,
+        action: Action<'_>,
         plain: &mut BytesMut,
         out: &mut Vec<u8>,
     ) -> (usize, Result<Step, Error>) {
@@ -191,7 +191,7 @@ impl Side {
 
 fn settle<D>(
     status: UnbufferedStatus<'_, '_, D>,
-    action: Wish<'_>,
+    action: Action<'_>,
     plain: &mut BytesMut,
     out: &mut Vec<u8>,
 ) -> (usize, Result<Step, Error>) {
@@ -203,16 +203,16 @@ fn settle<D>(
                 discard += record.discard;
                 plain.extend_from_slice(record.payload);
             }
-            Ok(Step::GoesOn)
+            Ok(Step::Continue)
         }
-        ConnectionState::EncodeTlsData(data) => encode(data, out).map(|()| Step::GoesOn),
+        ConnectionState::EncodeTlsData(data) => encode(data, out).map(|()| Step::Continue),
         // Encoded data is sent in order, and nothing here waits for the transmission.
         ConnectionState::TransmitTlsData(data) => {
             data.done();
-            Ok(Step::GoesOn)
+            Ok(Step::Continue)
         }
         ConnectionState::PeerClosed => Ok(Step::PeerClosed),
-        ConnectionState::WriteTraffic(traffic) => speak(traffic, action, out).map(|()| Step::Waits),
+        ConnectionState::WriteTraffic(traffic) => perform_action(traffic, action, out).map(|()| Step::Waits),
         ConnectionState::BlockedHandshake | ConnectionState::Closed => Ok(Step::Waits),
         other => Err(Error::General(format!("unexpected TLS state: {other:?}"))),
     });
@@ -228,17 +228,21 @@ fn encode<D>(mut data: EncodeTlsData<'_, D>, out: &mut Vec<u8>) -> Result<(), Er
     })
 }
 
-fn speak<D>(mut traffic: WriteTraffic<'_, D>, action: Wish<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
+fn perform_action<D>(
+    mut traffic: WriteTraffic<'_, D>,
+    action: Action<'_>,
+    out: &mut Vec<u8>,
+) -> Result<(), Error> {
     let size = |error| match error {
         EncryptError::InsufficientSize(size) => Some(size),
         EncryptError::EncryptExhausted => None,
     };
     match action {
-        Wish::Nothing => Ok(()),
-        Wish::Say(plaintext) => append(out, ciphertext_bytes(plaintext.len()), |space| {
+        Action::Nothing => Ok(()),
+        Action::Write(plaintext) => append(out, ciphertext_bytes(plaintext.len()), |space| {
             traffic.encrypt(plaintext, space).map_err(size)
         }),
-        Wish::End => append(out, 0, |space| traffic.queue_close_notify(space).map_err(size)),
+        Action::End => append(out, 0, |space| traffic.queue_close_notify(space).map_err(size)),
     }
 }
 

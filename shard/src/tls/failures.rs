@@ -20,11 +20,11 @@ pub(super) enum Problem {
     /// The handshake timed out.
     Late,
     /// The peer sent more than any handshake needs.
-    Endless,
+    TooLarge,
     /// Too many other handshakes are in progress, or they hold too much memory.
-    Crowded,
+    Overloaded,
     /// One of the two ends rejected the other.
-    Broken(Error),
+    Rejected(Error),
     /// The step could not be computed, because of overload or a bug.
     ComputationError(ComputationError),
 }
@@ -35,20 +35,20 @@ impl fmt::Display for Problem {
         match self {
             Self::Gone => out.write_str("the other end closed the connection"),
             Self::Late => out.write_str("it took too long"),
-            Self::Endless => out.write_str("the other end sends more than any handshake takes"),
-            Self::Crowded => out.write_str("too many others were connecting"),
-            Self::Broken(
+            Self::TooLarge => out.write_str("the other end sends more than any handshake takes"),
+            Self::Overloaded => out.write_str("too many others were connecting"),
+            Self::Rejected(
                 error @ Error::AlertReceived(AccessDenied | BadCertificate | CertificateUnknown | UnknownCA),
             ) => {
                 write!(out, "the other end does not trust the certificate that it was shown ({error})")
             }
-            Self::Broken(Error::NoCertificatesPresented) => {
+            Self::Rejected(Error::NoCertificatesPresented) => {
                 out.write_str("the other end has shown no certificate")
             }
-            Self::Broken(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            Self::Rejected(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
                 out.write_str("the certificate of the other end is not signed by a trusted authority")
             }
-            Self::Broken(error) => error.fmt(out),
+            Self::Rejected(error) => error.fmt(out),
             Self::ComputationError(ComputationError::Busy) => {
                 out.write_str("the broker is too busy to compute the handshake")
             }
@@ -71,7 +71,7 @@ impl From<&Problem> for DialError {
 /// The time of the last warning, and the number of failures suppressed since.
 #[derive(Debug, Default)]
 pub(super) struct Failures {
-    told: Option<Mono>,
+    logged_at: Option<Mono>,
     untold: u64,
 }
 
@@ -82,11 +82,11 @@ impl Failures {
         let other = ends.map_or_else(|| "another node".to_owned(), |ends| ends.remote.ip().to_string());
         // A peer that disconnects in mid-handshake was usually stopped, or has connected elsewhere.
         let is_common = matches!(problem, Problem::Gone);
-        if is_common || self.told.is_some_and(|told| now.since(told) < REPEAT_EVERY) {
+        if is_common || self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
             self.untold += u64::from(!is_common);
             return tracing::debug!("a TLS handshake with {other} failed: {problem}");
         }
-        self.told = Some(now);
+        self.logged_at = Some(now);
         let untold = core::mem::take(&mut self.untold);
         tracing::warn!(untold, "a TLS handshake with {other} failed: {problem}");
     }

@@ -12,13 +12,13 @@ pub(super) const BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// Pending connections, ordered by deadline so that the oldest comes first.
 #[derive(Debug, Default)]
-pub(super) struct Crowd {
+pub(super) struct PendingSet {
     silent: BTreeSet<(Mono, ConnectionId)>,
-    speaking: BTreeSet<(Mono, ConnectionId)>,
+    active: BTreeSet<(Mono, ConnectionId)>,
     bytes: usize,
 }
 
-impl Crowd {
+impl PendingSet {
     pub(super) const fn bytes(&self) -> usize {
         self.bytes
     }
@@ -28,9 +28,9 @@ impl Crowd {
     }
 
     /// Records that a connection has received `bytes`.
-    pub(super) fn hear(&mut self, until: Mono, id: ConnectionId, bytes: usize) {
+    pub(super) fn note_received(&mut self, until: Mono, id: ConnectionId, bytes: usize) {
         if self.silent.remove(&(until, id)) {
-            self.speaking.insert((until, id));
+            self.active.insert((until, id));
         }
         self.bytes += bytes;
     }
@@ -38,7 +38,7 @@ impl Crowd {
     /// Removes a connection that is established or closed, and had received `bytes`.
     pub(super) fn leave(&mut self, until: Mono, id: ConnectionId, bytes: usize) {
         if !self.silent.remove(&(until, id)) {
-            self.speaking.remove(&(until, id));
+            self.active.remove(&(until, id));
         }
         self.bytes -= bytes;
     }
@@ -46,8 +46,8 @@ impl Crowd {
     /// Returns a connection to close if a limit is exceeded. Over the count limit it is one that has sent nothing, possibly the newest.
     pub(super) fn surplus(&self) -> Option<ConnectionId> {
         let candidates = if self.bytes > BYTES_MAX {
-            &self.speaking
-        } else if self.silent.len() + self.speaking.len() > COUNT_MAX {
+            &self.active
+        } else if self.silent.len() + self.active.len() > COUNT_MAX {
             &self.silent
         } else {
             return None;

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use rustls::ServerConfig;
 use rustls::pki_types::ServerName;
 
-use super::channel::Standing;
+use super::channel::ChannelState;
 use super::failures::Problem;
-use super::pending_handshakes::{Arriving, Dial, HandshakeOutput, Party, Stage, Start, Way};
+use super::pending_handshakes::{Arriving, Dial, Direction, HandshakeOutput, PeerKind, Stage, Start};
 use super::session::{End, Inbox, Session};
-use super::{Entry, Farewell, TlsHost};
+use super::{CloseNotice, Entry, TlsHost};
 use crate::computation::{Computation, ComputationError, ComputationToken, Outcome};
 use crate::effect::{DialToken, Effect, Effects};
 use crate::event::{ConnectionId, DialError, Encryption, Ends, Event, Listener};
@@ -39,19 +39,19 @@ impl<H: Host> TlsHost<H> {
         effects: &mut Effects<H::Mail>,
     ) {
         let until = now.mono + TLS_HANDSHAKE_TIMEOUT;
-        let arriving = Arriving::new(Way::Accepted(listener, ends), until, Start::Accepting(config));
-        let party = arriving.party();
-        self.arrivals.crowd(party).enter(until, id);
+        let arriving = Arriving::new(Direction::Accepted(listener, ends), until, Start::Accepting(config));
+        let peer_kind = arriving.peer_kind();
+        self.arrivals.pending_set(peer_kind).enter(until, id);
         self.due.insert((until, id));
         self.table.insert(id, Entry::Arriving(Box::new(arriving)));
         effects.push(Effect::Receive { connection: id, into: None });
-        self.make_room(now, party, effects);
+        self.evict_pending(now, peer_kind, effects);
     }
 
     /// Closes pending connections until the limits are met.
-    fn make_room(&mut self, now: Now, party: Party, effects: &mut Effects<H::Mail>) {
-        while let Some(id) = self.arrivals.crowd(party).surplus() {
-            self.give_up(now, id, &Problem::Crowded, effects);
+    fn evict_pending(&mut self, now: Now, peer_kind: PeerKind, effects: &mut Effects<H::Mail>) {
+        while let Some(id) = self.arrivals.pending_set(peer_kind).surplus() {
+            self.abort_handshake(now, id, &Problem::Overloaded, effects);
         }
     }
 
@@ -68,18 +68,18 @@ impl<H: Host> TlsHost<H> {
             let event = Event::Connected { dial: token, connection: id, encryption: None };
             return self.tell(now, event, effects);
         };
-        let start = Start::Dialling(Arc::clone(&nodes.client), name_of(&dial.address));
+        let start = Start::Dialling(Arc::clone(&nodes.client), server_name(&dial.address));
         let until = dial.until;
-        let arriving = Arriving::new(Way::Dialled(token, dial), until, start);
-        let urgency = arriving.urgency();
+        let arriving = Arriving::new(Direction::Dialled(token, dial), until, start);
+        let priority = arriving.priority();
         self.due.insert((until, id));
         self.table.insert(id, Entry::Arriving(Box::new(arriving)));
-        self.arrivals.wait(urgency, id);
+        self.arrivals.wait(priority, id);
         self.poll_steps(effects);
     }
 
     /// Handles bytes received on a connection that is not usable yet. An empty slice means end of stream.
-    pub(super) fn handle_arrived(
+    pub(super) fn handle_handshake_bytes(
         &mut self,
         now: Now,
         id: ConnectionId,
@@ -88,28 +88,28 @@ impl<H: Host> TlsHost<H> {
     ) {
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return };
         let Some(&first) = arrived.first() else {
-            return self.give_up(now, id, &Problem::Gone, effects);
+            return self.abort_handshake(now, id, &Problem::Gone, effects);
         };
         let is_first = arriving.first.replace(arriving.first.unwrap_or(first)).is_none();
-        arriving.arrived_bytes += arrived.len();
-        let party = arriving.party();
-        if let Way::Accepted(..) = arriving.way {
-            self.arrivals.crowd(party).hear(arriving.until, id, arrived.len());
+        arriving.received_bytes += arrived.len();
+        let peer_kind = arriving.peer_kind();
+        if let Direction::Accepted(..) = arriving.direction {
+            self.arrivals.pending_set(peer_kind).note_received(arriving.until, id, arrived.len());
         }
-        match arriving.way {
-            Way::Accepted(listener, ends) if is_first && first != HANDSHAKE => {
+        match arriving.direction {
+            Direction::Accepted(listener, ends) if is_first && first != HANDSHAKE => {
                 self.end_handshake_phase(id, Entry::Plain(Inbox::of(arrived)));
                 let event = Event::Accepted { connection: id, listener, ends, encryption: None };
                 self.tell(now, event, effects);
             }
-            _ if arriving.arrived_bytes > TLS_HANDSHAKE_BYTES_MAX => {
-                self.give_up(now, id, &Problem::Endless, effects);
+            _ if arriving.received_bytes > TLS_HANDSHAKE_BYTES_MAX => {
+                self.abort_handshake(now, id, &Problem::TooLarge, effects);
             }
             _ => {
                 arriving.arrived.extend_from_slice(arrived);
-                let urgency = arriving.urgency();
-                self.arrivals.wait(urgency, id);
-                self.make_room(now, party, effects);
+                let priority = arriving.priority();
+                self.arrivals.wait(priority, id);
+                self.evict_pending(now, peer_kind, effects);
                 self.poll_steps(effects);
             }
         }
@@ -124,7 +124,7 @@ impl<H: Host> TlsHost<H> {
             };
             let arrived = core::mem::take(&mut arriving.arrived);
             self.arrivals.handle_started();
-            let computation = Computation::new(move || start.shake(&arrived));
+            let computation = Computation::new(move || start.step_handshake(&arrived));
             effects.push(Effect::Compute { token: ComputationToken::Handshake(id), computation });
         }
     }
@@ -142,32 +142,36 @@ impl<H: Host> TlsHost<H> {
         let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return };
         let output: Result<HandshakeOutput, rustls::Error> = match result {
             Ok(outcome) => *outcome.downcast().expect("what the step gives"),
-            Err(problem) => return self.give_up(now, id, &Problem::ComputationError(problem), effects),
+            Err(problem) => {
+                return self.abort_handshake(now, id, &Problem::ComputationError(problem), effects);
+            }
         };
-        let HandshakeOutput { channel, plain, due, standing } = match output {
+        let HandshakeOutput { channel, plain, due, status } = match output {
             Ok(output) => output,
-            Err(error) => return self.give_up(now, id, &Problem::Broken(error), effects),
+            Err(error) => return self.abort_handshake(now, id, &Problem::Rejected(error), effects),
         };
         arriving.due.extend_from_slice(&due);
-        match standing {
-            Ok(Standing::Handshaking) => {
-                arriving.stage = Stage::Waits(Start::Further(channel));
+        match status {
+            Ok(ChannelState::Handshaking) => {
+                arriving.stage = Stage::Waits(Start::Continuing(channel));
                 effects.extend(arriving.poll_send(id));
                 effects.push(Effect::Receive { connection: id, into: None });
             }
-            Ok(standing) => {
+            Ok(status) => {
                 let encryption = Some(Encryption { certificates: channel.certificates() });
                 let due = core::mem::take(&mut arriving.due);
-                let session = Session::new(channel, plain, standing, due, arriving.is_sending);
-                let Some(way) = self.end_handshake_phase(id, Entry::Open(Box::new(session))) else { return };
+                let session = Session::new(channel, plain, status, due, arriving.is_sending);
+                let Some(direction) = self.end_handshake_phase(id, Entry::Open(Box::new(session))) else {
+                    return;
+                };
                 self.config.counters.completed.fetch_add(1, Ordering::Relaxed);
-                self.send_on(id, effects);
-                let event = match way {
-                    Way::Accepted(listener, ends) => {
+                self.send_next(id, effects);
+                let event = match direction {
+                    Direction::Accepted(listener, ends) => {
                         Event::Accepted { connection: id, listener, ends, encryption }
                     }
-                    Way::Dialled(dial, Dial { address, .. }) => {
-                        self.encrypting.insert(address);
+                    Direction::Dialled(dial, Dial { address, .. }) => {
+                        self.tls_peers.insert(address);
                         Event::Connected { dial, connection: id, encryption }
                     }
                 };
@@ -176,48 +180,60 @@ impl<H: Host> TlsHost<H> {
             Err(error) => {
                 // The pending bytes include the alert, which is sent unless another send is in flight.
                 effects.extend(arriving.poll_send(id));
-                self.give_up(now, id, &Problem::Broken(error), effects);
+                self.abort_handshake(now, id, &Problem::Rejected(error), effects);
             }
         }
     }
 
     /// Ends a connection's handshake phase, successful or not, by replacing its entry with `entry`. Returns how the connection originated.
-    fn end_handshake_phase(&mut self, id: ConnectionId, entry: Entry) -> Option<Way> {
+    fn end_handshake_phase(&mut self, id: ConnectionId, entry: Entry) -> Option<Direction> {
         let Entry::Arriving(arriving) = core::mem::replace(self.table.get_mut(id)?, entry) else {
             unreachable!("{id:?} has arrived before")
         };
         self.due.remove(&(arriving.until, id));
-        if let Way::Accepted(..) = arriving.way {
-            self.arrivals.crowd(arriving.party()).leave(arriving.until, id, arriving.arrived_bytes);
+        if let Direction::Accepted(..) = arriving.direction {
+            self.arrivals.pending_set(arriving.peer_kind()).leave(
+                arriving.until,
+                id,
+                arriving.received_bytes,
+            );
         }
-        Some(arriving.way)
+        Some(arriving.direction)
     }
 
     /// Aborts a handshake and closes its connection.
-    fn give_up(&mut self, now: Now, id: ConnectionId, problem: &Problem, effects: &mut Effects<H::Mail>) {
-        let notice = self.part(now, id, problem);
+    fn abort_handshake(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        problem: &Problem,
+        effects: &mut Effects<H::Mail>,
+    ) {
+        let notice = self.record_failure(now, id, problem);
         if let Some(entry) = self.table.get_mut(id) {
-            *entry = Entry::Over(notice);
+            *entry = Entry::Closing(notice);
             effects.push(Effect::Close { connection: id });
         }
     }
 
     /// Records a failed handshake. Returns what the host is notified of once the connection is closed.
-    fn part(&mut self, now: Now, id: ConnectionId, problem: &Problem) -> Farewell {
-        let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return Farewell::Silent };
+    fn record_failure(&mut self, now: Now, id: ConnectionId, problem: &Problem) -> CloseNotice {
+        let Some(Entry::Arriving(arriving)) = self.table.get_mut(id) else { return CloseNotice::Silent };
         let speaks_tls = matches!(arriving.first, Some(HANDSHAKE | ALERT));
         // Only the peer's response shows that it does not support TLS.
         let may_be_plain = self.config.nodes.as_ref().is_some_and(|nodes| nodes.allows_plaintext)
             && !speaks_tls
             && !matches!(problem, Problem::Late | Problem::ComputationError(_));
-        match self.end_handshake_phase(id, Entry::Over(Farewell::Silent)) {
-            Some(Way::Dialled(token, dial)) if may_be_plain && !self.encrypting.contains(&dial.address) => {
-                Farewell::Again(token, dial)
+        match self.end_handshake_phase(id, Entry::Closing(CloseNotice::Silent)) {
+            Some(Direction::Dialled(token, dial))
+                if may_be_plain && !self.tls_peers.contains(&dial.address) =>
+            {
+                CloseNotice::Redial(token, dial)
             }
-            Some(Way::Dialled(token, _)) => Farewell::Failed(token, problem.into()),
-            Some(Way::Accepted(_, ends)) => {
+            Some(Direction::Dialled(token, _)) => CloseNotice::Failed(token, problem.into()),
+            Some(Direction::Accepted(_, ends)) => {
                 let counters = &self.config.counters;
-                if let Problem::Crowded = problem {
+                if let Problem::Overloaded = problem {
                     counters.refused.fetch_add(1, Ordering::Relaxed);
                 } else if speaks_tls {
                     counters.failed.fetch_add(1, Ordering::Relaxed);
@@ -225,18 +241,18 @@ impl<H: Host> TlsHost<H> {
                 if speaks_tls {
                     self.failures.tell(now.mono, ends, problem);
                 }
-                Farewell::Silent
+                CloseNotice::Silent
             }
-            None => Farewell::Silent,
+            None => CloseNotice::Silent,
         }
     }
 
     /// Closes a connection whose deadline has passed.
     pub(super) fn cut(&mut self, now: Now, id: ConnectionId, effects: &mut Effects<H::Mail>) {
         match self.table.get_mut(id) {
-            Some(Entry::Arriving(_)) => self.give_up(now, id, &Problem::Late, effects),
+            Some(Entry::Arriving(_)) => self.abort_handshake(now, id, &Problem::Late, effects),
             Some(Entry::Open(session)) => {
-                if let End::Asked(cut_at) = core::mem::replace(&mut session.end, End::Said) {
+                if let End::Requested(cut_at) = core::mem::replace(&mut session.end, End::Notified) {
                     self.due.remove(&(cut_at, id));
                     effects.push(Effect::Close { connection: id });
                 }
@@ -254,19 +270,19 @@ impl<H: Host> TlsHost<H> {
         effects: &mut Effects<H::Mail>,
     ) {
         if let Some(Entry::Arriving(_)) = self.table.get_mut(id) {
-            let notice = self.part(now, id, &Problem::Gone);
+            let notice = self.record_failure(now, id, &Problem::Gone);
             self.table.remove(id);
             return self.deliver_close_notice(now, id, notice, effects);
         }
         let notice = match self.table.remove(id) {
-            Some(Entry::Over(notice)) => notice,
+            Some(Entry::Closing(notice)) => notice,
             Some(Entry::Open(session)) => {
-                if let End::Asked(cut_at) = session.end {
+                if let End::Requested(cut_at) = session.end {
                     self.due.remove(&(cut_at, id));
                 }
-                Farewell::Closed(session.into_unsent())
+                CloseNotice::Closed(session.into_unsent())
             }
-            _ => Farewell::Closed(unsent),
+            _ => CloseNotice::Closed(unsent),
         };
         self.deliver_close_notice(now, id, notice, effects);
     }
@@ -275,27 +291,27 @@ impl<H: Host> TlsHost<H> {
         &mut self,
         now: Now,
         id: ConnectionId,
-        notice: Farewell,
+        notice: CloseNotice,
         effects: &mut Effects<H::Mail>,
     ) {
         match notice {
-            Farewell::Silent => {}
-            Farewell::Closed(unsent) => self.tell(now, Event::Closed { connection: id, unsent }, effects),
-            Farewell::Again(dial, Dial { address, until, .. }) if until > now.mono => {
+            CloseNotice::Silent => {}
+            CloseNotice::Closed(unsent) => self.tell(now, Event::Closed { connection: id, unsent }, effects),
+            CloseNotice::Redial(dial, Dial { address, until, .. }) if until > now.mono => {
                 self.dials.insert(dial, Dial { address: address.clone(), until, is_plain: true });
                 effects.push(Effect::Connect { dial, address, within: until.since(now.mono) });
             }
-            Farewell::Again(dial, _) => {
+            CloseNotice::Redial(dial, _) => {
                 self.tell(now, Event::ConnectFailed { dial, error: DialError::TimedOut }, effects);
             }
-            Farewell::Failed(dial, error) => self.tell(now, Event::ConnectFailed { dial, error }, effects),
+            CloseNotice::Failed(dial, error) => self.tell(now, Event::ConnectFailed { dial, error }, effects),
         }
     }
 }
 
 /// Returns the TLS server name for `HOST:PORT`. Some addresses, such as a link-local one with a zone, are not valid in TLS. Nodes are
 /// identified by their certificates, so any name will do then.
-fn name_of(address: &str) -> ServerName<'static> {
+fn server_name(address: &str) -> ServerName<'static> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     ServerName::try_from(host.to_owned())
@@ -314,7 +330,7 @@ mod tests {
             ("broker-1:33092", "broker-1"),
             ("[fe80::1%eth0]:33092", "node"),
         ] {
-            assert_eq!(name_of(address).to_str(), name, "{address}");
+            assert_eq!(server_name(address).to_str(), name, "{address}");
         }
     }
 }

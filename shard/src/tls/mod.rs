@@ -41,7 +41,7 @@ use crate::time::{Mono, Now};
 use failures::{Failures, Problem};
 pub use memory::TlsMemory;
 use pace::EncryptionThrottle;
-use pending_handshakes::{Arrivals, Arriving, Dial};
+use pending_handshakes::{Arriving, Dial, PendingHandshakes};
 use session::{End, Inbox, Session};
 use table::Table;
 
@@ -49,7 +49,7 @@ use table::Table;
 const LINGER: Duration = Duration::from_secs(1);
 
 /// Interval at which the memory metrics are updated.
-const COUNTED_EVERY: Duration = Duration::from_secs(1);
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The TLS configuration of a shard.
 #[derive(Clone, Debug)]
@@ -115,11 +115,11 @@ pub struct TlsHost<H: Host> {
     config: TlsConfig,
     /// Encrypted connections, and those whose protocol is not known yet.
     table: Table<Entry>,
-    arrivals: Arrivals,
+    arrivals: PendingHandshakes,
     /// Outgoing connections that the host has requested and that are not established yet.
     dials: BTreeMap<DialToken, Dial>,
     /// Addresses of nodes that have used TLS. Breaking a later handshake cannot downgrade connections to them to plaintext.
-    encrypting: BTreeSet<String>,
+    tls_peers: BTreeSet<String>,
     /// Deadlines at which stalled connections are closed.
     due: BTreeSet<(Mono, ConnectionId)>,
     /// Connections on which the host has requested data that is already buffered.
@@ -127,7 +127,7 @@ pub struct TlsHost<H: Host> {
     pace: EncryptionThrottle,
     failures: Failures,
     memory: Arc<TlsMemory>,
-    counted: Option<Mono>,
+    metrics_updated_at: Option<Mono>,
 }
 
 /// The TLS state of a connection.
@@ -140,12 +140,12 @@ enum Entry {
     /// The connection is established and encrypted.
     Open(Box<Session>),
     /// The event loop is closing the connection. The host is notified once it is closed.
-    Over(Farewell),
+    Closing(CloseNotice),
 }
 
 /// What the host is notified of once a connection is closed.
 #[derive(Debug)]
-enum Farewell {
+enum CloseNotice {
     /// Nothing, because the host never knew of the connection.
     Silent,
     /// That the connection is closed, with its unsent data.
@@ -153,7 +153,7 @@ enum Farewell {
     /// That the requested outgoing connection failed.
     Failed(DialToken, DialError),
     /// Nothing yet: the peer is dialled again in plaintext.
-    Again(DialToken, Dial),
+    Redial(DialToken, Dial),
 }
 
 impl<H: Host> fmt::Debug for TlsHost<H> {
@@ -169,15 +169,15 @@ impl<H: Host> TlsHost<H> {
             inner,
             config,
             table: Table::default(),
-            arrivals: Arrivals::default(),
+            arrivals: PendingHandshakes::default(),
             dials: BTreeMap::new(),
-            encrypting: BTreeSet::new(),
+            tls_peers: BTreeSet::new(),
             due: BTreeSet::new(),
             ready: Vec::new(),
             pace: EncryptionThrottle::default(),
             failures: Failures::default(),
             memory: Arc::default(),
-            counted: None,
+            metrics_updated_at: None,
         }
     }
 
@@ -188,10 +188,13 @@ impl<H: Host> TlsHost<H> {
     }
 
     fn count(&mut self, now: Mono) {
-        if self.counted.is_some_and(|counted| now.since(counted) < COUNTED_EVERY) {
+        if self
+            .metrics_updated_at
+            .is_some_and(|metrics_updated_at| now.since(metrics_updated_at) < METRICS_INTERVAL)
+        {
             return;
         }
-        self.counted = Some(now);
+        self.metrics_updated_at = Some(now);
         let open = self.table.iter().map(|entry| match entry {
             Entry::Open(session) => session.held_bytes(),
             _ => 0,
@@ -220,7 +223,7 @@ impl<H: Host> TlsHost<H> {
     ) {
         let Received::Lent(arrived) = data else { unreachable!("{id:?} has no buffer with the ring") };
         match self.table.get_mut(id) {
-            Some(Entry::Arriving(_)) => self.handle_arrived(now, id, arrived, effects),
+            Some(Entry::Arriving(_)) => self.handle_handshake_bytes(now, id, arrived, effects),
             Some(Entry::Open(session)) if session.end == End::Open => match session.receive(arrived) {
                 Ok(()) if session.inbox.is_ready() => self.give(now, id, effects),
                 // An incomplete record, or a message internal to TLS.
@@ -229,7 +232,7 @@ impl<H: Host> TlsHost<H> {
                     // In TLS 1.3 the server checks the client's certificate only after the client has finished its handshake.
                     if session.has_dialled() && matches!(error, Error::AlertReceived(_)) {
                         self.config.counters.failed.fetch_add(1, Ordering::Relaxed);
-                        self.failures.tell(now.mono, None, &Problem::Broken(error.clone()));
+                        self.failures.tell(now.mono, None, &Problem::Rejected(error.clone()));
                     }
                     self.fail(id, &error, effects);
                 }
@@ -269,16 +272,16 @@ impl<H: Host> TlsHost<H> {
                 if let Some(segments) = session.handle_sent() {
                     self.tell(now, Event::Sent { connection: id, segments }, effects);
                 }
-                self.send_on(id, effects);
+                self.send_next(id, effects);
             }
             _ => {}
         }
     }
 
     /// Sends the next chunk on an encrypted connection, and closes it after the last one if a close was requested.
-    fn send_on(&mut self, id: ConnectionId, effects: &mut Effects<H::Mail>) {
+    fn send_next(&mut self, id: ConnectionId, effects: &mut Effects<H::Mail>) {
         let Some(Entry::Open(session)) = self.table.get_mut(id) else { return };
-        if !self.pace.admit(id, session.piece_bytes()) {
+        if !self.pace.admit(id, session.chunk_bytes()) {
             return;
         }
         let end = session.end;
@@ -287,8 +290,8 @@ impl<H: Host> TlsHost<H> {
             Ok(Some(piece)) => effects.push(Effect::Send { connection: id, segments: vec![piece] }),
             Err(error) => return self.fail(id, &error, effects),
         }
-        if let End::Asked(cut_at) = end
-            && session.end == End::Said
+        if let End::Requested(cut_at) = end
+            && session.end == End::Notified
         {
             self.due.remove(&(cut_at, id));
             // The event loop closes the connection after the pending send.
@@ -299,15 +302,15 @@ impl<H: Host> TlsHost<H> {
     /// Closes an established connection after a TLS error.
     fn fail(&mut self, id: ConnectionId, error: &Error, effects: &mut Effects<H::Mail>) {
         let Some(entry) = self.table.get_mut(id) else { return };
-        let Entry::Open(session) = core::mem::replace(entry, Entry::Over(Farewell::Silent)) else {
+        let Entry::Open(session) = core::mem::replace(entry, Entry::Closing(CloseNotice::Silent)) else {
             unreachable!("{id:?} is not one that the host uses")
         };
-        if let End::Asked(cut_at) = session.end {
+        if let End::Requested(cut_at) = session.end {
             self.due.remove(&(cut_at, id));
         }
         tracing::debug!(?id, %error, "an encrypted connection is closed");
         let (unsent, alert) = session.fail();
-        *entry = Entry::Over(Farewell::Closed(unsent));
+        *entry = Entry::Closing(CloseNotice::Closed(unsent));
         effects.extend(alert.map(|alert| Effect::Send { connection: id, segments: vec![alert] }));
         effects.push(Effect::Close { connection: id });
     }
@@ -356,8 +359,8 @@ impl<H: Host> Host for TlsHost<H> {
     }
 
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<H::Mail>) {
-        for id in self.pace.begin_turn() {
-            self.send_on(id, effects);
+        for id in self.pace.begin_iteration() {
+            self.send_next(id, effects);
         }
         for id in core::mem::take(&mut self.ready) {
             self.give(now, id, effects);
@@ -381,7 +384,7 @@ impl<H: Host> Host for TlsHost<H> {
 
     fn deadline(&self) -> Option<Mono> {
         // Work that waits only for the next iteration is due now.
-        let at_once = (self.pace.holds_back() || !self.ready.is_empty()).then_some(Mono(0));
+        let at_once = (self.pace.has_deferred() || !self.ready.is_empty()).then_some(Mono(0));
         let due = self.due.first().map(|&(due, _)| due);
         [at_once, due, self.inner.deadline()].into_iter().flatten().min()
     }

@@ -7,8 +7,8 @@ use bytes::{Bytes, BytesMut};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, Error, ServerConfig};
 
-use super::channel::{Channel, Standing};
-use super::handshake_limit::Crowd;
+use super::channel::{Channel, ChannelState};
+use super::handshake_limit::PendingSet;
 use crate::effect::{DialToken, Effect};
 use crate::event::{ConnectionId, Ends, Listener};
 use crate::time::Mono;
@@ -19,7 +19,7 @@ const COMPUTING_MAX: usize = 16;
 /// An accepted or dialled connection that is not usable yet.
 #[derive(Debug)]
 pub(super) struct Arriving {
-    pub(super) way: Way,
+    pub(super) direction: Direction,
     /// The handshake's deadline.
     pub(super) until: Mono,
     pub(super) stage: Stage,
@@ -28,7 +28,7 @@ pub(super) struct Arriving {
     /// The first byte received, which identifies the peer's protocol.
     pub(super) first: Option<u8>,
     /// Total number of bytes received.
-    pub(super) arrived_bytes: usize,
+    pub(super) received_bytes: usize,
     /// Bytes waiting to be sent.
     pub(super) due: Vec<u8>,
     pub(super) is_sending: bool,
@@ -36,7 +36,7 @@ pub(super) struct Arriving {
 
 /// Whether a connection was accepted or dialled.
 #[derive(Debug)]
-pub(super) enum Way {
+pub(super) enum Direction {
     Accepted(Listener, Option<Ends>),
     Dialled(DialToken, Dial),
 }
@@ -64,7 +64,7 @@ pub(super) enum Stage {
 pub(super) enum Start {
     Accepting(Arc<ServerConfig>),
     Dialling(Arc<ClientConfig>, ServerName<'static>),
-    Further(Box<Channel>),
+    Continuing(Box<Channel>),
 }
 
 /// The result of a handshake step.
@@ -75,48 +75,48 @@ pub(super) struct HandshakeOutput {
     pub(super) plain: BytesMut,
     /// Bytes to send to the peer.
     pub(super) due: Vec<u8>,
-    pub(super) standing: Result<Standing, Error>,
+    pub(super) status: Result<ChannelState, Error>,
 }
 
 impl Start {
     /// Runs a handshake step on the received bytes. Takes up to half a millisecond.
-    pub(super) fn shake(self, arrived: &[u8]) -> Result<HandshakeOutput, Error> {
+    pub(super) fn step_handshake(self, arrived: &[u8]) -> Result<HandshakeOutput, Error> {
         let mut channel = match self {
             Self::Accepting(config) => Box::new(Channel::accepting(config)?),
             Self::Dialling(config, name) => Box::new(Channel::dialling(config, name)?),
-            Self::Further(channel) => channel,
+            Self::Continuing(channel) => channel,
         };
         let (mut plain, mut due) = (BytesMut::new(), Vec::new());
-        let standing = channel.receive(arrived, &mut plain, &mut due);
-        if standing.is_err() {
-            channel.last_words(&mut due);
+        let status = channel.receive(arrived, &mut plain, &mut due);
+        if status.is_err() {
+            channel.write_error_alert(&mut due);
         }
-        Ok(HandshakeOutput { channel, plain, due, standing })
+        Ok(HandshakeOutput { channel, plain, due, status })
     }
 }
 
 impl Arriving {
-    pub(super) fn new(way: Way, until: Mono, start: Start) -> Self {
+    pub(super) fn new(direction: Direction, until: Mono, start: Start) -> Self {
         let stage = Stage::Waits(start);
         let (arrived, due) = (BytesMut::new(), Vec::new());
-        Self { way, until, stage, arrived, first: None, arrived_bytes: 0, due, is_sending: false }
+        Self { direction, until, stage, arrived, first: None, received_bytes: 0, due, is_sending: false }
     }
 
     /// Returns whether the peer is a node or a client.
-    pub(super) const fn party(&self) -> Party {
-        match self.way {
-            Way::Accepted(Listener::Peer, _) | Way::Dialled(..) => Party::Node,
-            Way::Accepted(..) => Party::Client,
+    pub(super) const fn peer_kind(&self) -> PeerKind {
+        match self.direction {
+            Direction::Accepted(Listener::Peer, _) | Direction::Dialled(..) => PeerKind::Node,
+            Direction::Accepted(..) => PeerKind::Client,
         }
     }
 
     /// Returns the scheduling priority, lowest first: other nodes, then clients in mid-handshake. Under overload some handshakes thus still
     /// complete.
-    pub(super) const fn urgency(&self) -> usize {
-        match (self.party(), &self.stage) {
-            (Party::Node, _) => 0,
-            (Party::Client, Stage::Waits(Start::Further(_))) => 1,
-            (Party::Client, _) => 2,
+    pub(super) const fn priority(&self) -> usize {
+        match (self.peer_kind(), &self.stage) {
+            (PeerKind::Node, _) => 0,
+            (PeerKind::Client, Stage::Waits(Start::Continuing(_))) => 1,
+            (PeerKind::Client, _) => 2,
         }
     }
 
@@ -139,34 +139,34 @@ impl Arriving {
 
 /// The kind of peer. Each kind has its own limits on pending handshakes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Party {
+pub(super) enum PeerKind {
     Node,
     Client,
 }
 
 /// The pending handshakes and their queue.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals {
+pub(super) struct PendingHandshakes {
     /// The accepted connections of each kind of peer. The host bounds the number of dialled ones.
-    crowds: [Crowd; 2],
+    pending_sets: [PendingSet; 2],
     /// One FIFO queue per priority. Closed connections are skipped.
     waiting: [VecDeque<ConnectionId>; 3],
     computing: usize,
 }
 
-impl Arrivals {
+impl PendingHandshakes {
     /// Returns the total bytes received on pending connections.
     pub(super) fn bytes(&self) -> usize {
-        self.crowds.iter().map(Crowd::bytes).sum()
+        self.pending_sets.iter().map(PendingSet::bytes).sum()
     }
 
-    pub(super) fn crowd(&mut self, party: Party) -> &mut Crowd {
-        &mut self.crowds[party as usize]
+    pub(super) fn pending_set(&mut self, peer_kind: PeerKind) -> &mut PendingSet {
+        &mut self.pending_sets[peer_kind as usize]
     }
 
     /// Queues a connection whose handshake can proceed.
-    pub(super) fn wait(&mut self, urgency: usize, id: ConnectionId) {
-        self.waiting[urgency].push_back(id);
+    pub(super) fn wait(&mut self, priority: usize, id: ConnectionId) {
+        self.waiting[priority].push_back(id);
     }
 
     /// Returns the next connection to compute a step for, if below the limit. [`handle_computed`](Self::handle_computed) follows if a step
@@ -194,9 +194,9 @@ mod tests {
     #[test]
     fn nodes_come_first_and_nobody_is_begun_before_others_are_done() {
         let id = |slot| ConnectionId { slot, generation: 0 };
-        let mut arrivals = Arrivals::default();
-        for (slot, urgency) in [(1, 2), (2, 2), (3, 1), (4, 0), (5, 1)] {
-            arrivals.wait(urgency, id(slot));
+        let mut arrivals = PendingHandshakes::default();
+        for (slot, priority) in [(1, 2), (2, 2), (3, 1), (4, 0), (5, 1)] {
+            arrivals.wait(priority, id(slot));
         }
         let order: Vec<u32> = core::iter::from_fn(|| arrivals.poll_next()).map(|id| id.slot).collect();
         assert_eq!(order, [4, 3, 5, 1, 2]);

@@ -4,12 +4,12 @@
 use bytes::{Buf, Bytes, BytesMut};
 use rustls::Error;
 
-use super::channel::{Channel, RECORD_BYTES, Standing, ciphertext_bytes};
+use super::channel::{Channel, ChannelState, RECORD_BYTES, ciphertext_bytes};
 use crate::event::Received;
 use crate::time::Mono;
 
 /// Maximum plaintext encrypted at a time, which matches the chunk size of a send.
-const PIECE_BYTES: usize = 128 * 1024;
+const CHUNK_BYTES: usize = 128 * 1024;
 
 /// An established TLS connection.
 #[derive(Debug)]
@@ -17,9 +17,9 @@ pub(super) struct Session {
     channel: Box<Channel>,
     pub(super) inbox: Inbox,
     /// The host's current send, until all of it has been sent.
-    saying: Option<Saying>,
+    pending_send: Option<PendingSend>,
     /// Ciphertext to send before anything else.
-    due: Vec<u8>,
+    outgoing: Vec<u8>,
     /// Whether a send is in flight. `sending_bytes` is its size.
     is_sending: bool,
     sending_bytes: usize,
@@ -32,22 +32,22 @@ pub(super) enum End {
     /// The session is open.
     Open,
     /// The host has requested a close. Its pending data has until this deadline.
-    Asked(Mono),
+    Requested(Mono),
     /// The peer is being notified and the event loop closes the connection.
-    Said,
+    Notified,
 }
 
 impl Session {
-    /// Creates a session after the handshake. `plain` is data that arrived with its end, and `due` is its remaining output.
+    /// Creates a session after the handshake. `plain` is data that arrived with its end, and `outgoing` is its remaining output.
     pub(super) fn new(
         channel: Box<Channel>,
         plain: BytesMut,
-        standing: Standing,
-        due: Vec<u8>,
+        status: ChannelState,
+        outgoing: Vec<u8>,
         is_sending: bool,
     ) -> Self {
-        let inbox = Inbox { surplus: plain, has_ended: standing == Standing::Ended, wanted: None };
-        Self { channel, inbox, saying: None, due, is_sending, sending_bytes: 0, end: End::Open }
+        let inbox = Inbox { surplus: plain, has_ended: status == ChannelState::Ended, pending_receive: None };
+        Self { channel, inbox, pending_send: None, outgoing, is_sending, sending_bytes: 0, end: End::Open }
     }
 
     /// Returns whether the host initiated the connection.
@@ -65,39 +65,41 @@ impl Session {
         // The buffered part of a record is short, and plaintext is never longer than its record.
         let bytes_max = arrived.len() + self.channel.held_bytes();
         let plain = self.inbox.buffer_with_capacity_for(bytes_max);
-        let standing = self.channel.receive(arrived, plain, &mut self.due)?;
-        self.inbox.has_ended |= standing == Standing::Ended;
+        let status = self.channel.receive(arrived, plain, &mut self.outgoing)?;
+        self.inbox.has_ended |= status == ChannelState::Ended;
         Ok(())
     }
 
     /// Queues a send of the host.
     pub(super) fn say(&mut self, segments: Vec<Bytes>) {
-        assert!(self.saying.is_none(), "one send at a time");
-        self.saying = Some(Saying { segments, next: 0, next_bytes: 0 });
+        assert!(self.pending_send.is_none(), "one send at a time");
+        self.pending_send = Some(PendingSend { segments, next: 0, next_bytes: 0 });
     }
 
     /// Returns the buffer memory that the host does not account for.
     pub(super) fn held_bytes(&self) -> usize {
-        self.channel.held_bytes() + self.inbox.surplus.len() + self.due.len() + self.sending_bytes
+        self.channel.held_bytes() + self.inbox.surplus.len() + self.outgoing.len() + self.sending_bytes
     }
 
     /// Returns how many of the host's bytes would be encrypted next.
-    pub(super) fn piece_bytes(&self) -> usize {
-        if self.is_sending { 0 } else { self.saying.as_ref().map_or(0, Saying::piece_bytes) }
+    pub(super) fn chunk_bytes(&self) -> usize {
+        if self.is_sending { 0 } else { self.pending_send.as_ref().map_or(0, PendingSend::chunk_bytes) }
     }
 
     /// Returns the next ciphertext to send, if any. All of the host's data precedes `close_notify`.
     pub(super) fn poll_send(&mut self) -> Result<Option<Bytes>, Error> {
-        if self.is_sending || self.end == End::Said {
+        if self.is_sending || self.end == End::Notified {
             return Ok(None);
         }
-        let mut out = core::mem::take(&mut self.due);
-        if let Some(saying) = &mut self.saying {
-            out.reserve(ciphertext_bytes(saying.piece_bytes()));
-            saying.encrypt(&mut self.channel, &mut out)?;
+        let mut out = core::mem::take(&mut self.outgoing);
+        if let Some(pending_send) = &mut self.pending_send {
+            out.reserve(ciphertext_bytes(pending_send.chunk_bytes()));
+            pending_send.encrypt(&mut self.channel, &mut out)?;
         }
-        if matches!(self.end, End::Asked(_)) && self.saying.as_ref().is_none_or(Saying::is_whole) {
-            self.end = End::Said;
+        if matches!(self.end, End::Requested(_))
+            && self.pending_send.as_ref().is_none_or(PendingSend::is_complete)
+        {
+            self.end = End::Notified;
             self.channel.end(&mut out)?;
         }
         self.is_sending = !out.is_empty();
@@ -109,28 +111,30 @@ impl Session {
     pub(super) fn handle_sent(&mut self) -> Option<Vec<Bytes>> {
         self.is_sending = false;
         self.sending_bytes = 0;
-        self.saying.take_if(|saying| saying.is_whole()).map(|saying| saying.segments)
+        self.pending_send
+            .take_if(|pending_send| pending_send.is_complete())
+            .map(|pending_send| pending_send.segments)
     }
 
     /// Ends the session after an error. Returns the host's possibly unsent segments, and the alert for the peer, if any.
     pub(super) fn fail(mut self) -> (Vec<Bytes>, Option<Bytes>) {
         let mut alert = Vec::new();
         if !self.is_sending {
-            self.channel.last_words(&mut alert);
+            self.channel.write_error_alert(&mut alert);
         }
         (self.into_unsent(), (!alert.is_empty()).then(|| Bytes::from(alert)))
     }
 
     /// Returns the host's segments that may not have been sent.
     pub(super) fn into_unsent(self) -> Vec<Bytes> {
-        self.saying.map(|saying| saying.segments).unwrap_or_default()
+        self.pending_send.map(|pending_send| pending_send.segments).unwrap_or_default()
     }
 }
 
 /// The segments of a host's send and the progress of their encryption. They are kept until the ciphertext is sent, because others own their
 /// memory.
 #[derive(Debug)]
-struct Saying {
+struct PendingSend {
     segments: Vec<Bytes>,
     /// Index of the first segment that is not completely encrypted.
     next: usize,
@@ -138,17 +142,17 @@ struct Saying {
     next_bytes: usize,
 }
 
-impl Saying {
-    fn is_whole(&self) -> bool {
+impl PendingSend {
+    fn is_complete(&self) -> bool {
         self.next == self.segments.len()
     }
 
-    fn piece_bytes(&self) -> usize {
+    fn chunk_bytes(&self) -> usize {
         let mut bytes = 0;
         for segment in self.segments.iter().skip(self.next) {
             bytes += segment.len();
-            if bytes >= self.next_bytes + PIECE_BYTES {
-                return PIECE_BYTES;
+            if bytes >= self.next_bytes + CHUNK_BYTES {
+                return CHUNK_BYTES;
             }
         }
         bytes - self.next_bytes
@@ -156,7 +160,7 @@ impl Saying {
 
     /// Encrypts the next chunk. Segments shorter than a record are coalesced, because each record costs the peer a step.
     fn encrypt(&mut self, channel: &mut Channel, out: &mut Vec<u8>) -> Result<(), Error> {
-        let mut left = self.piece_bytes();
+        let mut left = self.chunk_bytes();
         let mut gathered = Vec::new();
         while left > 0 {
             let rest = &self.segments[self.next][self.next_bytes..];
@@ -192,11 +196,11 @@ impl Saying {
 pub(super) struct Inbox {
     surplus: BytesMut,
     has_ended: bool,
-    wanted: Option<Wanted>,
+    pending_receive: Option<PendingReceive>,
 }
 
 #[derive(Debug)]
-enum Wanted {
+enum PendingReceive {
     Lent,
     /// Append to this buffer, which initially held this many bytes.
     Into(BytesMut, usize),
@@ -210,12 +214,12 @@ impl Inbox {
 
     /// Registers the host's receive. Returns whether it can complete now.
     pub(super) fn want(&mut self, into: Option<BytesMut>) -> bool {
-        assert!(self.wanted.is_none(), "one receive at a time");
-        self.wanted = Some(match into {
-            None => Wanted::Lent,
+        assert!(self.pending_receive.is_none(), "one receive at a time");
+        self.pending_receive = Some(match into {
+            None => PendingReceive::Lent,
             Some(buffer) => {
                 let before = buffer.len();
-                Wanted::Into(buffer, before)
+                PendingReceive::Into(buffer, before)
             }
         });
         self.is_ready()
@@ -223,9 +227,9 @@ impl Inbox {
 
     /// Returns whether the host's pending receive can complete.
     pub(super) fn is_ready(&self) -> bool {
-        match &self.wanted {
+        match &self.pending_receive {
             None => false,
-            Some(Wanted::Into(buffer, before)) if buffer.len() > *before => true,
+            Some(PendingReceive::Into(buffer, before)) if buffer.len() > *before => true,
             Some(_) => self.has_ended || !self.surplus.is_empty(),
         }
     }
@@ -237,8 +241,8 @@ impl Inbox {
 
     /// Returns the buffer for up to `bytes_max` more bytes: the host's own if they fit.
     fn buffer_with_capacity_for(&mut self, bytes_max: usize) -> &mut BytesMut {
-        match &mut self.wanted {
-            Some(Wanted::Into(buffer, _))
+        match &mut self.pending_receive {
+            Some(PendingReceive::Into(buffer, _))
                 if self.surplus.is_empty() && buffer.capacity() - buffer.len() >= bytes_max =>
             {
                 buffer
@@ -249,13 +253,13 @@ impl Inbox {
 
     /// Completes the host's pending receive with the buffered bytes.
     pub(super) fn give<T>(&mut self, give: impl FnOnce(Received<'_>) -> T) -> Option<T> {
-        match self.wanted.take()? {
-            Wanted::Lent => {
+        match self.pending_receive.take()? {
+            PendingReceive::Lent => {
                 // An idle connection holds no receive buffer.
                 let lent = core::mem::take(&mut self.surplus);
                 Some(give(Received::Lent(&lent)))
             }
-            Wanted::Into(mut buffer, _) => {
+            PendingReceive::Into(mut buffer, _) => {
                 let length = self.surplus.len().min(buffer.capacity() - buffer.len());
                 buffer.extend_from_slice(&self.surplus[..length]);
                 self.surplus.advance(length);

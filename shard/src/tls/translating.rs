@@ -2,7 +2,7 @@
 
 use super::pending_handshakes::Dial;
 use super::session::End;
-use super::{Entry, Farewell, LINGER, TlsHost};
+use super::{CloseNotice, Entry, LINGER, TlsHost};
 use crate::effect::{Effect, Effects};
 use crate::host::Host;
 use crate::time::Now;
@@ -28,14 +28,14 @@ impl<H: Host> TlsHost<H> {
                     true
                 }
                 // The host is about to be notified that the connection is closed.
-                Some(Entry::Over(_)) => true,
+                Some(Entry::Closing(_)) => true,
                 Some(Entry::Arriving(_)) => unreachable!("the host does not know of {connection:?}"),
             },
             Effect::Send { connection, segments } => match self.table.get_mut(*connection) {
                 None | Some(Entry::Plain(_)) => false,
                 Some(Entry::Open(session)) => {
                     session.say(core::mem::take(segments));
-                    let may_go = self.pace.admit(*connection, session.piece_bytes());
+                    let may_go = self.pace.admit(*connection, session.chunk_bytes());
                     match if may_go { session.poll_send() } else { Ok(None) } {
                         Ok(Some(piece)) => {
                             segments.push(piece);
@@ -48,8 +48,8 @@ impl<H: Host> TlsHost<H> {
                         }
                     }
                 }
-                Some(Entry::Over(farewell)) => {
-                    if let Farewell::Closed(unsent) = farewell {
+                Some(Entry::Closing(farewell)) => {
+                    if let CloseNotice::Closed(unsent) = farewell {
                         unsent.append(segments);
                     }
                     true
@@ -61,13 +61,13 @@ impl<H: Host> TlsHost<H> {
                 Some(Entry::Open(session)) => {
                     if session.end == End::Open {
                         let cut_at = now.mono + LINGER;
-                        session.end = End::Asked(cut_at);
+                        session.end = End::Requested(cut_at);
                         self.due.insert((cut_at, *connection));
                         touched.push((*connection, None));
                     }
                     true
                 }
-                Some(Entry::Arriving(_) | Entry::Over(_)) => true,
+                Some(Entry::Arriving(_) | Entry::Closing(_)) => true,
             },
             Effect::Connect { dial, address, within } => {
                 if self.config.nodes.is_some() {
@@ -81,7 +81,7 @@ impl<H: Host> TlsHost<H> {
         taken.for_each(drop);
         for (id, error) in touched {
             match error {
-                None => self.send_on(id, effects),
+                None => self.send_next(id, effects),
                 Some(error) => self.fail(id, &error, effects),
             }
         }

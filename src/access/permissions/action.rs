@@ -24,7 +24,7 @@ pub struct Wish {
 impl Wish {
     /// Records that `user` requested `operation` on `resource`.
     pub fn new(user: Option<&str>, operation: Operation, resource: Resource<'_>) -> Self {
-        Self { user: user.map(told), operation, kind: resource.kind, name: told(resource.name) }
+        Self { user: user.map(sanitize), operation, kind: resource.kind, name: sanitize(resource.name) }
     }
 
     /// Returns the command that allows the action. Returns `None` for an unauthenticated client, which should log in because its rights
@@ -61,12 +61,13 @@ impl fmt::Display for Wish {
 }
 
 /// Makes a name safe for a log line and a shell. Names are chosen by the client, so they are untrusted.
-fn told(name: &str) -> String {
+fn sanitize(name: &str) -> String {
     let is_harmless = |letter: char| !letter.is_control() && !matches!(letter, '\u{2028}' | '\u{2029}');
     let mut letters = name.chars();
-    let told = letters.by_ref().take(NAME_CHARS_MAX);
-    let told: String = told.map(|letter| if is_harmless(letter) { letter } else { '\u{fffd}' }).collect();
-    if letters.next().is_some() { told + "…" } else { told }
+    let sanitize = letters.by_ref().take(NAME_CHARS_MAX);
+    let sanitize: String =
+        sanitize.map(|letter| if is_harmless(letter) { letter } else { '\u{fffd}' }).collect();
+    if letters.next().is_some() { sanitize + "…" } else { sanitize }
 }
 
 /// Quotes `text` for a shell.

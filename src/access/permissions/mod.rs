@@ -71,7 +71,7 @@ pub struct Permissions {
     /// ACLs by principal.
     acls: BTreeMap<String, BTreeSet<Acl>>,
     /// ACLs by resource, then by user.
-    things: BTreeMap<Kind, ResourceAcls>,
+    by_resource: BTreeMap<Kind, ResourceAcls>,
     /// Whether denials are only logged. `None` if never set.
     trial: Option<bool>,
 }
@@ -137,13 +137,13 @@ impl Permissions {
         operation: Operation,
         resource: Resource<'_>,
     ) -> (bool, Option<&Acl>) {
-        let Some(resources) = self.things.get(&resource.kind) else { return (false, None) };
+        let Some(resources) = self.by_resource.get(&resource.kind) else { return (false, None) };
         let mut allowed = None;
         for acl in resources.rules(resource.name, true).flat_map(|rules| of(rules, caller)) {
             if !acl.is_allowed && denial_covers(acl.operation, operation) {
                 return (false, Some(acl));
             }
-            if allowed.is_none() && acl.is_allowed && is_permitted(acl.operation, operation) {
+            if allowed.is_none() && acl.is_allowed && allow_covers(acl.operation, operation) {
                 allowed = Some(acl);
             }
         }
@@ -152,14 +152,14 @@ impl Permissions {
 
     /// Returns whether the caller could be allowed the operation on some resource of this type.
     pub fn allow_anywhere(&self, caller: Caller<'_>, operation: Operation, kind: Kind) -> bool {
-        let Some(resources) = self.things.get(&kind) else { return false };
+        let Some(resources) = self.by_resource.get(&kind) else { return false };
         let names = if caller.name() == ANY { [Some(ANY), None] } else { [Some(caller.name()), Some(ANY)] };
         let acls = names.into_iter().flatten().flat_map(|name| self.of_user(name));
         let mut permitted = acls.filter(|acl| {
             acl.kind == kind
                 && acl.is_allowed
-                && is_permitted(acl.operation, operation)
-                && is_from(acl, caller)
+                && allow_covers(acl.operation, operation)
+                && matches_host(acl, caller)
         });
         permitted.any(|acl| {
             // A literal deny ACL does not affect other names with the same prefix.
@@ -212,7 +212,7 @@ impl Permissions {
             if acls.is_empty() {
                 self.acls.remove(&acl.principal);
             }
-            if let (Some(resources), Some(user)) = (self.things.get_mut(&acl.kind), acl.user()) {
+            if let (Some(resources), Some(user)) = (self.by_resource.get_mut(&acl.kind), acl.user()) {
                 resources.remove(acl, user);
             }
         }
@@ -221,7 +221,7 @@ impl Permissions {
                 continue;
             }
             if let Some(user) = acl.user() {
-                let rules = self.things.entry(acl.kind).or_default().rules_mut(acl);
+                let rules = self.by_resource.entry(acl.kind).or_default().rules_mut(acl);
                 rules.entry(user.to_owned()).or_default().push(acl.clone());
             }
         }
@@ -233,10 +233,10 @@ impl Permissions {
 fn of<'a, 'c>(rules: &'a Rules, caller: Caller<'c>) -> impl Iterator<Item = &'a Acl> + use<'a, 'c> {
     let name = caller.name();
     let own = if name == ANY { None } else { rules.get(name) };
-    own.into_iter().chain(rules.get(ANY)).flatten().filter(move |acl| is_from(acl, caller))
+    own.into_iter().chain(rules.get(ANY)).flatten().filter(move |acl| matches_host(acl, caller))
 }
 
-fn is_from(acl: &Acl, caller: Caller<'_>) -> bool {
+fn matches_host(acl: &Acl, caller: Caller<'_>) -> bool {
     acl.host == ANY || acl.host.parse().is_ok_and(|host: IpAddr| Some(host.to_canonical()) == caller.address)
 }
 
@@ -246,7 +246,7 @@ fn denial_covers(banned: Operation, wanted: Operation) -> bool {
 }
 
 /// Returns whether allowing `permitted` also allows `wanted`. The right to change a resource implies the right to describe it.
-fn is_permitted(permitted: Operation, wanted: Operation) -> bool {
+fn allow_covers(permitted: Operation, wanted: Operation) -> bool {
     use Operation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
     denial_covers(permitted, wanted)
         || match wanted {

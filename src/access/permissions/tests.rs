@@ -126,7 +126,10 @@ fn removed_acls_leave_nothing_behind() {
     let remove = words.iter().map(|words| acl(words)).collect();
     permissions.alter(&AlterAcls { remove, trial: Some(true), ..AlterAcls::default() });
     assert_eq!((permissions.count(), permissions.trial()), (0, Some(true)));
-    assert!(permissions.things.values().all(|things| *things == ResourceAcls::default()), "{permissions:?}");
+    assert!(
+        permissions.by_resource.values().all(|by_resource| *by_resource == ResourceAcls::default()),
+        "{permissions:?}"
+    );
     assert!(!permissions.judge(bob, All, Resource::CLUSTER).0);
 }
 

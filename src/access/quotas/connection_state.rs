@@ -10,7 +10,7 @@ use super::meters::Account;
 use super::{Key, Quotas};
 use crate::permissions::ANONYMOUS;
 
-/// The keys that apply to clients, in the order of [`Found::accounts`].
+/// The keys that apply to clients, in the order of [`CachedQuotas::accounts`].
 const KEYS: [Key; 3] = [Key::Produce, Key::Consume, Key::Mutations];
 
 /// The quota state stored with a connection.
@@ -18,21 +18,21 @@ const KEYS: [Key; 3] = [Key::Produce, Key::Consume, Key::Mutations];
 pub struct Standing {
     /// The client id.
     client: String,
-    found: Option<Box<Found>>,
+    cached: Option<Box<CachedQuotas>>,
     /// The connection is not read until this time.
     pub muted_until: Option<Mono>,
     /// The throttle time for the connection's last request.
     pub wait: Duration,
     /// Whether the connection has already waited for its next fetch. That fetch is served regardless of what others have used since, so no
     /// connection starves.
-    pub is_due_records: bool,
+    pub has_waited_for_fetch: bool,
     /// Work sent to throttled partitions since the connection was last delayed for it.
     pub hot_work: u64,
 }
 
 /// The quotas that apply to the connection, cached until the quotas or the user change.
 #[derive(Debug)]
-struct Found {
+struct CachedQuotas {
     edition: u64,
     user: Option<Arc<str>>,
     accounts: [Option<Account>; KEYS.len()],
@@ -45,7 +45,7 @@ impl Standing {
         let name = &name[..name.ceil_char_boundary(NAME_BYTES_MAX + 1)];
         if self.client != name {
             name.clone_into(&mut self.client);
-            self.found = None;
+            self.cached = None;
         }
     }
 
@@ -58,13 +58,13 @@ impl Standing {
         key: Key,
     ) -> Option<Account> {
         let edition = quotas.edition();
-        self.found.take_if(|found| found.edition != edition || found.user.as_ref() != user);
-        let found = self.found.get_or_insert_with(|| {
+        self.cached.take_if(|cached| cached.edition != edition || cached.user.as_ref() != user);
+        let cached = self.cached.get_or_insert_with(|| {
             let (name, client) = (user.map_or(ANONYMOUS, |user| user), self.client.as_str());
             let account =
                 |key| Some(Account::new(seed, key, quotas.of_client(key, name, client)?, [name, client, ""]));
-            Box::new(Found { edition, user: user.cloned(), accounts: KEYS.map(account) })
+            Box::new(CachedQuotas { edition, user: user.cloned(), accounts: KEYS.map(account) })
         });
-        found.accounts[KEYS.iter().position(|known| *known == key)?]
+        cached.accounts[KEYS.iter().position(|known| *known == key)?]
     }
 }

@@ -13,7 +13,7 @@ use super::{Entity, Key, Rate};
 /// Maximum number of meters for individual users, clients and addresses. Beyond it, all new clients with the same quota share one meter.
 const METERS_MAX: usize = 16_384;
 /// Maximum throttle time. A client's disconnect goes unnoticed while its connection is not read.
-const WAIT_MAX: Duration = Duration::from_secs(600);
+const THROTTLE_TIME_MAX: Duration = Duration::from_secs(600);
 /// Minimum interval between usage reports to other shards.
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 /// Minimum interval between sweeps that drop drained meters.
@@ -67,7 +67,7 @@ fn digest(of: impl Hash) -> u64 {
 
 /// A shard's usage of a quota since its last report.
 #[derive(Clone, Copy, Debug)]
-pub struct Used {
+pub struct Usage {
     account: Account,
     cost: Duration,
 }
@@ -76,24 +76,26 @@ pub struct Used {
 #[derive(Debug, Default)]
 pub struct Meters {
     /// The time at which each meter drains to zero.
-    paid_at: BTreeMap<u64, Mono>,
-    unreported: BTreeMap<u64, Used>,
+    drained_at: BTreeMap<u64, Mono>,
+    unreported: BTreeMap<u64, Usage>,
     report_at: Mono,
     sweep_at: Mono,
 }
 
 impl Meters {
     /// Maximum size of the entries in bytes, excluding the shared overflow meters.
-    pub const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Used)>());
+    pub const BYTES_MAX: usize = METERS_MAX * (size_of::<(u64, Mono)>() + size_of::<(u64, Usage)>());
 
     /// Returns the size of the entries in bytes.
     pub fn bytes(&self) -> usize {
-        self.paid_at.len() * size_of::<(u64, Mono)>() + self.unreported.len() * size_of::<(u64, Used)>()
+        self.drained_at.len() * size_of::<(u64, Mono)>() + self.unreported.len() * size_of::<(u64, Usage)>()
     }
 
     /// Returns how long the quota takes to pay off the usage so far.
     pub fn owed(&self, now: Mono, account: Account) -> Duration {
-        self.paid_at.get(&self.meter_of(account)).map_or(Duration::ZERO, |paid_at| paid_at.since(now))
+        self.drained_at
+            .get(&self.meter_of(account))
+            .map_or(Duration::ZERO, |drained_at| drained_at.since(now))
     }
 
     /// Returns the throttle time for the clients that share the account.
@@ -104,20 +106,20 @@ impl Meters {
     /// Records usage on this shard and returns the resulting throttle time.
     pub fn charge(&mut self, now: Mono, account: Account, amount: usize) -> Duration {
         let cost = account.cost(amount);
-        let account = Account { meter: self.add(now, Used { account, cost }), ..account };
+        let account = Account { meter: self.add(now, Usage { account, cost }), ..account };
         let unreported =
-            self.unreported.entry(account.meter).or_insert(Used { account, cost: Duration::ZERO });
+            self.unreported.entry(account.meter).or_insert(Usage { account, cost: Duration::ZERO });
         unreported.cost = unreported.cost.saturating_add(cost);
         self.wait(now, account)
     }
 
     /// Handles a usage report from another shard.
-    pub fn handle_used(&mut self, now: Mono, used: Used) {
+    pub fn handle_usage(&mut self, now: Mono, used: Usage) {
         self.add(now, used);
     }
 
     /// Returns the usage to report to the other shards now.
-    pub fn poll_unreported(&mut self, now: Mono) -> impl Iterator<Item = Used> + use<> {
+    pub fn poll_unreported(&mut self, now: Mono) -> impl Iterator<Item = Usage> + use<> {
         let mut unreported = BTreeMap::new();
         if self.deadline().is_some_and(|deadline| deadline <= now) {
             self.report_at = now + REPORT_INTERVAL;
@@ -132,20 +134,20 @@ impl Meters {
     }
 
     /// Adds usage and returns the meter that counted it.
-    fn add(&mut self, now: Mono, Used { account, cost }: Used) -> u64 {
+    fn add(&mut self, now: Mono, Usage { account, cost }: Usage) -> u64 {
         if self.sweep_at <= now {
             self.sweep_at = now + SWEEP_INTERVAL;
-            self.paid_at.retain(|_, paid_at| *paid_at > now);
-            self.unreported.retain(|meter, _| self.paid_at.contains_key(meter));
+            self.drained_at.retain(|_, drained_at| *drained_at > now);
+            self.unreported.retain(|meter, _| self.drained_at.contains_key(meter));
         }
         let meter = self.meter_of(account);
-        let paid_at = self.paid_at.entry(meter).or_default();
-        *paid_at = ((*paid_at).max(now) + cost).min(now + account.burst() + WAIT_MAX);
+        let drained_at = self.drained_at.entry(meter).or_default();
+        *drained_at = ((*drained_at).max(now) + cost).min(now + account.burst() + THROTTLE_TIME_MAX);
         meter
     }
 
     fn meter_of(&self, account: Account) -> u64 {
-        let has_own = self.paid_at.len() < METERS_MAX || self.paid_at.contains_key(&account.meter);
+        let has_own = self.drained_at.len() < METERS_MAX || self.drained_at.contains_key(&account.meter);
         if has_own { account.meter } else { digest((account.key, account.rate)) }
     }
 }
@@ -169,7 +171,7 @@ mod tests {
         assert_eq!(meters.charge(Mono(0), ann, 3_000), 3 * SECOND);
         assert_eq!(meters.wait(Mono(0) + 2 * SECOND, ann), SECOND);
         assert_eq!(meters.charge(Mono(0) + 100 * SECOND, ann, 2_000), SECOND, "nothing is saved up");
-        assert_eq!(meters.charge(Mono(0) + 100 * SECOND, ann, usize::MAX), WAIT_MAX);
+        assert_eq!(meters.charge(Mono(0) + 100 * SECOND, ann, usize::MAX), THROTTLE_TIME_MAX);
     }
 
     #[test]
@@ -187,7 +189,7 @@ mod tests {
         let (mut here, mut there, ann) = (Meters::default(), Meters::default(), account("user", "ann", "a"));
         for now in [Mono(0), Mono(0), Mono(0), Mono(0) + REPORT_INTERVAL] {
             here.charge(now, ann, 1_000);
-            here.poll_unreported(now).for_each(|used| there.handle_used(now, used));
+            here.poll_unreported(now).for_each(|used| there.handle_usage(now, used));
         }
         assert_eq!([&here, &there].map(|meters| meters.wait(Mono(0), ann)), [3 * SECOND; 2]);
         assert_eq!((here.deadline(), there.deadline()), (None, None));
@@ -203,8 +205,8 @@ mod tests {
         let waits: Vec<_> =
             (0..METERS_MAX + 3).map(|number| meters.charge(Mono(0), of(number), 1_000)).collect();
         assert_eq!(waits[METERS_MAX - 1..], [0, 0, 1, 2].map(Duration::from_secs));
-        assert_eq!((meters.paid_at.len(), meters.unreported.len()), (METERS_MAX + 1, METERS_MAX + 1));
+        assert_eq!((meters.drained_at.len(), meters.unreported.len()), (METERS_MAX + 1, METERS_MAX + 1));
         meters.charge(Mono(0) + 10 * SECOND, of(0), 1);
-        assert_eq!((meters.paid_at.len(), meters.unreported.len()), (1, 1));
+        assert_eq!((meters.drained_at.len(), meters.unreported.len()), (1, 1));
     }
 }

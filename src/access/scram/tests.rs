@@ -104,7 +104,7 @@ fn a_user_that_does_not_exist_looks_like_one_with_another_password() {
         assert_eq!(ghost.iterations(), ITERATIONS_DEFAULT);
         // Even a client that finds the keys cannot log in.
         let (stored, _) = ghost.keys();
-        assert!(!ghost.is_kept(stored));
+        assert!(!ghost.matches_stored_key(stored));
     }
 }
 

@@ -27,7 +27,7 @@ pub struct Finding {
     /// A stable name in snake_case.
     pub(crate) code: &'static str,
     /// Whether action is needed.
-    pub(crate) is_trouble: bool,
+    pub(crate) needs_action: bool,
     /// The observation.
     pub what: String,
     /// The remedy.
@@ -46,10 +46,10 @@ pub fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
         uncommitted,
     ]
     .concat();
-    if !findings.iter().any(|finding| finding.is_trouble) {
+    if !findings.iter().any(|finding| finding.needs_action) {
         findings.push(diagnosis.well());
     }
-    findings.sort_by_key(|finding| !finding.is_trouble);
+    findings.sort_by_key(|finding| !finding.needs_action);
     findings
 }
 
@@ -74,7 +74,7 @@ struct Diagnosis<'a> {
 }
 
 fn trouble(code: &'static str, what: String, advice: impl Into<String>) -> Finding {
-    Finding { code, is_trouble: true, what, advice: advice.into() }
+    Finding { code, needs_action: true, what, advice: advice.into() }
 }
 
 impl Diagnosis<'_> {
@@ -103,7 +103,7 @@ impl Diagnosis<'_> {
             "CompletingRebalance" => {
                 let leader =
                     group.members.iter().find(|member| Some(&member.member) == group.leader.as_ref());
-                let leader = leader.map_or_else(|| "its leader".to_owned(), called);
+                let leader = leader.map_or_else(|| "its leader".to_owned(), member_label);
                 let what = format!("it has waited for {since} for {leader} to share the partitions out");
                 vec![trouble(
                     "awaits_assignment",
@@ -111,20 +111,20 @@ impl Diagnosis<'_> {
                     "if that takes longer than a few seconds, restart that consumer",
                 )]
             }
-            "Reconciling" => self.holders(&since),
-            _ => self.idlers(),
+            "Reconciling" => self.unreleased_partitions(&since),
+            _ => self.idle_members(),
         }
     }
 
     /// With broker-side assignment, reports the members that have not released partitions assigned to others.
-    fn holders(&self, since: &str) -> Vec<Finding> {
+    fn unreleased_partitions(&self, since: &str) -> Vec<Finding> {
         let group = &self.standing.group;
-        let holders = group.members.iter().filter(|member| member.step == "to_release");
-        let mut findings: Vec<Finding> = holders
+        let unreleased_partitions = group.members.iter().filter(|member| member.step == "to_release");
+        let mut findings: Vec<Finding> = unreleased_partitions
             .map(|member| {
                 let what = format!(
                     "partitions have been moving for {since}, and {} has not given back what others are to read",
-                    called(member)
+                    member_label(member)
                 );
                 let advice = "it does so when it asks for records again; if it works on them for too long at once, let it read less \
                               (max.poll.records), and if it hangs, restart it";
@@ -134,7 +134,7 @@ impl Diagnosis<'_> {
         if findings.is_empty() {
             findings.push(Finding {
                 code: "moves",
-                is_trouble: false,
+                needs_action: false,
                 what: format!("partitions have been moving between its consumers for {since}"),
                 advice: "wait a few seconds: each consumer hears of it with its next heartbeat".to_owned(),
             });
@@ -151,7 +151,7 @@ impl Diagnosis<'_> {
                 let what = format!(
                     "it has been rebalancing for {since} and waits for {}, which works on records or hangs; without it the \
                      group goes on in {}",
-                    called(member),
+                    member_label(member),
                     age(left)
                 );
                 let advice = "if that consumer needs so long for what it reads at once, let it read less (max.poll.records); if \
@@ -174,7 +174,7 @@ impl Diagnosis<'_> {
         if findings.is_empty() {
             findings.push(Finding {
                 code: "gathers",
-                is_trouble: false,
+                needs_action: false,
                 what: format!("it has been forming for {since}"),
                 advice: "wait a few seconds: a new group gives further consumers time to join".to_owned(),
             });
@@ -183,7 +183,7 @@ impl Diagnosis<'_> {
     }
 
     /// Reports consumers that have nothing to read.
-    fn idlers(&self) -> Vec<Finding> {
+    fn idle_members(&self) -> Vec<Finding> {
         let GroupStatus { group, shares, .. } = self.standing;
         let busy: BTreeSet<&String> = shares.iter().filter_map(|share| share.member.as_ref()).collect();
         let idle = group.members.len().saturating_sub(busy.len());
@@ -204,7 +204,7 @@ impl Diagnosis<'_> {
             agreeing(idle, "it", "them"),
             group.members.len()
         );
-        vec![Finding { code: "idle_members", is_trouble: false, what, advice }]
+        vec![Finding { code: "idle_members", needs_action: false, what, advice }]
     }
 
     /// Reports absent static members whose partitions are still reserved for them.
@@ -216,7 +216,7 @@ impl Diagnosis<'_> {
             let left = u64::from(member.session_timeout_ms).saturating_sub(member.silent_ms);
             let what = format!(
                 "{} has said nothing for {}; its partitions are kept for it for another {}",
-                called(member),
+                member_label(member),
                 age(member.silent_ms.cast_signed()),
                 age(left.cast_signed())
             );
@@ -241,7 +241,7 @@ impl Diagnosis<'_> {
         );
         let advice = "these are not in its lag: whether it has read them, or passes them over, only its consumers know \
                       (auto.offset.reset)";
-        let finding = Finding { code: "uncommitted", is_trouble: false, what, advice: advice.to_owned() };
+        let finding = Finding { code: "uncommitted", needs_action: false, what, advice: advice.to_owned() };
         (!uncommitted_records.is_empty()).then_some(finding)
     }
 
@@ -359,7 +359,7 @@ impl Diagnosis<'_> {
             "{topic}/{partition} has stood still at offset {committed} for {}, with {} to read: {} has it",
             age(self.since(at)),
             records(lag),
-            called(member)
+            member_label(member)
         );
         let next = committed.plus(1);
         let advice = format!(
@@ -394,7 +394,7 @@ impl Diagnosis<'_> {
             if let Some(member) = member.filter(|_| is_ordinary) {
                 let advice = format!(
                     "that partition gets no more records than others: find out what holds up {}, which reads it",
-                    called(member)
+                    member_label(member)
                 );
                 return Some(trouble("slow_member", what, advice));
             }
@@ -428,7 +428,7 @@ impl Diagnosis<'_> {
                 format!("it keeps up, with {} still to read; consumers: {members}", records(lag))
             }
         };
-        Finding { code: "well", is_trouble: false, what, advice: "nothing to do".to_owned() }
+        Finding { code: "well", needs_action: false, what, advice: "nothing to do".to_owned() }
     }
 }
 
@@ -437,7 +437,7 @@ fn records(count: i64) -> String {
 }
 
 /// Returns the member's id and host, by which a user can find it.
-fn called(member: &GroupMemberDescription) -> String {
+fn member_label(member: &GroupMemberDescription) -> String {
     let host = match member.host.trim_start_matches('/') {
         "" => String::new(),
         host => format!(" at {host}"),

@@ -210,16 +210,16 @@ impl RebalanceDocument {
 impl ExplanationDocument {
     /// Builds the diagnosis of a group from its findings.
     pub fn new(status: &GroupStatus, findings: Vec<Finding>) -> Self {
-        let document = |Finding { code, is_trouble, what, advice }| FindingDocument {
+        let document = |Finding { code, needs_action, what, advice }| FindingDocument {
             code: String::from(code),
-            trouble: is_trouble,
+            trouble: needs_action,
             what,
             advice,
         };
         Self {
             group: status.name.clone(),
             state: status.group.state.clone(),
-            well: !findings.iter().any(|finding| finding.is_trouble),
+            well: !findings.iter().any(|finding| finding.needs_action),
             findings: findings.into_iter().map(document).collect(),
         }
     }

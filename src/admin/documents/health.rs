@@ -2,7 +2,7 @@
 
 use ringmain_client::TransactionDescription;
 use ringmain_metadata::health::{
-    catching_up_message, full_disk_message, leaderless_message, of_counter, under_replicated_message,
+    catching_up_message, decode_lag_counter, full_disk_message, leaderless_message, under_replicated_message,
 };
 use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
 use ringmain_wire::native::hot::HotResponse;
@@ -52,7 +52,10 @@ impl HealthDocument {
 
     /// Adds the hot partitions, with their keys if these were reported.
     pub fn with_hot(self, reported: Option<HotResponse>) -> Self {
-        Self { hot: reported.map_or_else(Vec::new, |reported| HotDocument::new(reported).in_short()), ..self }
+        Self {
+            hot: reported.map_or_else(Vec::new, |reported| HotDocument::new(reported).summary_lines()),
+            ..self
+        }
     }
 
     /// Derives the health report from a node's statistics and the cluster description, if there is one.
@@ -126,7 +129,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
     // Version 0.1.0 reports only how often damage was found.
     let corrupt = told("segments_corrupt").unwrap_or_else(|| count("segments_damaged_total"));
     let (damaged, unserved) = (count("partitions_damaged"), count("segments_unserved"));
-    let behind: Vec<_> = stats.counters.iter().filter_map(of_counter).collect();
+    let behind: Vec<_> = stats.counters.iter().filter_map(decode_lag_counter).collect();
     let all = [
         (count("disk_full"), full_disk_message(is_among_others).to_owned()),
         (

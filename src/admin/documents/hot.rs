@@ -11,7 +11,7 @@ use super::bytes::OwnedBytes;
 /// The recommended batch size.
 const BATCH_BYTES: u64 = 32 << 10;
 /// The fraction of the load, in thousandths, from which a single key counts as the cause of a hot partition.
-const KEY_SHARE_HOT: u16 = 500;
+const HOT_KEY_PERMILLE: u16 = 500;
 /// The limit reported by a node that does not lead the partition.
 const FORWARDING: &str = "forwarding";
 /// Maximum number of suffixes recommended for a key. More would not spread it better.
@@ -88,7 +88,7 @@ impl HotDocument {
     }
 
     /// Returns a line for each hot partition.
-    pub fn in_short(&self) -> Vec<String> {
+    pub fn summary_lines(&self) -> Vec<String> {
         let line = |busy: &BusyDocument| {
             let first = busy.remedies.first().map(|remedy| format!(" {}", remedy.words)).unwrap_or_default();
             Some(format!("{}{first} `ringmain topic hot` says more.", busy.words.as_ref()?))
@@ -120,7 +120,7 @@ impl BusyDocument {
             hot_for_seconds: heat.map(|heat| heat.for_ms / 1_000),
             pushed_back: heat.is_some_and(|heat| heat.is_pushed_back),
             keys: busy.keys.as_ref().map(|keys| keys.iter().map(KeyDocument::new).collect()),
-            words: matter(at, busy),
+            words: describe_problem(at, busy),
             remedies: if heat.is_some() { remedies(busy, shards) } else { Vec::new() },
         }
     }
@@ -129,12 +129,12 @@ impl BusyDocument {
 impl KeyDocument {
     fn new(key: &FrequentKey) -> Self {
         let share = f64::from(key.share) / 1e3;
-        Self { key: OwnedBytes(key.head.clone()), bytes: key.length, share, words: shown(key) }
+        Self { key: OwnedBytes(key.head.clone()), bytes: key.length, share, words: format_key(key) }
     }
 }
 
 /// Formats a key on one line, without terminal control characters.
-fn shown(key: &FrequentKey) -> String {
+fn format_key(key: &FrequentKey) -> String {
     let Some(head) = &key.head else { return "no key".to_owned() };
     let is_cut = head.len() < key.length as usize;
     let text = match str::from_utf8(head) {
@@ -157,7 +157,7 @@ fn percent(thousandths: u16) -> u16 {
 }
 
 /// Describes a partition's problem, if it is hot.
-fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
+fn describe_problem(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
     let heat = busy.heat.as_ref()?;
     let shard = format!("node {}, shard {}", at.node, at.shard);
     let limit = match heat.limit.as_str() {
@@ -170,7 +170,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
         None => "Its keys are shown only to users who may read the topic.".to_owned(),
         Some([]) => "No key stands out.".to_owned(),
         Some([key, ..]) if key.head.is_none() => format!("{} % of that has no key.", percent(key.share)),
-        Some([key, ..]) => format!("{} % of that has the key {}.", percent(key.share), shown(key)),
+        Some([key, ..]) => format!("{} % of that has the key {}.", percent(key.share), format_key(key)),
     };
     let waits = if heat.is_pushed_back {
         " Its producers are pushed back to this rate for the sake of others; see serve --hot-share."
@@ -190,7 +190,7 @@ fn matter(at: &ShardHeat, busy: &BusyPartition) -> Option<String> {
 fn remedies(busy: &BusyPartition, shards: u32) -> Vec<RemedyDocument> {
     let BusyPartition { topic, partitions, records_per_second: records, .. } = busy;
     let first_key = busy.keys.as_ref().and_then(|keys| keys.first()).filter(|key| key.head.is_some());
-    let is_one_key = first_key.is_some_and(|key| key.share >= KEY_SHARE_HOT);
+    let is_one_key = first_key.is_some_and(|key| key.share >= HOT_KEY_PERMILLE);
     let suffixes = (*partitions).max(shards).clamp(2, SUFFIXES_MAX);
     let each = grouped(records / u64::from(suffixes));
     let spread =
@@ -347,9 +347,12 @@ mod tests {
 
     #[test]
     fn keys_cannot_inject_terminal_control_codes() {
-        assert_eq!(shown(&key(b"\x1b[2J\n", 0)), r#""\u{1b}[2J\n""#);
-        assert_eq!(shown(&key(&[0, 0, 1, 0xff], 0)), "0x000001ff");
-        assert_eq!(shown(&FrequentKey { length: 2_000, ..key(b"ab\xc3", 0) }), "\"ab\"... (2,000 bytes)");
-        assert_eq!(shown(&FrequentKey::default()), "no key");
+        assert_eq!(format_key(&key(b"\x1b[2J\n", 0)), r#""\u{1b}[2J\n""#);
+        assert_eq!(format_key(&key(&[0, 0, 1, 0xff], 0)), "0x000001ff");
+        assert_eq!(
+            format_key(&FrequentKey { length: 2_000, ..key(b"ab\xc3", 0) }),
+            "\"ab\"... (2,000 bytes)"
+        );
+        assert_eq!(format_key(&FrequentKey::default()), "no key");
     }
 }

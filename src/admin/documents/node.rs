@@ -90,10 +90,10 @@ impl InfoDocument {
         let others = nodes().filter(|node| node.node != stats.node);
         let controller =
             cluster.map(|cluster| cluster.controller).filter(|controller| *controller != NO_NODE);
-        let nodes = [here].into_iter().chain(others.map(NodeDocument::of_other));
+        let nodes = [here].into_iter().chain(others.map(NodeDocument::from_peer));
         Self {
             cluster_id: uuid::Uuid::from_bytes(stats.cluster_id).to_string(),
-            nodes: nodes.map(|node| node.driven(drivers)).collect(),
+            nodes: nodes.map(|node| node.with_driver(drivers)).collect(),
             controller: controller.map(NodeId::get),
             layout: None,
         }
@@ -101,7 +101,7 @@ impl InfoDocument {
 }
 
 impl NodeDocument {
-    fn of_other(node: &NodeDescription) -> Self {
+    fn from_peer(node: &NodeDescription) -> Self {
         Self {
             node: node.node.get(),
             version: node.broker_version.clone(),
@@ -116,7 +116,7 @@ impl NodeDocument {
     }
 
     /// Adds what is known about the node's driver.
-    fn driven(self, drivers: &[NodeDriver]) -> Self {
+    fn with_driver(self, drivers: &[NodeDriver]) -> Self {
         let known = drivers.iter().find(|driver| driver.node.get() == self.node);
         let said = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
         let driver = known.and_then(|known| said(&known.driver));

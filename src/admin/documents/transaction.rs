@@ -90,7 +90,7 @@ impl TransactionDocument {
             format!(
                 "the broker aborts it when it is {} old; if its producer hangs or is gone: ringmain txn abort {}",
                 age(self.timeout_ms.into()),
-                shell_word(id)
+                shell_quote(id)
             )
         } else {
             "it is decided, and ends as soon as these partitions take records: see `ringmain topic describe`"
@@ -104,7 +104,7 @@ impl TransactionDocument {
 }
 
 /// Makes a client-chosen id safe to paste into a shell.
-fn shell_word(id: &str) -> String {
+fn shell_quote(id: &str) -> String {
     if id.starts_with('-') || id.contains(char::is_control) {
         "ID".to_owned()
     } else if id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter)) {

@@ -14,8 +14,8 @@ use ringmain_commands::output::Progress;
 use ringmain_wire::plural::counted;
 
 use super::load::LoadArguments;
-use super::run::{TargetArguments, check_run, existing};
-use super::{command_line, describe_pulse, limit_failure, measure_failure, print, stop_when_interrupted};
+use super::run::{TargetArguments, check_process_exists, check_run};
+use super::{command_line, describe_progress, limit_failure, measure_failure, print, stop_when_interrupted};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -106,7 +106,7 @@ impl CompareArguments {
             named
                 .ok_or_else(|| Failure::usage(format!("--pid {name}={pid}: there is no target {name}")))?
                 .pids
-                .push(existing(pid)?);
+                .push(check_process_exists(pid)?);
         }
         let names = || contenders.iter().map(|contender| &contender.name);
         if let Some(twice) =
@@ -177,7 +177,7 @@ pub(super) fn judge<'a>(
         checked.map_err(|failure| failure.followed_by(&format!(" ({name}, round {round})")))?;
     }
     if let Some(message) = failure {
-        return Err(Failure::passed_on(EXIT_FAILED, "bench_failed", message));
+        return Err(Failure::from_message(EXIT_FAILED, "bench_failed", message));
     }
     if stop.is_requested() {
         let message = format!("interrupted: the figures are those of {}", counted(slots.count(), "slot"));
@@ -224,7 +224,7 @@ impl CompareObserver for Display {
     }
 
     fn pulse(&mut self, pulse: Pulse) {
-        self.progress.show(&format!("{}, {}", self.slot, describe_pulse(&pulse)));
+        self.progress.show(&format!("{}, {}", self.slot, describe_progress(&pulse)));
     }
 }
 

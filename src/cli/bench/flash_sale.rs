@@ -15,7 +15,7 @@ use ringmain_wire::plural::grouped;
 use serde::Serialize;
 
 use super::run::{TargetArguments, check_run};
-use super::{describe_pulse, measure_failure, stop_when_interrupted};
+use super::{describe_progress, measure_failure, stop_when_interrupted};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -99,7 +99,7 @@ pub(in crate::cli) fn run_steps(
     for step in Step::ALL {
         let progress = Progress::new(true);
         let mut show = |pulse: Pulse| {
-            progress.show(&format!("{}: {}", step.name(), describe_pulse(&pulse)));
+            progress.show(&format!("{}: {}", step.name(), describe_progress(&pulse)));
             during(step, &pulse);
         };
         let outcome = sale.measure(step, stop, &mut show).map_err(|error| measure_failure(&error))?;

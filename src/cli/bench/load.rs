@@ -111,7 +111,7 @@ impl LoadArguments {
                 Scenario::parse(&text).map_err(|error| unreadable(&error))?
             }
         };
-        let scenario = self.flags.over(scenario);
+        let scenario = self.flags.apply_to(scenario);
         scenario.check().map_err(|error| Failure::usage(error.to_string()))?;
         Ok(scenario)
     }
@@ -119,7 +119,7 @@ impl LoadArguments {
 
 impl LoadFlags {
     /// Returns `scenario` with the flags applied.
-    pub(super) fn over(&self, mut scenario: Scenario) -> Scenario {
+    pub(super) fn apply_to(&self, mut scenario: Scenario) -> Scenario {
         fn set<T: Clone>(field: &mut T, given: &Option<T>) {
             if let Some(given) = given {
                 field.clone_from(given);

@@ -122,20 +122,20 @@ fn measure_failure(error: &MeasureError) -> Failure {
         }
         MeasureError::Target(TargetError::Tls { address, problem }) => encryption::failure(address, problem),
         MeasureError::Target(TargetError::Connect { .. }) => {
-            Failure::passed_on(EXIT_FAILED, "cannot_connect", &words)
+            Failure::from_message(EXIT_FAILED, "cannot_connect", &words)
         }
         MeasureError::Limit(error) => limit_failure(error),
         MeasureError::Left { error, left } => {
             measure_failure(error).followed_by(&format!(" ({})", left.join(", ")))
         }
-        _ => Failure::passed_on(EXIT_FAILED, "bench_failed", &words),
+        _ => Failure::from_message(EXIT_FAILED, "bench_failed", &words),
     }
 }
 
 fn limit_failure(error: &LimitError) -> Failure {
     match error {
         LimitError::Option { .. } => Failure::usage(error.to_string()),
-        _ => Failure::passed_on(EXIT_FAILED, "bench_failed", &error.to_string()),
+        _ => Failure::from_message(EXIT_FAILED, "bench_failed", &error.to_string()),
     }
 }
 
@@ -146,7 +146,7 @@ fn with_progress<T>(measure: impl FnOnce(&mut dyn FnMut(Step)) -> T) -> T {
 }
 
 /// Describes a run's progress on one line.
-fn describe_pulse(pulse: &Pulse) -> String {
+fn describe_progress(pulse: &Pulse) -> String {
     let latency = |figure: Option<f64>| figure.map_or("-".to_owned(), |figure| format!("{figure:.0}"));
     format!(
         "{:.0} of {:.0} s: {:.0} records/s, p50 {} µs, p99 {} µs",

@@ -75,7 +75,7 @@ fn read(path: &Path) -> Result<Document, Failure> {
     let bytes = fs::read(path)
         .map_err(|error| Failure::failed("cannot_read", format!("cannot read {name}: {error}")))?;
     Document::parse(&bytes)
-        .map_err(|error| Failure::passed_on(EXIT_FAILED, "not_a_result", &format!("{name}: {error}")))
+        .map_err(|error| Failure::from_message(EXIT_FAILED, "not_a_result", &format!("{name}: {error}")))
 }
 
 fn write(path: &Path, bytes: &[u8]) -> Result<(), Failure> {

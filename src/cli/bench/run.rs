@@ -16,7 +16,7 @@ use ringmain_commands::output::Progress;
 use ringmain_wire::plural::{agreeing, counted};
 
 use super::load::LoadArguments;
-use super::{command_line, describe_pulse, measure_failure, print, stop_when_interrupted};
+use super::{command_line, describe_progress, measure_failure, print, stop_when_interrupted};
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -86,12 +86,12 @@ impl TargetArguments {
     }
 
     pub(super) fn pids(&self) -> Result<Vec<u32>, Failure> {
-        self.pid.iter().copied().map(existing).collect()
+        self.pid.iter().copied().map(check_process_exists).collect()
     }
 }
 
 /// Checks that a process exists. All figures of a missing one would be zero.
-pub(super) fn existing(pid: u32) -> Result<u32, Failure> {
+pub(super) fn check_process_exists(pid: u32) -> Result<u32, Failure> {
     if Path::new("/proc").join(pid.to_string()).exists() {
         return Ok(pid);
     }
@@ -121,12 +121,12 @@ pub(super) fn run(arguments: RunArguments, format: Format) -> Result<(), Failure
         save(&document, run, directory)?;
     }
     print(&document, format, || run.render_text())?;
-    judge(run, arguments.verify)
+    validate(run, arguments.verify)
 }
 
 fn measure_with_progress(measurement: &Measurement, stop: &Stop) -> Result<Run, MeasureError> {
     let progress = Progress::new(true);
-    let mut show = |pulse: Pulse| progress.show(&describe_pulse(&pulse));
+    let mut show = |pulse: Pulse| progress.show(&describe_progress(&pulse));
     let mut target = target::open(measurement.url.parse()?, &measurement.scenario.produce_options())?;
     measure(&mut *target, measurement, stop, Some(&mut show))
 }
@@ -145,7 +145,7 @@ fn save(document: &Document, run: &Run, directory: &Path) -> Result<(), Failure>
 }
 
 /// Checks that the run is valid and complete.
-fn judge(run: &Run, verify: bool) -> Result<(), Failure> {
+fn validate(run: &Run, verify: bool) -> Result<(), Failure> {
     check_run(run, verify)?;
     if run.interrupted {
         let message = format!("interrupted: the figures are those of {:.1} s", run.measured_seconds);
@@ -228,8 +228,8 @@ mod tests {
     #[test]
     fn only_a_process_that_is_there_is_measured() {
         let myself = std::process::id();
-        assert_eq!(existing(myself), Ok(myself));
-        assert!(format!("{:?}", existing(u32::MAX)).contains("there is no process 4294967295"));
+        assert_eq!(check_process_exists(myself), Ok(myself));
+        assert!(format!("{:?}", check_process_exists(u32::MAX)).contains("there is no process 4294967295"));
     }
 
     #[test]

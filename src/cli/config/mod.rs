@@ -77,7 +77,7 @@ pub(super) fn resolve(
 }
 
 /// Returns the valid settings from the file and the environment, and the number of problems in them.
-pub(super) fn usable(config: Option<&Path>) -> (Values, usize) {
+pub(super) fn valid_settings(config: Option<&Path>) -> (Values, usize) {
     let file = File::find(config);
     let found = file.as_ref().ok().and_then(Option::as_ref);
     let (values, problems) = Values::gather(&BTreeMap::new(), variables(), found);

@@ -11,11 +11,11 @@ use ringmain_wal::segment::shared::{Part, TRAILER_BYTES, Table};
 /// The maximum size of one read: a whole log file, so no intact commit group or batch exceeds it.
 pub(super) const CHUNK_READ_BYTES_MAX: usize = 64 << 20;
 /// The size of a read, unless the caller requests more.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// A file reader that caches the most recently read chunk.
 #[derive(Debug)]
-pub(super) struct Pieces {
+pub(super) struct ChunkReader {
     file: File,
     name: String,
     file_bytes: u64,
@@ -26,7 +26,7 @@ pub(super) struct Pieces {
     part: Option<Part>,
 }
 
-impl Pieces {
+impl ChunkReader {
     /// Opens a file for reading.
     ///
     /// # Errors
@@ -49,7 +49,7 @@ impl Pieces {
     /// Returns an error if the read fails.
     pub(super) fn table(&mut self) -> Result<Option<Table>, Failure> {
         let position = self.file_bytes.saturating_sub(TRAILER_BYTES as u64);
-        Ok(Table::at_end(self.at(position, TRAILER_BYTES)?))
+        Ok(Table::decode_trailer(self.at(position, TRAILER_BYTES)?))
     }
 
     /// Restricts all further reads to the batches of `part`, as if the file contained nothing else.
@@ -74,10 +74,10 @@ impl Pieces {
     /// Returns an error if the read fails.
     pub(super) fn at(&mut self, position: u64, length: usize) -> Result<&[u8], Failure> {
         let left = usize::try_from(self.file_bytes.saturating_sub(position)).unwrap_or(usize::MAX);
-        if self.held(position).len() < length.min(left) {
-            self.read(position, length.max(PIECE_BYTES).min(left))?;
+        if self.cached(position).len() < length.min(left) {
+            self.read(position, length.max(CHUNK_BYTES).min(left))?;
         }
-        Ok(self.held(position))
+        Ok(self.cached(position))
     }
 
     /// Returns the position of the first non-zero byte at or after `position`, or `None` if the rest of the file is zero.
@@ -97,7 +97,7 @@ impl Pieces {
         }
     }
 
-    fn held(&self, position: u64) -> &[u8] {
+    fn cached(&self, position: u64) -> &[u8] {
         let ahead = position.checked_sub(self.position).and_then(|ahead| usize::try_from(ahead).ok());
         ahead.and_then(|ahead| self.bytes.get(ahead..)).unwrap_or_default()
     }
@@ -152,15 +152,15 @@ mod tests {
     fn pieces_of_any_place_are_what_stands_there_and_stay_bounded() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        let written: Vec<u8> = (0..3 * PIECE_BYTES + 77).map(|at_byte| (at_byte / 251) as u8).collect();
+        let written: Vec<u8> = (0..3 * CHUNK_BYTES + 77).map(|at_byte| (at_byte / 251) as u8).collect();
         fs::write(&path, &written).unwrap();
-        let mut pieces = Pieces::open(&path).unwrap();
+        let mut pieces = ChunkReader::open(&path).unwrap();
         assert_eq!(pieces.file_bytes(), written.len() as u64);
-        for position in [0, 5, PIECE_BYTES - 1, 2 * PIECE_BYTES, 3 * PIECE_BYTES + 76, 100, written.len()] {
-            for length in [1, 4096, 2 * PIECE_BYTES] {
+        for position in [0, 5, CHUNK_BYTES - 1, 2 * CHUNK_BYTES, 3 * CHUNK_BYTES + 76, 100, written.len()] {
+            for length in [1, 4096, 2 * CHUNK_BYTES] {
                 let chunk = pieces.at(position as u64, length).unwrap();
                 assert!(chunk.len() >= length.min(written.len() - position));
-                assert!(chunk.len() <= 2 * PIECE_BYTES, "{}", chunk.len());
+                assert!(chunk.len() <= 2 * CHUNK_BYTES, "{}", chunk.len());
                 assert_eq!(chunk, &written[position..position + chunk.len()]);
             }
         }
@@ -171,12 +171,12 @@ mod tests {
     fn zeroes_are_told_from_zeroes_with_something_behind_them() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
-        let mut written = vec![0; 2 * PIECE_BYTES];
-        written[PIECE_BYTES + 9] = 1;
+        let mut written = vec![0; 2 * CHUNK_BYTES];
+        written[CHUNK_BYTES + 9] = 1;
         fs::write(&path, &written).unwrap();
-        let mut pieces = Pieces::open(&path).unwrap();
-        assert_eq!(pieces.first_nonzero(3).unwrap(), Some(PIECE_BYTES as u64 + 9));
-        assert_eq!(pieces.first_nonzero(PIECE_BYTES as u64 + 10).unwrap(), None);
+        let mut pieces = ChunkReader::open(&path).unwrap();
+        assert_eq!(pieces.first_nonzero(3).unwrap(), Some(CHUNK_BYTES as u64 + 9));
+        assert_eq!(pieces.first_nonzero(CHUNK_BYTES as u64 + 10).unwrap(), None);
     }
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         fs::write(&path, [7; 100]).unwrap();
-        let mut pieces = Pieces::open(&path).unwrap();
+        let mut pieces = ChunkReader::open(&path).unwrap();
         fs::write(&path, [7; 40]).unwrap();
         assert_eq!(pieces.at(0, 100).unwrap(), [7; 40]);
         assert_eq!(pieces.file_bytes(), 40);
@@ -193,9 +193,9 @@ mod tests {
     #[test]
     fn what_is_no_file_is_refused_with_a_hint() {
         let directory = tempfile::tempdir().unwrap();
-        let missing = Pieces::open(&directory.path().join("missing")).unwrap_err();
+        let missing = ChunkReader::open(&directory.path().join("missing")).unwrap_err();
         assert!(format!("{missing:?}").contains("<data-dir>/logs"), "{missing:?}");
-        let folder = Pieces::open(directory.path()).unwrap_err();
+        let folder = ChunkReader::open(directory.path()).unwrap_err();
         assert!(format!("{folder:?}").contains("is not a file"), "{folder:?}");
     }
 }

@@ -19,11 +19,11 @@ use ringmain_wal::names::{parse_log_file_name, parse_segment_name};
 use ringmain_wal::superblock::{self, SLOT_BYTES};
 
 use self::lines::{EndLine, EntryLine, GroupLine, NextGroup};
-use super::chunk_reader::{CHUNK_READ_BYTES_MAX, Pieces};
+use super::chunk_reader::{CHUNK_READ_BYTES_MAX, ChunkReader};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.
-const DAMAGED: &str = "at the end of the log this may be an unfinished write, not damage: with the broker stopped, `ringmain debug verify` \
+const DAMAGE_HINT: &str = "at the end of the log this may be an unfinished write, not damage: with the broker stopped, `ringmain debug verify` \
      tells";
 
 #[derive(Debug, Args)]
@@ -45,10 +45,10 @@ struct LogFile {
 /// Prints every commit group.
 pub(super) fn run(arguments: &LogArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.file;
-    let mut pieces = Pieces::open(path)?;
+    let mut pieces = ChunkReader::open(path)?;
     let (generation, log, number) = parse_name(path)?;
     let file = LogFile { generation, log, number, salt: read_salt(path)? };
-    print_to_stdout(&mut pieces, format, DAMAGED, |pieces, report| print(pieces, file, report))
+    print_to_stdout(&mut pieces, format, DAMAGE_HINT, |pieces, report| print(pieces, file, report))
 }
 
 fn parse_name(path: &Path) -> Result<(Generation, LogId, u32), Failure> {
@@ -81,7 +81,7 @@ fn read_salt(path: &Path) -> Result<LogSalt, Failure> {
     let unusable = |reason: String| {
         failed(format!("cannot read the superblock {}: {reason}", superblock_path.display()))
     };
-    let mut pieces = Pieces::open(&superblock_path)
+    let mut pieces = ChunkReader::open(&superblock_path)
         .map_err(|_| unusable("it does not exist or may not be read".to_owned()))?;
     let mut slots = vec![0; 2 * SLOT_BYTES];
     let bytes = pieces.at(0, 2 * SLOT_BYTES)?;
@@ -94,7 +94,7 @@ fn read_salt(path: &Path) -> Result<LogSalt, Failure> {
 
 /// Prints all commit groups and the end line. Returns the first damage found.
 fn print(
-    pieces: &mut Pieces,
+    pieces: &mut ChunkReader,
     file: LogFile,
     report: &mut Report<impl Write>,
 ) -> Result<Option<Damage>, Failure> {
@@ -113,7 +113,8 @@ fn print(
         let left_bytes = pieces.file_bytes().saturating_sub(position);
         // A file that served as a linked segment can be recycled into any log.
         let is_foreign = |header: &GroupHeader| !header.is_of(file.generation, file.log, file.number);
-        let is_void = is_void(&decoded, file) || was_shared && decoded.as_ref().is_ok_and(is_foreign);
+        let is_unused_space =
+            is_unused_space(&decoded, file) || was_shared && decoded.as_ref().is_ok_and(is_foreign);
         let header = match check(decoded, file, previous, left_bytes) {
             Ok(header) => header,
             Err(reason) => {
@@ -122,7 +123,7 @@ fn print(
                     break;
                 }
                 end.next_group = find_group_after(pieces, file, position)?;
-                if is_void && end.next_group.is_none() {
+                if is_unused_space && end.next_group.is_none() {
                     end.how = "former";
                     break;
                 }
@@ -147,7 +148,7 @@ fn print(
 }
 
 /// Returns whether the bytes here look like stale or unused space. Log files are recycled without being erased.
-fn is_void(decoded: &Result<GroupHeader, GroupDamage>, file: LogFile) -> bool {
+fn is_unused_space(decoded: &Result<GroupHeader, GroupDamage>, file: LogFile) -> bool {
     match decoded {
         Ok(header) => {
             let is_of_log = (header.generation, header.log) == (file.generation, file.log);
@@ -201,7 +202,11 @@ fn describe(position: u64, header: &GroupHeader, bytes: &[u8]) -> GroupLine {
 }
 
 /// Finds the first commit group of this log after the damage. If there is one, the log continued past this position.
-fn find_group_after(pieces: &mut Pieces, file: LogFile, position: u64) -> Result<Option<NextGroup>, Failure> {
+fn find_group_after(
+    pieces: &mut ChunkReader,
+    file: LogFile,
+    position: u64,
+) -> Result<Option<NextGroup>, Failure> {
     let mut position = position - position % BLOCK_BYTES as u64;
     loop {
         position += BLOCK_BYTES as u64;

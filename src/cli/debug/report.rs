@@ -7,7 +7,7 @@ use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use serde::Serialize;
 
-use super::chunk_reader::Pieces;
+use super::chunk_reader::ChunkReader;
 
 /// A writer of report lines.
 pub(super) struct Report<W: Write> {
@@ -53,11 +53,11 @@ impl<W: Write> Report<W> {
 
 /// Prints a file's report to stdout. Fails if damage was found.
 pub(super) fn print_to_stdout(
-    pieces: &mut Pieces,
+    pieces: &mut ChunkReader,
     format: Format,
     hint: &str,
     print: impl FnOnce(
-        &mut Pieces,
+        &mut ChunkReader,
         &mut Report<BufWriter<io::StdoutLock<'static>>>,
     ) -> Result<Option<Damage>, Failure>,
 ) -> Result<(), Failure> {

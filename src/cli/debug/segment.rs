@@ -18,11 +18,11 @@ use ringmain_wire::batch::{BatchError, BatchHeader, Codec, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 use serde::Serialize;
 
-use super::chunk_reader::{CHUNK_READ_BYTES_MAX, Pieces};
+use super::chunk_reader::{CHUNK_READ_BYTES_MAX, ChunkReader};
 use super::report::{Damage, Report, print_to_stdout};
 
 /// The hint printed when damage is found.
-const DAMAGED: &str = "the end may be an unfinished write, not damage; to check, stop the broker and run `ringmain debug verify`";
+const DAMAGE_HINT: &str = "the end may be an unfinished write, not damage; to check, stop the broker and run `ringmain debug verify`";
 
 #[derive(Debug, Args)]
 #[command(
@@ -39,19 +39,19 @@ pub(in crate::cli) struct SegmentArguments {
 /// Prints every batch.
 pub(super) fn run(arguments: &SegmentArguments, format: Format) -> Result<(), Failure> {
     let path = &arguments.file;
-    let mut pieces = Pieces::open(path)?;
-    let SegmentName { base, is_shared, .. } = name_of(path)?;
-    if is_shared {
+    let mut pieces = ChunkReader::open(path)?;
+    let SegmentName { base, is_linked, .. } = name_of(path)?;
+    if is_linked {
         let part = part_of(path, base, pieces.table()?)?;
         pieces.narrow_to(part);
     }
-    let index = if is_shared {
+    let index = if is_linked {
         path.with_file_name(format!("{:020}.shared.index", base.get()))
     } else {
         path.with_extension("index")
     };
     let index_exists = index.exists();
-    print_to_stdout(&mut pieces, format, DAMAGED, |pieces, report| {
+    print_to_stdout(&mut pieces, format, DAMAGE_HINT, |pieces, report| {
         let (damage, batches_bytes) = print(pieces, base, index_exists, report)?;
         if let Some(directory) = &arguments.export {
             // Kafka's segment names have no revision number.
@@ -62,7 +62,7 @@ pub(super) fn run(arguments: &SegmentArguments, format: Format) -> Result<(), Fa
 }
 
 /// Copies the first `bytes` bytes of a segment to a new file.
-fn export(segment: &mut Pieces, bytes: u64, to: &Path) -> Result<(), Failure> {
+fn export(segment: &mut ChunkReader, bytes: u64, to: &Path) -> Result<(), Failure> {
     let failed =
         |error: io::Error| Failure::failed("export", format!("cannot write {}: {error}", to.display()));
     let mut file = File::options().write(true).create_new(true).open(to).map_err(failed)?;
@@ -159,13 +159,13 @@ struct EndLine {
 
 /// Prints all batches and the end line. Returns the first damage found and the total size of the batches.
 fn print(
-    pieces: &mut Pieces,
+    pieces: &mut ChunkReader,
     base: Offset,
     index_exists: bool,
     report: &mut Report<impl Write>,
 ) -> Result<(Option<Damage>, u64), Failure> {
     if report.is_text() {
-        report.line(&Head)?;
+        report.line(&Heading)?;
     }
     let mut end = EndLine::new(index_exists);
     let mut damage = None;
@@ -294,9 +294,9 @@ impl EndLine {
 
 /// The table heading. Column widths are fixed to fit typical values, so that output can be streamed.
 #[derive(Serialize)]
-struct Head;
+struct Heading;
 
-impl fmt::Display for Head {
+impl fmt::Display for Heading {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             out,
@@ -388,7 +388,7 @@ mod tests {
         fs::write(&path, bytes).unwrap();
         let mut out = Vec::new();
         let base = name_of(&path).unwrap().base;
-        let mut pieces = Pieces::open(&path).unwrap();
+        let mut pieces = ChunkReader::open(&path).unwrap();
         let (damage, _) = print(&mut pieces, base, true, &mut Report::new(&mut out, format)).unwrap();
         let lines = String::from_utf8(out).unwrap().lines().map(str::to_owned).collect();
         (lines, damage)

@@ -20,10 +20,10 @@ use serde::Serialize;
 use super::report::Report;
 
 /// The hint printed when damage is found.
-const DAMAGED: &str =
+const DAMAGE_HINT: &str =
     "damaged data is never served; to recover it, restore the whole directory from one copy";
 /// The number of bytes read between progress updates.
-const SHOWN_EVERY_BYTES: u64 = 16 << 20;
+const PROGRESS_INTERVAL_BYTES: u64 = 16 << 20;
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -43,7 +43,7 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> Result<(), Fai
     let path = &arguments.directory;
     let directory = lock(path)?;
     let progress = RefCell::new(Progress::new(true));
-    let mut watched = Watched { directory, progress: &progress, read_bytes: 0, shown_bytes: 0 };
+    let mut watched = ProgressDirectory { directory, progress: &progress, read_bytes: 0, shown_bytes: 0 };
     let summary = report(&mut watched, &mut Report::new(io::stdout().lock(), format), &progress);
     let summary = summary.map_err(|failure| match failure {
         // Exit code 0 would wrongly indicate an intact directory.
@@ -57,7 +57,7 @@ pub(super) fn run(arguments: &VerifyArguments, format: Format) -> Result<(), Fai
         return Ok(());
     }
     let message = format!("{} is damaged in {}", path.display(), counted(summary.damages, "place"));
-    Err(Failure::failed("damaged", message).hint(DAMAGED))
+    Err(Failure::failed("damaged", message).hint(DAMAGE_HINT))
 }
 
 fn lock(path: &Path) -> Result<StoppedDirectory, Failure> {
@@ -109,14 +109,14 @@ fn report(
 }
 
 /// A directory wrapper that displays read progress.
-struct Watched<'a, D> {
+struct ProgressDirectory<'a, D> {
     directory: D,
     progress: &'a RefCell<Progress>,
     read_bytes: u64,
     shown_bytes: u64,
 }
 
-impl<D: ReadDirectory> ReadDirectory for Watched<'_, D> {
+impl<D: ReadDirectory> ReadDirectory for ProgressDirectory<'_, D> {
     fn list(&mut self, path: &str) -> Result<Vec<String>, DirectoryError> {
         self.directory.list(path)
     }
@@ -128,7 +128,7 @@ impl<D: ReadDirectory> ReadDirectory for Watched<'_, D> {
     fn read(&mut self, path: &str, position: u64, buffer: &mut [u8]) -> Result<usize, DirectoryError> {
         let read = self.directory.read(path, position, buffer)?;
         self.read_bytes += read as u64;
-        if self.read_bytes >= self.shown_bytes + SHOWN_EVERY_BYTES {
+        if self.read_bytes >= self.shown_bytes + PROGRESS_INTERVAL_BYTES {
             self.shown_bytes = self.read_bytes;
             self.progress.borrow_mut().show(&format!("{} MiB read, now {path}", self.read_bytes >> 20));
         }

@@ -20,7 +20,7 @@ const SYNCED: &str = "synced before acknowledged";
 /// The broker or cluster that receives the orders.
 pub(super) enum Broker {
     /// A single in-process broker and its number of shards.
-    Alone(Beside, u16),
+    Single(Beside, u16),
     /// A cluster of child processes.
     Nodes(Nodes),
 }
@@ -41,13 +41,13 @@ impl Broker {
         let options = ServeOptions { native, native_shards, ..small };
         let driver = parse_auto(driver, parse_driver).map_err(Failure::usage)?;
         let started = Setup::new(options).with_driver(driver).start();
-        started.map(|broker| Self::Alone(broker, shards)).map_err(|error| failure_of(&error))
+        started.map(|broker| Self::Single(broker, shards)).map_err(|error| failure_of(&error))
     }
 
     /// Returns the addresses that clients connect to.
     pub(super) fn address(&self) -> String {
         match self {
-            Self::Alone(broker, _) => broker.native().to_string(),
+            Self::Single(broker, _) => broker.native().to_string(),
             Self::Nodes(nodes) => nodes.brokers(),
         }
     }
@@ -55,8 +55,8 @@ impl Broker {
     /// Returns whether the broker or cluster has stopped serving.
     pub(super) fn has_ended(&mut self) -> bool {
         match self {
-            Self::Alone(broker, _) => broker.has_ended(),
-            Self::Nodes(nodes) => nodes.have_ended(),
+            Self::Single(broker, _) => broker.has_ended(),
+            Self::Nodes(nodes) => nodes.has_lost_majority(),
         }
     }
 
@@ -66,7 +66,7 @@ impl Broker {
     /// Returns the cause if the broker or cluster had already failed.
     pub(super) fn stop(self) -> Result<(), Failure> {
         match self {
-            Self::Alone(broker, _) => broker.stop().map_err(|error| failure_of(&error)),
+            Self::Single(broker, _) => broker.stop().map_err(|error| failure_of(&error)),
             Self::Nodes(nodes) => nodes.stop(),
         }
     }
@@ -80,7 +80,7 @@ impl Broker {
         let directory = place.directory().display().to_string();
         let removed = if place.is_kept() { "" } else { ", removed in the end" };
         let program = std::env::args().next().unwrap_or_else(|| "ringmain".to_owned());
-        let reach = reach(&self.address());
+        let broker_option = broker_option(&self.address());
         let (durability, latency_text) = match floor {
             Ok(latencies) => {
                 (SYNCED, format!("one synced 4 KiB write takes {} here", percentiles(latencies)))
@@ -98,10 +98,10 @@ impl Broker {
             "disk_synced_write_4k": floor.as_ref().ok(),
         });
         let (who, when, more) = match self {
-            Self::Alone(broker, shards) => {
+            Self::Single(broker, shards) => {
                 document["shards"] = json!(shards);
                 let who = format!("A broker with {} at {}", counted(*shards, "shard"), broker.native());
-                (who, "it is synced to disk".to_owned(), format!("{program} cluster info{reach}"))
+                (who, "it is synced to disk".to_owned(), format!("{program} cluster info{broker_option}"))
             }
             Self::Nodes(nodes) => {
                 let known = |node: &super::nodes::Node| json!({ "node": node.id.get(), "native": node.native.to_string(), "process": node.process_id() });
@@ -121,17 +121,17 @@ impl Broker {
                 (
                     format!("A cluster of {count} nodes:\n{list}\nTheir data lies"),
                     format!("{majority} of its {copies} replicas are synced to disk"),
-                    format!("kill -9 {last}   # the others go on\n  {program} cluster health{reach}"),
+                    format!("kill -9 {last}   # the others go on\n  {program} cluster health{broker_option}"),
                 )
             }
         };
-        let joint = if matches!(self, Self::Alone(..)) { "; data in" } else { " in" };
+        let joint = if matches!(self, Self::Single(..)) { "; data in" } else { " in" };
         let words = format!(
             "{who}{joint} {directory}{removed}.\n\
              An order is acknowledged when {when}, and not before; {latency_text}.\n\
              Ctrl-C ends it. Meanwhile, in another terminal:\n\
-             \x20 {program} topic consume {TOPIC}{reach} --from end -f '%k %v\\n'\n\
-             \x20 {program} topic describe {TOPIC}{reach}\n\
+             \x20 {program} topic consume {TOPIC}{broker_option} --from end -f '%k %v\\n'\n\
+             \x20 {program} topic describe {TOPIC}{broker_option}\n\
              \x20 {more}\n\n"
         );
         (words, document)
@@ -139,7 +139,7 @@ impl Broker {
 }
 
 /// Returns the `--broker` option needed to reach `address`, or an empty string for the default address.
-fn reach(address: &str) -> String {
+fn broker_option(address: &str) -> String {
     if address.parse() == Ok(NATIVE_DEFAULT) { String::new() } else { format!(" --broker {address}") }
 }
 
@@ -151,8 +151,8 @@ mod tests {
 
     #[test]
     fn commands_name_a_broker_that_is_not_where_they_look_for_one() {
-        assert_eq!(reach("127.0.0.1:7092"), "");
+        assert_eq!(broker_option("127.0.0.1:7092"), "");
         let other = SocketAddr::from(([127, 0, 0, 1], 4000)).to_string();
-        assert_eq!(reach(&other), " --broker 127.0.0.1:4000");
+        assert_eq!(broker_option(&other), " --broker 127.0.0.1:4000");
     }
 }

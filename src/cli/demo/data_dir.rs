@@ -14,7 +14,7 @@ use crate::cli::serve::{NATIVE_DEFAULT, NATIVE_SHARDS_DEFAULT, failure_of};
 /// The default data directory.
 const DIRECTORY: &str = "./.ringmain-demo";
 /// The default data directory for several nodes.
-const DIRECTORY_OF_NODES: &str = "./.ringmain-demo-nodes";
+const CLUSTER_DIRECTORY: &str = "./.ringmain-demo-nodes";
 
 /// The demo's data directory. Unless the user chose it, it is removed on drop, even if the demo fails.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Place {
     /// # Errors
     /// Returns an error if another demo is running there or the directory contains other files.
     pub(super) fn choose_for_nodes(chosen: Option<&Path>) -> Result<Self, Failure> {
-        let directory = chosen.unwrap_or(Path::new(DIRECTORY_OF_NODES)).to_owned();
+        let directory = chosen.unwrap_or(Path::new(CLUSTER_DIRECTORY)).to_owned();
         let mut lock = nodes::lock(&directory)?;
         if chosen.is_none() {
             // Remove anything left behind by a killed demo.

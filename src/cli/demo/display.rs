@@ -16,19 +16,19 @@ use super::orders::Order;
 /// The width assumed for a terminal that does not report its own.
 const COLUMNS_DEFAULT: usize = 80;
 /// The refresh interval on a terminal, and the interval between lines otherwise.
-const REFRESHED_EVERY: Duration = Duration::from_millis(250);
-const LINE_EVERY: Duration = Duration::from_secs(1);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
+const LINE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The demo's output writer.
 #[derive(Debug)]
 pub(super) struct Display {
-    form: Form,
+    mode: OutputMode,
     /// The number of display lines currently on the screen.
     shown: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum OutputMode {
     Screen,
     Lines,
     Json,
@@ -36,7 +36,7 @@ enum Form {
 
 /// A snapshot of the demo's progress.
 #[derive(Debug)]
-pub(super) struct Moment<'a> {
+pub(super) struct Snapshot<'a> {
     /// The time since the first order.
     pub(super) elapsed: Duration,
     /// Orders acknowledged per second since the previous snapshot.
@@ -51,30 +51,30 @@ pub(super) struct Moment<'a> {
 
 impl Display {
     pub(super) fn new(format: Format) -> Self {
-        let form = match format {
-            Format::Json => Form::Json,
-            Format::Text if io::stdout().is_terminal() => Form::Screen,
-            Format::Text => Form::Lines,
+        let mode = match format {
+            Format::Json => OutputMode::Json,
+            Format::Text if io::stdout().is_terminal() => OutputMode::Screen,
+            Format::Text => OutputMode::Lines,
         };
-        Self { form, shown: 0 }
+        Self { mode, shown: 0 }
     }
 
     /// Returns the interval between updates.
-    pub(super) fn every(&self) -> Duration {
-        if self.form == Form::Screen { REFRESHED_EVERY } else { LINE_EVERY }
+    pub(super) fn update_interval(&self) -> Duration {
+        if self.mode == OutputMode::Screen { REFRESH_INTERVAL } else { LINE_INTERVAL }
     }
 
     /// Prints a one-off message, such as the welcome or the summary.
-    pub(super) fn say(&self, text: &str, document: &serde_json::Value) -> Result<(), Failure> {
-        if self.form == Form::Json { write_document(document) } else { write_text(text) }
+    pub(super) fn print_message(&self, text: &str, document: &serde_json::Value) -> Result<(), Failure> {
+        if self.mode == OutputMode::Json { write_document(document) } else { write_text(text) }
     }
 
     /// Shows a snapshot, replacing the previous one if possible.
-    pub(super) fn show(&mut self, moment: &Moment<'_>) -> Result<(), Failure> {
-        match self.form {
-            Form::Json => write_document(&document(moment)),
-            Form::Lines => write_text(&line(moment)),
-            Form::Screen => {
+    pub(super) fn show(&mut self, moment: &Snapshot<'_>) -> Result<(), Failure> {
+        match self.mode {
+            OutputMode::Json => write_document(&document(moment)),
+            OutputMode::Lines => write_text(&line(moment)),
+            OutputMode::Screen => {
                 let columns = columns();
                 let mut text = if self.shown > 0 { format!("\x1b[{}A", self.shown) } else { String::new() };
                 let lines = screen(moment);
@@ -95,8 +95,8 @@ fn columns() -> usize {
     size.map(|size| usize::from(size.ws_col)).ok().filter(|&columns| columns > 0).unwrap_or(COLUMNS_DEFAULT)
 }
 
-fn screen(moment: &Moment<'_>) -> Vec<String> {
-    let Moment { rate, ledger, latest, floor, .. } = moment;
+fn screen(moment: &Snapshot<'_>) -> Vec<String> {
+    let Snapshot { rate, ledger, latest, floor, .. } = moment;
     // In partition order. There is no space for the partition numbers.
     let positions: Vec<String> = ledger.positions().values().map(ToString::to_string).collect();
     let mut lines = vec![
@@ -116,8 +116,8 @@ fn screen(moment: &Moment<'_>) -> Vec<String> {
     lines
 }
 
-fn line(moment: &Moment<'_>) -> String {
-    let Moment { elapsed, rate, ledger, .. } = moment;
+fn line(moment: &Snapshot<'_>) -> String {
+    let Snapshot { elapsed, rate, ledger, .. } = moment;
     format!(
         "{:.0} s: {} sent, {} acknowledged, {} consumed, {}/s; to ack {}; to consume {}\n",
         elapsed.as_secs_f64(),
@@ -130,8 +130,8 @@ fn line(moment: &Moment<'_>) -> String {
     )
 }
 
-fn document(moment: &Moment<'_>) -> serde_json::Value {
-    let Moment { elapsed, rate, ledger, latest, .. } = moment;
+fn document(moment: &Snapshot<'_>) -> serde_json::Value {
+    let Snapshot { elapsed, rate, ledger, latest, .. } = moment;
     let positions: Vec<_> = ledger
         .positions()
         .iter()
@@ -213,7 +213,7 @@ mod tests {
             ledger.acknowledge(order, at + Duration::from_micros(300));
             ledger.consume(order, at + Duration::from_micros(400));
         }
-        ledger.read_to(PartitionIndex(3), Offset(1_200));
+        ledger.set_position(PartitionIndex(3), Offset(1_200));
         ledger
     }
 
@@ -225,7 +225,7 @@ mod tests {
     #[test]
     fn a_moment_says_what_was_measured_and_nothing_more() {
         let ledger = ledger();
-        let moment = Moment {
+        let moment = Snapshot {
             elapsed: Duration::from_secs(2),
             rate: 1_000.4,
             ledger: &ledger,

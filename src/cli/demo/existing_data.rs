@@ -39,7 +39,7 @@ pub(super) async fn reject_foreign_records(client: &Client, place: &Place) -> Re
             Fetched::Records { records, .. } => {
                 for record in records {
                     let is_first = unseen.remove(&record.partition);
-                    if is_first && !Order::is_one(record.value.as_deref().unwrap_or_default()) {
+                    if is_first && !Order::is_order(record.value.as_deref().unwrap_or_default()) {
                         let directory = place.directory().display();
                         return Err(refusal(format!(
                             "the topic {TOPIC} in {directory} holds records that are not of a demo"

@@ -49,7 +49,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
     let words = format!(
         "A broker at {address}. Everybody else is measured alone, then beside orders with one key, without a limit.\n"
     );
-    display.say(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
+    display.print_message(&words, &json!({ "event": "started", "native": address, "rate": rate }))?;
     let (url, directory) = (format!("ringmain://{address}"), place.existing());
     let sale = FlashSale { url, directory, rate: (*rate).into(), seconds: duration.as_secs_f64() };
     // Query on a separate thread, so that the orders keep flowing.
@@ -78,7 +78,7 @@ pub(super) fn run(arguments: &HotKeyArguments, format: Format) -> Result<(), Fai
         };
         let next = format!("{kept_up}Now {} orders a second, and each remedy.", grouped(*rate));
         let words = format!("\n$ ringmain topic hot\n{}\n{next}\n\n", hot_text(&report));
-        display.say(&words, &json!({ "event": "topic_hot", "partitions": report.partitions }))
+        display.print_message(&words, &json!({ "event": "topic_hot", "partitions": report.partitions }))
     };
     let measured = run_steps(&sale, &stop, format, &mut during, &mut after);
     broker.stop().and(measured)

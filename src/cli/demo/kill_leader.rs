@@ -20,9 +20,9 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use super::data_dir::Place;
 use super::display::Display;
 use super::ledger::Ledger;
-use super::nodes::{Nodes, wait_until_founded};
+use super::nodes::{Nodes, wait_until_formed};
 use super::traffic::{Event, Traffic};
-use super::{DRAIN_AT_MOST, TOPIC, topic};
+use super::{DRAIN_TIMEOUT, TOPIC, topic};
 use crate::cli::serve::checked;
 
 const NODES: u32 = 3;
@@ -30,7 +30,7 @@ const NODES: u32 = 3;
 const BEFORE: Duration = Duration::from_secs(3);
 const AFTER: Duration = Duration::from_secs(4);
 /// The interval at which partition leaders are polled.
-const POLLED_EVERY: Duration = Duration::from_millis(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -67,11 +67,12 @@ struct Timeline {
 impl Timeline {
     /// Builds the timeline from the earliest observations in `seen`. `acknowledged` holds the acknowledgement times of the affected
     /// partitions, in order.
-    fn of(killed: Instant, seen: &[Seen], acknowledged: &[Instant]) -> Self {
-        let detected =
-            seen.iter().filter_map(|seen| if let Seen::Detected(at) = seen { Some(*at) } else { None });
+    fn of(killed: Instant, seen: &[Observation], acknowledged: &[Instant]) -> Self {
+        let detected = seen
+            .iter()
+            .filter_map(|seen| if let Observation::Detected(at) = seen { Some(*at) } else { None });
         let elected =
-            seen.iter().filter_map(|seen| if let Seen::Elected(at) = seen { Some(*at) } else { None });
+            seen.iter().filter_map(|seen| if let Observation::Elected(at) = seen { Some(*at) } else { None });
         let (detected, elected) = (detected.min(), elected.min());
         // Responses that the dead node had already sent may still arrive after the kill.
         let resumed = acknowledged.iter().copied().find(|&at| at >= detected.unwrap_or(killed));
@@ -89,7 +90,7 @@ impl Timeline {
 
 /// A leadership change observed on a surviving node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Seen {
+enum Observation {
     Detected(Instant),
     Elected(Instant),
 }
@@ -105,12 +106,13 @@ pub(super) fn run(arguments: &KillLeaderArguments, format: Format) -> Result<(),
     let display = Display::new(format);
     let reach = BrokerArguments::own(nodes.brokers());
     let message = format!("{NODES} nodes; {} orders a second for {} s\n", arguments.rate, BEFORE.as_secs());
-    display.say(&message, &json!({ "event": "started", "nodes": NODES, "rate": arguments.rate }))?;
+    display
+        .print_message(&message, &json!({ "event": "started", "nodes": NODES, "rate": arguments.rate }))?;
     let outcome =
         with_client(&reach, async |client| watch(&client, arguments.rate, &mut nodes, &mut interrupts).await);
     let Outcome { node, partitions, timeline, ledger } = nodes.stop().and(outcome)?;
-    let (message, document) = tell(node, partitions, &timeline, &ledger);
-    display.say(&message, &document)?;
+    let (message, document) = print_outcome(node, partitions, &timeline, &ledger);
+    display.print_message(&message, &document)?;
     match (ledger.missing(), ledger.duplicated(), ledger.failed(), timeline.resumed) {
         (0, 0, 0, Some(_)) => Ok(()),
         (_, _, _, None) => Err(Failure::failed("demo_failed", "nothing was acknowledged after the kill")),
@@ -137,39 +139,39 @@ async fn watch(
     interrupts: &mut Interrupts,
 ) -> Result<Outcome, Failure> {
     tokio::select! {
-        founded = wait_until_founded(client) => founded?,
+        founded = wait_until_formed(client) => founded?,
         () = interrupts.next() => return Err(interrupted()),
     }
     let topic = topic(client).await?;
     let mut traffic = Traffic::start(client, &topic, now().get(), rate).await?;
     let mut ledger = Ledger::default();
-    flow(&mut traffic, &mut ledger, interrupts, BEFORE, |_, _| {}).await?;
+    record_traffic(&mut traffic, &mut ledger, interrupts, BEFORE, |_, _| {}).await?;
 
     let (node, led) = find_first_leader(client).await?;
     let (sender, mut seen) = unbounded_channel();
     for survivor in nodes.all().iter().filter(|other| other.id != node) {
         // Connect before the kill, so that connecting does not delay the observations.
         let watcher = Client::connect(&survivor.native.to_string(), ClientConfig::default()).await?;
-        tokio::spawn(look(watcher, node, led.clone(), sender.clone()));
+        tokio::spawn(poll_leaders(watcher, node, led.clone(), sender.clone()));
     }
     let killed = instant();
     nodes.kill(node)?;
     let mut acknowledged = Vec::new();
-    flow(&mut traffic, &mut ledger, interrupts, AFTER, |partition, at| {
+    record_traffic(&mut traffic, &mut ledger, interrupts, AFTER, |partition, at| {
         if led.contains(&partition) && at > killed {
             acknowledged.push(at);
         }
     })
     .await?;
     traffic.stop();
-    settle(&mut traffic, &mut ledger, interrupts).await?;
-    let seen: Vec<Seen> = std::iter::from_fn(|| seen.try_recv().ok()).collect();
+    await_outcomes(&mut traffic, &mut ledger, interrupts).await?;
+    let seen: Vec<Observation> = std::iter::from_fn(|| seen.try_recv().ok()).collect();
     let timeline = Timeline::of(killed, &seen, &acknowledged);
     Ok(Outcome { node, partitions: led.len(), timeline, ledger })
 }
 
 /// Records traffic events in the ledger for the duration `span`.
-async fn flow(
+async fn record_traffic(
     traffic: &mut Traffic,
     ledger: &mut Ledger,
     interrupts: &mut Interrupts,
@@ -194,15 +196,15 @@ async fn flow(
 }
 
 /// Waits until every order has an outcome.
-async fn settle(
+async fn await_outcomes(
     traffic: &mut Traffic,
     ledger: &mut Ledger,
     interrupts: &mut Interrupts,
 ) -> Result<(), Failure> {
-    let late = tokio::time::sleep(DRAIN_AT_MOST);
+    let late = tokio::time::sleep(DRAIN_TIMEOUT);
     tokio::pin!(late);
     let mut has_ended = false;
-    while !(has_ended && ledger.is_settled()) {
+    while !(has_ended && ledger.is_complete()) {
         tokio::select! {
             () = &mut late => break,
             () = interrupts.next() => return Err(interrupted()),
@@ -230,7 +232,12 @@ async fn find_first_leader(client: &Client) -> Result<(NodeId, BTreeSet<Partitio
 }
 
 /// Polls a surviving node for partition leaders and reports the changes.
-async fn look(client: Client, dead: NodeId, led: BTreeSet<PartitionIndex>, seen: UnboundedSender<Seen>) {
+async fn poll_leaders(
+    client: Client,
+    dead: NodeId,
+    led: BTreeSet<PartitionIndex>,
+    seen: UnboundedSender<Observation>,
+) {
     let mut has_detected = false;
     loop {
         if let Ok(topic) = client.describe_topic(TOPIC).await {
@@ -239,18 +246,18 @@ async fn look(client: Client, dead: NodeId, led: BTreeSet<PartitionIndex>, seen:
             if !has_detected && leaders.iter().any(|leader| *leader != dead) {
                 has_detected = true;
                 // The receiver is gone once the demo has ended.
-                let _ = seen.send(Seen::Detected(instant()));
+                let _ = seen.send(Observation::Detected(instant()));
             }
             if leaders.iter().all(|leader| *leader != dead && *leader != NO_NODE) {
-                let _ = seen.send(Seen::Elected(instant()));
+                let _ = seen.send(Observation::Elected(instant()));
                 return;
             }
         }
-        tokio::time::sleep(POLLED_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn tell(
+fn print_outcome(
     node: NodeId,
     partitions: usize,
     timeline: &Timeline,
@@ -302,15 +309,15 @@ mod tests {
     fn earliest_observation_counts_and_times_are_relative_to_the_kill() {
         let (killed, ms) = (instant(), Duration::from_millis);
         let seen = [
-            Seen::Detected(killed + ms(9)),
-            Seen::Detected(killed + ms(4)),
-            Seen::Elected(killed + ms(95)),
-            Seen::Elected(killed + ms(90)),
+            Observation::Detected(killed + ms(9)),
+            Observation::Detected(killed + ms(4)),
+            Observation::Elected(killed + ms(95)),
+            Observation::Elected(killed + ms(90)),
         ];
         // The first acknowledgement predates the election.
         let acknowledged = [1, 120, 150].map(|after| killed + ms(after));
         let timeline = Timeline::of(killed, &seen, &acknowledged);
-        let (message, document) = tell(NodeId(2), 4, &timeline, &Ledger::default());
+        let (message, document) = print_outcome(NodeId(2), 4, &timeline, &Ledger::default());
         assert_eq!(
             message,
             "killed node 2, which led 4 partitions\n    4.0 ms later the others knew\n   90.0 ms later all of its partitions had \

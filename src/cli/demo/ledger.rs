@@ -21,7 +21,7 @@ pub(super) struct Ledger {
     /// The number of records in the topic that are not from this run.
     others: u64,
     /// Orders that were sent but are not yet both acknowledged and consumed.
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, PendingOrder>,
     /// The consumer's position in each partition.
     positions: BTreeMap<PartitionIndex, Offset>,
     to_acknowledged: Latencies,
@@ -29,7 +29,7 @@ pub(super) struct Ledger {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Open {
+struct PendingOrder {
     sent: Instant,
     acknowledged: bool,
     consumed: bool,
@@ -52,7 +52,7 @@ impl Ledger {
                 self.fail(order);
             }
             Event::Consumed { order, partition, offset, at } => {
-                self.read_to(partition, Offset(offset.get() + 1));
+                self.set_position(partition, Offset(offset.get() + 1));
                 match order {
                     Some(order) => {
                         self.consume(order.order, at);
@@ -73,7 +73,7 @@ impl Ledger {
     /// Records that an order was sent.
     pub(super) fn send(&mut self, order: u64, at: Instant) {
         self.sent += 1;
-        self.open.insert(order, Open { sent: at, acknowledged: false, consumed: false });
+        self.open.insert(order, PendingOrder { sent: at, acknowledged: false, consumed: false });
     }
 
     /// Records that an order was acknowledged.
@@ -108,17 +108,17 @@ impl Ledger {
     }
 
     /// Sets the consumer's position in a partition to `next`.
-    pub(super) fn read_to(&mut self, partition: PartitionIndex, next: Offset) {
+    pub(super) fn set_position(&mut self, partition: PartitionIndex, next: Offset) {
         self.positions.insert(partition, next);
     }
 
     /// Returns whether every sent order has an outcome and every acknowledged one was consumed.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.open.is_empty()
     }
 
     /// Applies `step` to a pending order. Returns the time since the order was sent.
-    fn advance(&mut self, order: u64, at: Instant, step: impl FnOnce(&mut Open)) -> Duration {
+    fn advance(&mut self, order: u64, at: Instant, step: impl FnOnce(&mut PendingOrder)) -> Duration {
         let Some(open) = self.open.get_mut(&order) else { return Duration::ZERO };
         step(open);
         let (after, is_over) = (at - open.sent, open.acknowledged && open.consumed);
@@ -202,9 +202,9 @@ mod tests {
         ledger.acknowledge(1, later);
         ledger.acknowledge(2, later);
         assert_eq!((ledger.sent(), ledger.acknowledged(), ledger.consumed()), (3, 3, 2));
-        assert_eq!((ledger.missing(), ledger.is_settled()), (1, false));
+        assert_eq!((ledger.missing(), ledger.is_complete()), (1, false));
         ledger.consume(2, later);
-        assert_eq!((ledger.missing(), ledger.duplicated(), ledger.is_settled()), (0, 0, true));
+        assert_eq!((ledger.missing(), ledger.duplicated(), ledger.is_complete()), (0, 0, true));
         let longest_ms = |latencies: &Latencies| (latencies.summary().max_us.unwrap_or(0.0) / 1e3).round();
         assert_eq!([ledger.to_acknowledged(), ledger.to_consumed()].map(longest_ms), [30.0, 60.0]);
     }
@@ -225,6 +225,6 @@ mod tests {
         ledger.fail(0);
         ledger.consume(0, later);
         assert_eq!((ledger.failed(), ledger.missing(), ledger.duplicated()), (1, 0, 0));
-        assert!(ledger.is_settled());
+        assert!(ledger.is_complete());
     }
 }

@@ -31,12 +31,12 @@ use tokio::time::MissedTickBehavior;
 
 use self::broker::Broker;
 use self::data_dir::Place;
-use self::display::{Display, Moment, summary};
+use self::display::{Display, Snapshot, summary};
 use self::existing_data::reject_foreign_records;
 use self::hot_key::HotKeyArguments;
 use self::kill_leader::KillLeaderArguments;
 use self::ledger::Ledger;
-use self::nodes::wait_until_founded;
+use self::nodes::wait_until_formed;
 use self::orders::Order;
 use self::traffic::{Event, Traffic};
 use super::serve::checked;
@@ -48,7 +48,7 @@ const NODES_MAX: u32 = 7;
 /// How long disk latency is measured before the broker starts.
 const DISK_PROBE_TIME: Duration = Duration::from_millis(300);
 /// The time allowed for in-flight orders when the demo ends. An acknowledged order not consumed by then counts as lost.
-const DRAIN_AT_MOST: Duration = Duration::from_secs(10);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Args)]
 #[command(after_help = "\
@@ -119,7 +119,7 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
         floor: floor.as_ref().ok(),
     };
     let (words, document) = broker.welcome(&place, &floor);
-    demo.display.say(&words, &document)?;
+    demo.display.print_message(&words, &document)?;
     let watched = with_client(&broker_arguments, async |client| {
         demo.watch(&client, arguments, &mut broker, &mut interrupts).await
     });
@@ -127,8 +127,8 @@ pub(super) fn run(arguments: &DemoArguments, format: Format) -> Result<(), Failu
     // The broker's error takes precedence, because it explains any other.
     let elapsed = stopped.and(watched)?;
     let (words, document) = summary(&demo.ledger, elapsed);
-    demo.display.say(&words, &document)?;
-    demo.judge()
+    demo.display.print_message(&words, &document)?;
+    demo.check_outcome()
 }
 
 /// The state of one demo run.
@@ -153,7 +153,7 @@ impl Demo<'_> {
     ) -> Result<Duration, Failure> {
         if arguments.nodes > 1 {
             tokio::select! {
-                founded = wait_until_founded(client) => founded?,
+                founded = wait_until_formed(client) => founded?,
                 () = interrupts.next() => return Ok(Duration::ZERO),
             }
         }
@@ -161,8 +161,8 @@ impl Demo<'_> {
         let mut traffic = Traffic::start(client, &topic, self.run, arguments.rate).await?;
         let started = instant();
         let mut ticks = tokio::time::interval_at(
-            tokio::time::Instant::from_std(started) + self.display.every(),
-            self.display.every(),
+            tokio::time::Instant::from_std(started) + self.display.update_interval(),
+            self.display.update_interval(),
         );
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // Without a deadline, the timer never fires.
@@ -170,7 +170,7 @@ impl Demo<'_> {
         let mut shown = (started, 0);
         let mut is_ending = false;
         let mut has_ended = false;
-        while !(has_ended && self.ledger.is_settled()) {
+        while !(has_ended && self.ledger.is_complete()) {
             let due = async {
                 match deadline {
                     Some(deadline) => tokio::time::sleep_until(deadline).await,
@@ -195,14 +195,14 @@ impl Demo<'_> {
                     if is_ending {
                         return Err(Failure::with_exit(130, "interrupted", "interrupted twice: not all orders have completed"));
                     }
-                    (is_ending, deadline) = (true, Some(tokio::time::Instant::now() + DRAIN_AT_MOST));
+                    (is_ending, deadline) = (true, Some(tokio::time::Instant::now() + DRAIN_TIMEOUT));
                     traffic.stop();
                 }
                 () = due => {
                     if is_ending {
                         break;
                     }
-                    (is_ending, deadline) = (true, Some(tokio::time::Instant::now() + DRAIN_AT_MOST));
+                    (is_ending, deadline) = (true, Some(tokio::time::Instant::now() + DRAIN_TIMEOUT));
                     traffic.stop();
                 }
             }
@@ -222,11 +222,11 @@ impl Demo<'_> {
 
     fn show(&mut self, elapsed: Duration, rate: f64) -> Result<(), Failure> {
         let (ledger, latest) = (&self.ledger, self.latest.as_ref());
-        self.display.show(&Moment { elapsed, rate, ledger, latest, floor: self.floor })
+        self.display.show(&Snapshot { elapsed, rate, ledger, latest, floor: self.floor })
     }
 
     /// Fails if any order was lost, was duplicated or failed.
-    fn judge(&self) -> Result<(), Failure> {
+    fn check_outcome(&self) -> Result<(), Failure> {
         let (lost, duplicated, failed) =
             (self.ledger.missing(), self.ledger.duplicated(), self.ledger.failed());
         if lost == 0 && duplicated == 0 && failed == 0 {

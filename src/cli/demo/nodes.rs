@@ -21,12 +21,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::data_dir::free_ports;
 
 /// The prefix of environment variables that are removed, so that a node does not inherit another broker's configuration.
-const VARIABLES: &str = "RINGMAIN_";
+const ENV_PREFIX: &str = "RINGMAIN_";
 /// How long the nodes may take to form a cluster.
-const FOUNDED_WITHIN: Duration = Duration::from_secs(20);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long the nodes may take to shut down gracefully.
-const STOPPED_WITHIN: Duration = Duration::from_secs(10);
-const POLLED_EVERY: Duration = Duration::from_millis(20);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How much of the log is shown for a node that failed to start.
 const LOG_BYTES_SHOWN: usize = 2_000;
 
@@ -68,7 +68,7 @@ impl Nodes {
             nodes.nodes.push(Node { id: NodeId(id), native, process: Some(process) });
         }
         for (node, (stdout, log)) in nodes.nodes.iter_mut().zip(starting) {
-            node.native = stdout.and_then(ready_address).ok_or_else(|| did_not_start(node.id, &log))?;
+            node.native = stdout.and_then(ready_address).ok_or_else(|| start_failure(node.id, &log))?;
         }
         Ok(nodes)
     }
@@ -84,7 +84,7 @@ impl Nodes {
     }
 
     /// Returns whether so many nodes have exited that no majority remains.
-    pub(super) fn have_ended(&mut self) -> bool {
+    pub(super) fn has_lost_majority(&mut self) -> bool {
         let running = self.nodes.iter_mut().filter_map(Node::is_running).filter(|is_running| *is_running);
         running.count() * 2 <= self.nodes.len()
     }
@@ -104,7 +104,7 @@ impl Nodes {
     /// # Errors
     /// Returns an error if the cluster had already lost its majority.
     pub(super) fn stop(mut self) -> Result<(), Failure> {
-        let had_ended = self.have_ended();
+        let had_ended = self.has_lost_majority();
         for node in &mut self.nodes {
             // The process id of a node that has exited may have been reused.
             if node.is_running() == Some(true)
@@ -116,9 +116,9 @@ impl Nodes {
         }
         let began = instant();
         while self.nodes.iter_mut().any(|node| node.is_running() == Some(true))
-            && began.elapsed() < STOPPED_WITHIN
+            && began.elapsed() < SHUTDOWN_TIMEOUT
         {
-            park_timeout(POLLED_EVERY);
+            park_timeout(POLL_INTERVAL);
         }
         if had_ended {
             let message = "too few nodes are left: the cluster needs more than half of them";
@@ -154,18 +154,18 @@ impl Drop for Nodes {
 ///
 /// # Errors
 /// Returns the cluster's problems if they persist.
-pub(super) async fn wait_until_founded(client: &Client) -> Result<(), Failure> {
+pub(super) async fn wait_until_formed(client: &Client) -> Result<(), Failure> {
     let began = instant();
     loop {
         let cluster = client.describe_cluster().await?;
         if cluster.problems.is_empty() && cluster.controller != NO_NODE {
             return Ok(());
         }
-        if began.elapsed() > FOUNDED_WITHIN {
+        if began.elapsed() > FORMATION_TIMEOUT {
             let message = format!("the nodes have not become a cluster: {}", cluster.problems.join("; "));
             return Err(Failure::failed("demo_failed", message));
         }
-        tokio::time::sleep(POLLED_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -184,7 +184,7 @@ fn spawn(
     if let Some(name) = std::env::args_os().next() {
         command.arg0(name);
     }
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with(VARIABLES)) {
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with(ENV_PREFIX)) {
         command.env_remove(name);
     }
     command
@@ -209,7 +209,7 @@ fn ready_address(stdout: ChildStdout) -> Option<SocketAddr> {
     line.split_whitespace().find_map(|word| word.strip_prefix("native="))?.parse().ok()
 }
 
-fn did_not_start(id: NodeId, log: &Path) -> Failure {
+fn start_failure(id: NodeId, log: &Path) -> Failure {
     let mut text = String::new();
     // If the log cannot be read, report the failure without it.
     let _ = File::open(log).and_then(|mut file| file.read_to_string(&mut text));

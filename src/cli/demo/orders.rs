@@ -53,12 +53,12 @@ impl Order {
     }
 
     /// Returns whether the value is an order of any run.
-    pub(super) fn is_one(value: &[u8]) -> bool {
+    pub(super) fn is_order(value: &[u8]) -> bool {
         serde_json::from_slice::<Self>(value).is_ok()
     }
 
     /// Parses the value, if it is an order of the given run.
-    pub(super) fn recognise(run: i64, value: &[u8]) -> Option<Self> {
+    pub(super) fn parse_for_run(run: i64, value: &[u8]) -> Option<Self> {
         serde_json::from_slice(value).ok().filter(|order: &Self| order.run == run)
     }
 }
@@ -81,11 +81,11 @@ mod tests {
     fn an_order_is_known_again_and_others_are_not() {
         let order = Order::make(7, 12);
         let json = order.to_json();
-        assert_eq!(Order::recognise(7, json.as_bytes()), Some(order));
-        assert_eq!(Order::recognise(8, json.as_bytes()), None, "of another run");
-        assert!(Order::is_one(json.as_bytes()) && !Order::is_one(b"two coffees"));
-        assert_eq!(Order::recognise(7, b"two coffees"), None);
-        assert_eq!(Order::recognise(7, b"{\"run\":7}"), None);
+        assert_eq!(Order::parse_for_run(7, json.as_bytes()), Some(order));
+        assert_eq!(Order::parse_for_run(8, json.as_bytes()), None, "of another run");
+        assert!(Order::is_order(json.as_bytes()) && !Order::is_order(b"two coffees"));
+        assert_eq!(Order::parse_for_run(7, b"two coffees"), None);
+        assert_eq!(Order::parse_for_run(7, b"{\"run\":7}"), None);
     }
 
     #[test]

@@ -16,7 +16,7 @@ use tokio::time::MissedTickBehavior;
 use super::orders::Order;
 
 /// The interval between rounds of sending.
-const ROUND: Duration = Duration::from_millis(1);
+const SEND_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A traffic event. Events are delivered in the order in which they occurred.
 #[derive(Debug)]
@@ -76,10 +76,10 @@ impl Traffic {
                     Ok(Fetched::Records { records, .. }) => {
                         for record in records {
                             let value = record.value.as_deref().unwrap_or_default();
-                            tell(
+                            emit(
                                 &read,
                                 Event::Consumed {
-                                    order: Order::recognise(run, value),
+                                    order: Order::parse_for_run(run, value),
                                     partition: record.partition,
                                     offset: record.offset,
                                     at: instant(),
@@ -88,7 +88,7 @@ impl Traffic {
                         }
                     }
                     Ok(Fetched::Failed { error, .. }) | Err(error) => {
-                        return tell(&read, Event::ReadingFailed { error: error.to_string() });
+                        return emit(&read, Event::ReadingFailed { error: error.to_string() });
                     }
                 }
             }
@@ -118,7 +118,7 @@ async fn send(
     mut stopped: oneshot::Receiver<()>,
     events: UnboundedSender<Event>,
 ) {
-    let mut rounds = tokio::time::interval(ROUND);
+    let mut rounds = tokio::time::interval(SEND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let started = instant();
     let mut order = 0;
@@ -136,7 +136,7 @@ async fn send(
     }
     // Outcomes, including failures, are reported per order.
     let _ = producer.flush().await;
-    tell(&events, Event::Ended);
+    emit(&events, Event::Ended);
 }
 
 async fn send_one(producer: &Producer, topic: &str, order: &Order, events: &UnboundedSender<Event>) {
@@ -148,12 +148,12 @@ async fn send_one(producer: &Producer, topic: &str, order: &Order, events: &Unbo
         value: Some(value.as_bytes()),
         headers: &[],
     };
-    tell(events, Event::Sent { order: number, at: instant() });
+    emit(events, Event::Sent { order: number, at: instant() });
     let events = events.clone();
     match producer.send(topic, &record).await {
         Ok(pending) => {
             tokio::spawn(async move {
-                tell(
+                emit(
                     &events,
                     match pending.await {
                         Ok(delivered) => Event::Acknowledged {
@@ -166,11 +166,11 @@ async fn send_one(producer: &Producer, topic: &str, order: &Order, events: &Unbo
                 );
             });
         }
-        Err(error) => tell(&events, Event::Failed { order: number, error: error.to_string() }),
+        Err(error) => emit(&events, Event::Failed { order: number, error: error.to_string() }),
     }
 }
 
 /// Sends an event, ignoring errors: the receiver is gone once the demo has ended.
-fn tell(events: &UnboundedSender<Event>, event: Event) {
+fn emit(events: &UnboundedSender<Event>, event: Event) {
     let _ = events.send(event);
 }

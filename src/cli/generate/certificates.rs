@@ -11,7 +11,7 @@ use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
 use ringmain_commands::number::parse_node;
 use ringmain_commands::output::{Table, write_document, write_text};
-use ringmain_tls::certificate::{Certificate, Moment};
+use ringmain_tls::certificate::{Certificate, UnixSeconds};
 use ringmain_tls::issue::{Authority, Holder, Host, Issued};
 use ringmain_wire::ids::NodeId;
 use serde::Serialize;
@@ -91,12 +91,12 @@ impl CertificatesArguments {
 }
 
 /// A certificate and its key in the directory.
-struct Pair {
+struct CertificatePair {
     certificate: PathBuf,
     key: PathBuf,
 }
 
-impl Pair {
+impl CertificatePair {
     fn of(arguments: &CertificatesArguments, name: &str) -> Self {
         let path = |end: &str| arguments.out.join(format!("{name}{end}"));
         Self { certificate: path(".pem"), key: path(".key") }
@@ -131,7 +131,7 @@ impl Pair {
     }
 }
 
-fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesDocument, Failure> {
+fn write(arguments: &CertificatesArguments, now: UnixSeconds) -> Result<CertificatesDocument, Failure> {
     let CertificatesArguments { out, names, node, days } = arguments;
     let mut hosts: Vec<Host> = Vec::new();
     for name in names {
@@ -139,15 +139,15 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
             hosts.push(name.clone());
         }
     }
-    let broker = Pair::of(arguments, &arguments.node_file());
+    let broker = CertificatePair::of(arguments, &arguments.node_file());
     let previous = broker.read()?;
-    check_former(&broker, previous.as_ref(), &hosts)?;
+    check_existing(&broker, previous.as_ref(), &hosts)?;
     fs::create_dir_all(out).map_err(|error| unwritable(out, &error))?;
 
-    let root = Pair::of(arguments, "ca");
+    let root = CertificatePair::of(arguments, "ca");
     let (authority, is_new) = authority(&root, now)?;
     let mut files = Vec::new();
-    let mut tell = |pair: &Pair, is_new, what| {
+    let mut tell = |pair: &CertificatePair, is_new, what| {
         let about = pair.read()?.expect("it was written, or read before");
         files.extend(pair.documents(&about, is_new, what));
         Ok::<_, Failure>(())
@@ -157,7 +157,7 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
     broker.write(&authority.issue(&Holder::Node { hosts, node: *node }, now, *days))?;
     tell(&broker, true, ["the broker", "the broker"])?;
 
-    let client = Pair::of(arguments, "client");
+    let client = CertificatePair::of(arguments, "client");
     let lasts = |about: &Certificate| about.valid_until.days_from(now) >= CLIENT_DAYS_MIN;
     let is_kept = client.read()?.as_ref().is_some_and(lasts);
     if !is_kept {
@@ -168,7 +168,11 @@ fn write(arguments: &CertificatesArguments, now: Moment) -> Result<CertificatesD
 }
 
 /// Checks that an existing certificate is renewed for the same hosts. Otherwise clients of the original host would reject it.
-fn check_former(broker: &Pair, previous: Option<&Certificate>, hosts: &[Host]) -> Result<(), Failure> {
+fn check_existing(
+    broker: &CertificatePair,
+    previous: Option<&Certificate>,
+    hosts: &[Host],
+) -> Result<(), Failure> {
     let Some(previous) = previous else { return Ok(()) };
     let mut requested: Vec<String> = hosts.iter().map(Host::to_string).collect();
     let mut had = previous.hosts.clone();
@@ -183,7 +187,7 @@ fn check_former(broker: &Pair, previous: Option<&Certificate>, hosts: &[Host]) -
 }
 
 /// Loads the existing certificate authority or creates one. Also returns whether it is new.
-fn authority(root: &Pair, now: Moment) -> Result<(Authority, bool), Failure> {
+fn authority(root: &CertificatePair, now: UnixSeconds) -> Result<(Authority, bool), Failure> {
     let authority = match (read(&root.certificate)?, read(&root.key)?) {
         (None, None) => {
             let tag: String = uuid::Uuid::new_v4().simple().to_string().chars().take(8).collect();
@@ -254,7 +258,7 @@ mod tests {
 
     use super::*;
 
-    const NOW: Moment = Moment(1_800_000_000);
+    const NOW: UnixSeconds = UnixSeconds(1_800_000_000);
     const DAY: i64 = 86_400;
 
     #[derive(Debug, Parser)]
@@ -264,7 +268,7 @@ mod tests {
     }
 
     /// Runs the command. Returns each file's name and whether it was newly created.
-    fn generate(out: &Path, line: &[&str], now: Moment) -> Result<Vec<(String, bool)>, Failure> {
+    fn generate(out: &Path, line: &[&str], now: UnixSeconds) -> Result<Vec<(String, bool)>, Failure> {
         let out = ["certificates", "--out", out.to_str().expect("a path in UTF-8")];
         let arguments =
             Line::try_parse_from([&out, line].concat()).expect("flags of the contract").certificates;
@@ -314,7 +318,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let out = directory.path();
         generate(out, &["--names", "a,b", "--days", "40"], NOW).expect("files");
-        let later = Moment(NOW.0 + 20 * DAY);
+        let later = UnixSeconds(NOW.0 + 20 * DAY);
         let refused = generate(out, &["--names", "c"], later).expect_err("it is in use");
         assert!(format!("{refused:?}").contains("it is there, for a, b"), "{refused:?}");
         assert_eq!(about(out, "node.pem").valid_until.days_from(later), 20);
@@ -329,7 +333,7 @@ mod tests {
         let out = directory.path();
         generate(out, &[], NOW).expect("files");
         let told = |now| format!("{:?}", generate(out, &[], now).expect_err("no authority"));
-        assert!(told(Moment(NOW.0 + 3651 * DAY)).contains("the authority has expired on"));
+        assert!(told(UnixSeconds(NOW.0 + 3651 * DAY)).contains("the authority has expired on"));
         assert_eq!(about(out, "node.pem").valid_until.days_from(NOW), 365, "what it vouches for ends first");
         fs::remove_file(out.join("ca.key")).expect("a file");
         assert!(told(NOW).contains("ca.key: it is missing"), "{}", told(NOW));

@@ -173,7 +173,7 @@ const PANELS: &[Panel] = &[
 
 /// The grid layout: Grafana's number of columns, panels per row, and panel height.
 const GRID_COLUMNS: usize = 24;
-const SIDE_BY_SIDE: usize = 3;
+const PANELS_PER_ROW: usize = 3;
 const PANEL_ROWS: usize = 8;
 
 /// Returns the dashboard as JSON.
@@ -213,7 +213,7 @@ pub(super) fn text() -> String {
 }
 
 fn chart(index: usize, panel: &Panel) -> Value {
-    let width = GRID_COLUMNS / SIDE_BY_SIDE;
+    let width = GRID_COLUMNS / PANELS_PER_ROW;
     let lines = panel.lines.iter().zip('A'..).map(|(&(query, legend), name)| {
         json!({ "refId": name.to_string(), "expr": query, "legendFormat": legend, "datasource": datasource() })
     });
@@ -222,7 +222,7 @@ fn chart(index: usize, panel: &Panel) -> Value {
         "type": "timeseries",
         "title": panel.title,
         "datasource": datasource(),
-        "gridPos": { "x": index % SIDE_BY_SIDE * width, "y": index / SIDE_BY_SIDE * PANEL_ROWS, "w": width, "h": PANEL_ROWS },
+        "gridPos": { "x": index % PANELS_PER_ROW * width, "y": index / PANELS_PER_ROW * PANEL_ROWS, "w": width, "h": PANEL_ROWS },
         "fieldConfig": { "defaults": { "unit": panel.unit, "min": 0 }, "overrides": [] },
         "targets": lines.collect::<Vec<_>>(),
     })

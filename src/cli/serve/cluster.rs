@@ -10,7 +10,7 @@ use ringmain_peer::{PeerAddress, RPC_PORT_DEFAULT, ip_of};
 use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_wire::ids::NodeId;
 
-use super::tls::{self, Guarded};
+use super::tls::{self, CertificateRequirements};
 use super::{NATIVE_DEFAULT, checked};
 use crate::cli::config::Values;
 use crate::cli::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
@@ -65,7 +65,7 @@ impl ClusterArguments {
             return Ok(setup);
         };
         let advertised = values.get("listen.advertise", parse_advertised)?.map(|(host, _)| host);
-        let name = own_name(values, advertised.as_deref());
+        let name = own_dns_name(values, advertised.as_deref());
         let setup = setup
             .with_peers(rpc, peers)
             .with_rpc_name(name)
@@ -78,9 +78,9 @@ impl ClusterArguments {
 }
 
 /// Returns the DNS name in `--rpc`, or else the advertised one. Returns `None` with `--peers`, which already names the nodes.
-fn own_name(values: &Values, advertised: Option<&str>) -> Option<String> {
+fn own_dns_name(values: &Values, advertised: Option<&str>) -> Option<String> {
     let rpc = values.text("listen.rpc").and_then(|address| address.rsplit_once(':')).map(|(host, _)| host);
-    let name = rpc.into_iter().chain(advertised).find(|host| ip_of(host).is_none() && !is_here(host));
+    let name = rpc.into_iter().chain(advertised).find(|host| ip_of(host).is_none() && !is_local(host));
     name.filter(|_| values.text("node.peers").is_none()).map(str::to_owned)
 }
 
@@ -107,7 +107,7 @@ impl Cluster {
 
     /// Returns whether all other nodes are on this host, judging by their addresses.
     fn is_on_one_host(&self) -> bool {
-        self.hosts().all(is_here)
+        self.hosts().all(is_local)
     }
 
     fn hosts(&self) -> impl Iterator<Item = &str> {
@@ -167,7 +167,7 @@ fn why_no_rpc_listener(values: &Values) -> Result<Option<&'static str>, Failure>
     let (tls, demand) = (tls::of(values)?, values.get("listen.auth", parse_demand)?);
     let knows_nodes = tls.as_ref().is_some_and(|tls| tls.node_authorities.is_some());
     Ok(match demand {
-        Demand::Required if !Guarded::of(values)?.nodes => Some(
+        Demand::Required if !CertificateRequirements::of(values)?.nodes => Some(
             "with --auth required, nodes have to prove who they are; use --tls required and --tls-node-ca",
         ),
         _ if tls.is_some_and(|tls| tls.is_required) && !knows_nodes => {
@@ -207,10 +207,10 @@ pub(super) fn kafka_host(
 /// As [`of`].
 pub(super) fn shares_host(values: &Values, node: NodeId) -> Result<bool, Failure> {
     let Some(cluster) = of(values, node)? else { return Ok(false) };
-    Ok(cluster.hosts().any(|host| is_here(host) || cluster.host.as_deref() == Some(host)))
+    Ok(cluster.hosts().any(|host| is_local(host) || cluster.host.as_deref() == Some(host)))
 }
 
-fn is_here(host: &str) -> bool {
+fn is_local(host: &str) -> bool {
     host == "localhost" || ip_of(host).is_some_and(|literal| literal.is_loopback())
 }
 
@@ -232,7 +232,7 @@ pub(super) fn warnings(values: &Values, node: NodeId) -> Result<Vec<String>, Fai
     let address = cluster.rpc;
     let mut warnings = Vec::new();
     if !address.ip().is_loopback() {
-        if !Guarded::of(values)?.nodes {
+        if !CertificateRequirements::of(values)?.nodes {
             warnings.push(format!(
                 "{rpc} {address}: anyone who can reach that address may join, or impersonate another node"
             ));

@@ -8,27 +8,27 @@ use super::checked;
 use crate::cli::config::Values;
 use crate::cli::config::keys::parse_rate;
 
-const OF_NODE: &str = "listen.connections_max";
-const OF_ADDRESS: &str = "listen.connections_per_address";
+const PER_NODE: &str = "listen.connections_max";
+const PER_ADDRESS: &str = "listen.connections_per_address";
 
 #[derive(Debug, Args)]
 pub(super) struct ConnectionArguments {
     /// Maximum number of native and Kafka client connections to this node [default: off, as many as its descriptors allow].
-    #[arg(long, value_name = "N|off", value_parser = checked(OF_NODE))]
+    #[arg(long, value_name = "N|off", value_parser = checked(PER_NODE))]
     connections_max: Option<String>,
     /// Maximum number of client connections from one address [default: off].
-    #[arg(long, value_name = "N|off", value_parser = checked(OF_ADDRESS))]
+    #[arg(long, value_name = "N|off", value_parser = checked(PER_ADDRESS))]
     connections_per_address: Option<String>,
 }
 
 impl ConnectionArguments {
     /// Returns the flag values, each with the name of its setting.
     pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 2] {
-        [(OF_NODE, &self.connections_max), (OF_ADDRESS, &self.connections_per_address)]
+        [(PER_NODE, &self.connections_max), (PER_ADDRESS, &self.connections_per_address)]
     }
 }
 
 /// Applies the configured connection limits to `setup`.
 pub(super) fn limit(setup: Setup, values: &Values) -> Result<Setup, Failure> {
-    Ok(setup.with_connection_limits(values.get(OF_NODE, parse_rate)?, values.get(OF_ADDRESS, parse_rate)?))
+    Ok(setup.with_connection_limits(values.get(PER_NODE, parse_rate)?, values.get(PER_ADDRESS, parse_rate)?))
 }

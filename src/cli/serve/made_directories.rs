@@ -11,9 +11,9 @@ const EARLY_STARTUP_FILES: &[&str] = &["lock", ".direct-io-probe"];
 
 /// The data directory and its ancestors that do not exist yet, deepest first.
 #[derive(Debug)]
-pub(super) struct MadeDirectories(Vec<PathBuf>);
+pub(super) struct CreatedDirectories(Vec<PathBuf>);
 
-impl MadeDirectories {
+impl CreatedDirectories {
     /// Records which directories a startup with `data_dir` will create.
     pub(super) fn expect(data_dir: &Path) -> Self {
         let named = data_dir.ancestors().filter(|path| !path.as_os_str().is_empty());
@@ -63,12 +63,12 @@ mod tests {
         fs::create_dir(&kept).expect("a directory");
         let data_dir = kept.join("a/b");
 
-        let made = MadeDirectories::expect(&data_dir);
+        let made = CreatedDirectories::expect(&data_dir);
         drop(DataDirectory::lock(&data_dir).expect("a new directory"));
         made.remove_unused();
         assert!(kept.exists() && !kept.join("a").exists());
 
-        let made = MadeDirectories::expect(&data_dir);
+        let made = CreatedDirectories::expect(&data_dir);
         drop(DataDirectory::lock(&data_dir).expect("a new directory"));
         fs::create_dir(data_dir.join("logs")).expect("a directory");
         made.remove_unused();
@@ -77,7 +77,7 @@ mod tests {
         // The directory existed before, so it stays even though it is empty.
         let empty = root.path().join("empty");
         fs::create_dir(&empty).expect("a directory");
-        let made = MadeDirectories::expect(&empty);
+        let made = CreatedDirectories::expect(&empty);
         drop(DataDirectory::lock(&empty).expect("a directory"));
         made.remove_unused();
         assert!(empty.join("lock").exists());
@@ -87,7 +87,7 @@ mod tests {
     fn directory_used_by_another_run_is_left_alone() {
         let root = tempfile::tempdir().expect("a directory");
         let data_dir = root.path().join("data");
-        let made = MadeDirectories::expect(&data_dir);
+        let made = CreatedDirectories::expect(&data_dir);
         let other = DataDirectory::lock(&data_dir).expect("a new directory");
         made.remove_unused();
         assert!(data_dir.join("lock").exists());

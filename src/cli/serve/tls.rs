@@ -67,7 +67,7 @@ impl TlsArguments {
 pub(super) fn of(values: &Values) -> Result<Option<TlsSettings>, Failure> {
     let path = |name| values.text(name).map(|_| values.get(name, parse_path)).transpose();
     let Some(certificate) = path("listen.tls_cert")? else {
-        return match lacking(values)? {
+        return match setting_needing_certificate(values)? {
             Some(name) => Err(Failure::usage(format!("{}: there is no certificate", values.spoken(name)))
                 .hint("name one with --tls-cert; `ringmain generate certificates` makes some for a try")),
             None => Ok(None),
@@ -140,11 +140,11 @@ pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
 pub(super) fn check(values: &Values, node: NodeId) -> Result<(), Failure> {
     let Some(settings) = of(values)? else { return Ok(()) };
     let loaded = Tls::load(&settings, node, now());
-    loaded.map(drop).map_err(|error| Failure::passed_on(EXIT_FAILED, "certificates", &error.to_string()))
+    loaded.map(drop).map_err(|error| Failure::from_message(EXIT_FAILED, "certificates", &error.to_string()))
 }
 
 /// Returns the name of a configured setting that has no effect without a certificate.
-fn lacking(values: &Values) -> Result<Option<&'static str>, Failure> {
+fn setting_needing_certificate(values: &Values) -> Result<Option<&'static str>, Failure> {
     let files = ["listen.tls_key", "listen.tls_password_file", "listen.tls_client_ca", "listen.tls_node_ca"];
     if let Some(name) = files.into_iter().find(|name| values.text(name).is_some()) {
         return Ok(Some(name));
@@ -160,7 +160,7 @@ fn lacking(values: &Values) -> Result<Option<&'static str>, Failure> {
 
 /// Which connections must present a certificate before they may do anything.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Guarded {
+pub(super) struct CertificateRequirements {
     /// Clients on the ports that also accept plaintext unless TLS is required.
     pub(super) clients: bool,
     /// Kafka clients with TLS.
@@ -169,7 +169,7 @@ pub(super) struct Guarded {
     pub(super) nodes: bool,
 }
 
-impl Guarded {
+impl CertificateRequirements {
     /// Derives the requirements from the settings.
     ///
     /// # Errors

@@ -56,7 +56,7 @@ pub(super) fn of(values: &Values) -> Result<Option<TraceSettings>, Failure> {
 /// Enables span export in `setup` if it is configured.
 pub(super) fn export(setup: Setup, values: &Values) -> Result<Setup, Failure> {
     let Some(settings) = of(values)? else { return Ok(setup) };
-    if settings.shows_headers() {
+    if settings.exposes_headers() {
         let (spoken, collector) = (values.spoken(HEADERS_FILE.name), settings.origin());
         tracing::warn!(
             "{spoken}: anyone on the network path to {collector} can read these headers; use https"

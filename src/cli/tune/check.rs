@@ -62,11 +62,11 @@ pub(super) fn run(arguments: &CheckArguments, format: Format) -> Result<(), Fail
         })?,
         Format::Text => write_text(&render(&findings, has_colours()))?,
     }
-    if tunable == 0 { Ok(()) } else { Err(sum_up(&findings, tunable)) }
+    if tunable == 0 { Ok(()) } else { Err(summarize(&findings, tunable)) }
 }
 
 /// Summarizes how many findings can be fixed, and how. `tunable` is the number that are serious enough to fail.
-fn sum_up(findings: &[Finding], tunable: usize) -> Failure {
+fn summarize(findings: &[Finding], tunable: usize) -> Failure {
     let fixes: Vec<&Fix> = findings.iter().filter_map(Finding::fix).collect();
     let written = fixes.iter().filter(|fix| matches!(fix, Fix::Settings(_))).count();
     let (things, cost) = if tunable == 1 { ("thing", "costs") } else { ("things", "cost") };
@@ -110,7 +110,7 @@ fn has_colours() -> bool {
 
 /// Renders the costly findings in full, and the others as one line each.
 fn render(findings: &[Finding], colours: bool) -> String {
-    let costly = findings.iter().filter_map(|finding| costly(finding, colours));
+    let render_costly = findings.iter().filter_map(|finding| render_costly(finding, colours));
     let listed =
         [("FINE", Verdict::Fine), ("UNKNOWN", Verdict::Unknown)].into_iter().filter_map(|(head, verdict)| {
             let mut table = Table::new(&[head, ""]);
@@ -118,11 +118,11 @@ fn render(findings: &[Finding], colours: bool) -> String {
             alike.clone().for_each(|finding| table.row(vec![name(finding), finding.current.clone()]));
             alike.clone().next().map(|_| table.render())
         });
-    costly.chain(listed).collect::<Vec<_>>().join("\n")
+    render_costly.chain(listed).collect::<Vec<_>>().join("\n")
 }
 
 /// Renders a costly finding with its desired value, its effect and its fix.
-fn costly(finding: &Finding, colours: bool) -> Option<String> {
+fn render_costly(finding: &Finding, colours: bool) -> Option<String> {
     const RED: &str = "\x1b[1;31m";
     const YELLOW: &str = "\x1b[1;33m";
     const PLAIN: &str = "\x1b[0m";
@@ -264,7 +264,7 @@ mod tests {
         let findings = findings();
         let failure = |words: &str, hint: &str| Failure::with_exit(EXIT_TUNABLE, "tunable", words).hint(hint);
         assert_eq!(
-            sum_up(&findings, 1),
+            summarize(&findings, 1),
             failure(
                 "1 thing here costs latency and can be changed, and 1 that costs little",
                 "`ringmain tune apply` can change 1 of these 2, the rest is done by hand"
@@ -272,7 +272,7 @@ mod tests {
         );
         let by_hand: Vec<Finding> = findings.into_iter().filter(is_tunable).collect();
         assert_eq!(
-            sum_up(&by_hand, 1),
+            summarize(&by_hand, 1),
             failure(
                 "1 thing here costs latency and can be changed",
                 "that is done by hand, as each fix says"

@@ -68,12 +68,12 @@ pub(super) fn run(arguments: &DiskArguments, format: Format) -> Result<(), Failu
     let absolute = std::path::absolute(dir).unwrap_or_else(|_| dir.clone());
     let existing = absolute.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("/"));
     let measured = measure(existing)
-        .map_err(|error| Failure::passed_on(EXIT_FAILED, "tune_failed", &error.to_string()))?;
+        .map_err(|error| Failure::from_message(EXIT_FAILED, "tune_failed", &error.to_string()))?;
     let kept = if *dry_run {
         None
     } else {
         let _locked = locked.map_or_else(|| lock(dir), Ok)?;
-        Some(keep(dir, &measured).map_err(|error| {
+        Some(save_recommendation(dir, &measured).map_err(|error| {
             let message = format!("cannot write {FILE_NAME} in {}: {error}", dir.display());
             Failure::failed("tune_failed", message).hint("check the permissions of the data directory")
         })?)
@@ -173,7 +173,7 @@ fn best_of_rounds<T>(
 }
 
 /// Saves the recommendation. A crash during the write leaves a damaged file, which `serve` reports and ignores.
-fn keep(dir: &Path, measured: &Measured) -> io::Result<PathBuf> {
+fn save_recommendation(dir: &Path, measured: &Measured) -> io::Result<PathBuf> {
     let advice = Advice {
         filesystem_id: live::filesystem_id(dir)?,
         groups_in_flight: measured.groups_in_flight,
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn what_is_kept_can_be_read_on_the_same_filesystem() {
         let dir = tempfile::tempdir().unwrap();
-        let path = keep(dir.path(), &measured()).unwrap();
+        let path = save_recommendation(dir.path(), &measured()).unwrap();
         let text = std::fs::read_to_string(path).unwrap();
         let advice = Advice::parse(&text, &live::filesystem_id(dir.path()).unwrap()).unwrap();
         assert_eq!((advice.groups_in_flight, advice.group_bytes_max), (4, 65536));

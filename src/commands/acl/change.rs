@@ -121,7 +121,7 @@ pub(super) fn run(arguments: &ChangeArguments, change: Change, format: Format) -
         if remove.is_empty() {
             let message = "there is no such permission or ban";
             return Err(
-                Failure::passed_on(EXIT_FAILED, "unknown_acl", message).hint("see `ringmain acl list`")
+                Failure::from_message(EXIT_FAILED, "unknown_acl", message).hint("see `ringmain acl list`")
             );
         }
         client.alter_acls(AlterAclsRequest { remove: remove.clone(), ..AlterAclsRequest::default() }).await?;

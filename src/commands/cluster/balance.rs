@@ -14,7 +14,7 @@ use ringmain_wire::native::layout::LayoutResponse;
 use serde::Serialize;
 
 use self::spreading::{Partition, spread};
-use super::moves::{self, MoveArguments, is_at_rest};
+use super::moves::{self, MoveArguments, is_idle};
 use super::plan::{Entry, Plan};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -65,7 +65,7 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
         let loads = measure(&client, arguments.measure).await?;
         let layout = client.layout(true).await?;
         let cluster = client.describe_cluster().await?;
-        match check_calm(&client, &cluster, &layout).await {
+        match check_healthy_and_idle(&client, &cluster, &layout).await {
             Err(_) if arguments.dry_run => note(
                 format,
                 "not_calm",
@@ -97,23 +97,23 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
         if arguments.dry_run {
             return write_text(&format!("{}\n", plan.json()));
         }
-        let moves: Vec<_> = plan.partitions.iter().map(Entry::wanted).collect();
-        moves::ask_for(&client, &moves, arguments.moves.throttle.or(Some(THROTTLE_DEFAULT))).await?;
+        let moves: Vec<_> = plan.partitions.iter().map(Entry::to_move).collect();
+        moves::request_moves(&client, &moves, arguments.moves.throttle.or(Some(THROTTLE_DEFAULT))).await?;
         if format == Format::Text {
             write_text(&table(&layout, &before, &after))?;
         }
-        let layout = arguments.moves.layout(&client, format, is_at_rest).await?;
+        let layout = arguments.moves.layout(&client, format, is_idle).await?;
         match format {
             Format::Json => write_document(&Document { plan, layout: LayoutDocument::new(&layout) })?,
             Format::Text if moves.is_empty() => write_text("the cluster is balanced\n")?,
             Format::Text => write_text(&moves::status(&layout))?,
         }
-        arguments.moves.check_waited(is_at_rest(&layout))
+        arguments.moves.check_waited(is_idle(&layout))
     })
 }
 
 /// Checks that the cluster is healthy and idle, because moves would add to any problem.
-async fn check_calm(
+async fn check_healthy_and_idle(
     client: &Client,
     cluster: &ClusterDescription,
     layout: &LayoutResponse,

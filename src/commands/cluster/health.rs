@@ -12,7 +12,7 @@ use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{write_document, write_text};
-use crate::session::{if_known, with_client};
+use crate::session::{if_supported, with_client};
 use crate::time::parse_duration;
 
 /// Exit code of an unhealthy node.
@@ -43,13 +43,13 @@ pub struct HealthArguments {
 pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Failure> {
     let until = arguments.wait.map(|wait| instant() + wait);
     let health = loop {
-        let outcome = with_client(&in_time(&arguments.broker, until), async |client| {
-            let (stats, cluster) = (client.stats().await?, if_known(client.describe_cluster().await)?);
-            let under_way = if_known(client.layout(false).await)?.unwrap_or_default().under_way;
+        let outcome = with_client(&with_deadline(&arguments.broker, until), async |client| {
+            let (stats, cluster) = (client.stats().await?, if_supported(client.describe_cluster().await)?);
+            let under_way = if_supported(client.layout(false).await)?.unwrap_or_default().under_way;
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
             let (open, hot) =
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
-            Ok(health.with_transactions(open).with_hot(if_known(hot)?))
+            Ok(health.with_transactions(open).with_hot(if_supported(hot)?))
         });
         let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
@@ -59,7 +59,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     match format {
         Format::Json => write_document(&health)?,
         Format::Text if health.healthy => {
-            write_text(&healthy_words(&health))?;
+            write_text(&healthy_message(&health))?;
         }
         Format::Text => write_text(&format!("{}\n", health.problems.join("\n")))?,
     }
@@ -76,13 +76,13 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
 }
 
 /// Returns the broker arguments with the timeout capped at the time left until `until`.
-fn in_time(broker: &BrokerArguments, until: Option<Instant>) -> BrokerArguments {
+fn with_deadline(broker: &BrokerArguments, until: Option<Instant>) -> BrokerArguments {
     let left = until.map(|until| until.saturating_duration_since(instant()).max(LAST_POLL_TIMEOUT));
     BrokerArguments { timeout: broker.timeout.into_iter().chain(left).min(), ..broker.clone() }
 }
 
 /// Returns the line for a healthy node, which in a cluster lists the nodes.
-fn healthy_words(health: &HealthDocument) -> String {
+fn healthy_message(health: &HealthDocument) -> String {
     let nodes: Vec<String> = health.nodes.iter().map(|node| node.node.to_string()).collect();
     let others =
         if nodes.len() > 1 { format!("; nodes {} are there", nodes.join(", ")) } else { String::new() };
@@ -107,7 +107,7 @@ mod tests {
                 timeout: given.map(Duration::from_secs),
                 ..BrokerArguments::own("a:1".to_owned())
             };
-            in_time(&broker, wait.map(|wait| instant() + Duration::from_secs(wait))).timeout
+            with_deadline(&broker, wait.map(|wait| instant() + Duration::from_secs(wait))).timeout
         };
         assert_eq!(timeout(None, None), None);
         assert_eq!(timeout(Some(3), None), Some(Duration::from_secs(3)));

@@ -14,7 +14,7 @@ use super::stages;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_known, with_client};
+use crate::session::{if_supported, with_client};
 use crate::time::format_time;
 
 #[derive(Debug, Args)]
@@ -32,10 +32,10 @@ pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failu
     let (stats, cluster, drivers, latencies, layout) = with_client(&arguments.broker, async |client| {
         let stats = client.stats().await?;
         let latencies = if arguments.stages { Some(client.stages().await?.of_all_shards()) } else { None };
-        let cluster = if_known(client.describe_cluster().await)?;
-        let layout = if_known(client.layout(false).await)?
+        let cluster = if_supported(client.describe_cluster().await)?;
+        let layout = if_supported(client.layout(false).await)?
             .filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
-        Ok((stats, cluster, if_known(client.drivers().await)?.unwrap_or_default(), latencies, layout))
+        Ok((stats, cluster, if_supported(client.drivers().await)?.unwrap_or_default(), latencies, layout))
     })?;
     match format {
         Format::Json => {

@@ -19,7 +19,7 @@ use crate::time::parse_duration;
 /// Maximum number of partitions in one request, so that its body fits even with the longest names.
 pub(super) const MOVES_PER_REQUEST: usize = 2_000;
 /// The polling interval while waiting.
-pub(super) const ASKED_EVERY: Duration = Duration::from_millis(250);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The exit code after Ctrl-C, by shell convention.
 const EXIT_INTERRUPTED: u8 = 130;
 /// The message after Ctrl-C.
@@ -55,18 +55,18 @@ impl MoveArguments {
     ) -> Result<LayoutResponse, Failure> {
         let until = instant() + self.wait.unwrap_or_default();
         let progress = Progress::new(format == Format::Text && self.wait.is_some());
-        let polling = Self::look(client, until, &progress, is_done);
+        let polling = Self::fetch_layout(client, until, &progress, is_done);
         if self.wait.is_none() {
             return polling.await;
         }
         let mut interrupts = Interrupts::listen()?;
         tokio::select! {
             layout = polling => layout,
-            () = interrupts.next() => Err(Failure::passed_on(EXIT_INTERRUPTED, "interrupted", INTERRUPTED)),
+            () = interrupts.next() => Err(Failure::from_message(EXIT_INTERRUPTED, "interrupted", INTERRUPTED)),
         }
     }
 
-    async fn look(
+    async fn fetch_layout(
         client: &Client,
         until: Instant,
         progress: &Progress,
@@ -80,7 +80,7 @@ impl MoveArguments {
             progress.show(
                 layout.under_way.iter().find(|message| message.contains("moving")).map_or("", String::as_str),
             );
-            tokio::time::sleep(ASKED_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -95,12 +95,12 @@ impl MoveArguments {
 }
 
 /// Returns whether no move is in progress or planned. A node that has not yet learned of its cluster knows no members.
-pub(super) fn is_at_rest(layout: &LayoutResponse) -> bool {
+pub(super) fn is_idle(layout: &LayoutResponse) -> bool {
     layout.moves.is_empty() && layout.moves_planned == 0 && !layout.nodes.is_empty()
 }
 
 /// Requests these moves.
-pub(super) async fn ask_for(
+pub(super) async fn request_moves(
     client: &Client,
     moves: &[PartitionMove],
     throttle: Option<u64>,

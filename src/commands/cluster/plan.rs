@@ -41,7 +41,7 @@ impl Entry {
     }
 
     /// Converts the entry to the move to request from a broker.
-    pub(super) fn wanted(&self) -> PartitionMove {
+    pub(super) fn to_move(&self) -> PartitionMove {
         let nodes = Some(self.replicas.iter().copied().map(NodeId).collect());
         PartitionMove { topic: self.topic.clone(), index: PartitionIndex(self.partition), nodes }
     }

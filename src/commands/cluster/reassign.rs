@@ -10,7 +10,7 @@ use ringmain_wire::native::layout::{MoveProgress, PartitionMove};
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
-use super::moves::{self, MoveArguments, is_at_rest};
+use super::moves::{self, MoveArguments, is_idle};
 use super::plan::{Entry, Plan};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -68,8 +68,8 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
         } else if let Some(plan) = &plan {
             before = Some(begin(&client, plan, throttle, format).await?);
         } else if throttle.is_some() {
-            moves::ask_for(&client, &[], throttle).await?;
-            if throttle != Some(0) && is_at_rest(&client.layout(false).await?) {
+            moves::request_moves(&client, &[], throttle).await?;
+            if throttle != Some(0) && is_idle(&client.layout(false).await?) {
                 note(
                     format,
                     "no_throttle",
@@ -79,23 +79,23 @@ pub(super) fn run(arguments: &ReassignArguments, format: Format) -> Result<(), F
         }
         if format == Format::Text {
             // Print this before waiting: a user who interrupts the wait may want to roll back.
-            before.iter().try_for_each(tell_way_back)?;
+            before.iter().try_for_each(print_rollback_plan)?;
             cancelled
                 .iter()
                 .try_for_each(|count| write_text(&format!("{} taken back\n", counted(*count, "move"))))?;
         }
-        let layout = arguments.moves.layout(&client, format, is_at_rest).await?;
+        let layout = arguments.moves.layout(&client, format, is_idle).await?;
         match format {
             Format::Json => {
                 write_document(&Document { before, cancelled, layout: LayoutDocument::new(&layout) })?;
             }
             Format::Text => write_text(&moves::status(&layout))?,
         }
-        arguments.moves.check_waited(is_at_rest(&layout))
+        arguments.moves.check_waited(is_idle(&layout))
     })
 }
 
-fn tell_way_back(before: &Plan) -> Result<(), Failure> {
+fn print_rollback_plan(before: &Plan) -> Result<(), Failure> {
     write_text(&format!("to go back, use this plan:\n{}\n", before.json()))
 }
 
@@ -115,11 +115,11 @@ async fn begin(client: &Client, plan: &Plan, throttle: Option<u64>, format: Form
         Some(Entry::new(topic, *partition, nodes))
     };
     let before = Plan::of(plan.partitions.iter().filter_map(before).collect());
-    let wanted: Vec<PartitionMove> = plan.partitions.iter().map(Entry::wanted).collect();
-    let outcome = moves::ask_for(client, &wanted, throttle).await;
-    if outcome.is_err() && wanted.len() > moves::MOVES_PER_REQUEST && format == Format::Text {
+    let to_move: Vec<PartitionMove> = plan.partitions.iter().map(Entry::to_move).collect();
+    let outcome = moves::request_moves(client, &to_move, throttle).await;
+    if outcome.is_err() && to_move.len() > moves::MOVES_PER_REQUEST && format == Format::Text {
         // The first partitions may already be moving.
-        tell_way_back(&before)?;
+        print_rollback_plan(&before)?;
     }
     outcome.map(|()| before)
 }
@@ -143,6 +143,6 @@ async fn cancel(client: &Client, plan: Option<&Plan>, throttle: Option<u64>) -> 
         nodes: None,
     };
     let moves: Vec<PartitionMove> = layout.moves.iter().filter(is_meant).map(back).collect();
-    moves::ask_for(client, &moves, throttle).await?;
+    moves::request_moves(client, &moves, throttle).await?;
     Ok(moves.len())
 }

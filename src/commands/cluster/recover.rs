@@ -11,8 +11,8 @@ use ringmain_wire::native::layout::{Orphan, RecoverResponse};
 use ringmain_wire::plural::counted;
 use uuid::Uuid;
 
-use super::moves::{ASKED_EVERY, list};
-use super::rewind::{is_wholly_lost, set_back};
+use super::moves::{POLL_INTERVAL, list};
+use super::rewind::{is_wholly_lost, rewind_groups};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
@@ -46,7 +46,7 @@ struct Nodes {
 }
 
 impl Nodes {
-    async fn around(primary: Client, broker: &BrokerArguments, format: Format) -> Result<Self, Failure> {
+    async fn connect_all(primary: Client, broker: &BrokerArguments, format: Format) -> Result<Self, Failure> {
         let response = primary.recover(None).await?;
         if response.is_empty {
             let message = format!(
@@ -100,20 +100,20 @@ fn keep_longest(all: &mut Vec<Orphan>) {
     all.dedup_by(|one, other| (&one.topic, one.index) == (&other.topic, other.index));
 }
 
-fn is_whole(loss: &RecoverResponse) -> bool {
+fn is_intact(loss: &RecoverResponse) -> bool {
     loss.has_controller && loss.partitions.is_empty()
 }
 
 /// Lists what has no leader, and recovers it if the operator accepts the loss.
 pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Failure> {
     with_client(&arguments.broker, async |client| {
-        let nodes = Nodes::around(client, &arguments.broker, format).await?;
+        let nodes = Nodes::connect_all(client, &arguments.broker, format).await?;
         let loss = nodes.loss().await?;
-        let outcome = if is_whole(&loss) {
+        let outcome = if is_intact(&loss) {
             Ok(false)
         } else {
             if format == Format::Text {
-                write_text(&costs(&loss))?;
+                write_text(&render_losses(&loss))?;
             }
             recover(&nodes, &loss, arguments, format).await.map(|()| true)
         };
@@ -127,7 +127,7 @@ pub(super) fn run(arguments: &RecoverArguments, format: Format) -> Result<(), Fa
             )?,
             (Format::Text, Err(_)) => {}
         }
-        if outcome? { set_back(&nodes.asked, &loss, format).await } else { Ok(()) }
+        if outcome? { rewind_groups(&nodes.asked, &loss, format).await } else { Ok(()) }
     })
 }
 
@@ -147,7 +147,7 @@ async fn recover(
             .hint("start them, those whose disks are lost with empty data directories"));
     }
     let typed = match arguments.cluster {
-        None if format == Format::Text && std::io::stdin().is_terminal() => ask_for_name()?,
+        None if format == Format::Text && std::io::stdin().is_terminal() => prompt_for_name()?,
         given => given,
     };
     if typed != Some(name) {
@@ -159,11 +159,11 @@ async fn recover(
     }
     nodes.asked.recover(Some(loss.cluster_id)).await?;
     let (mut left, until) = (nodes.loss().await?, instant() + arguments.wait);
-    while !is_whole(&left) && instant() < until {
-        tokio::time::sleep(ASKED_EVERY).await;
+    while !is_intact(&left) && instant() < until {
+        tokio::time::sleep(POLL_INTERVAL).await;
         left = nodes.loss().await?;
     }
-    if is_whole(&left) {
+    if is_intact(&left) {
         return Ok(());
     }
     let lacking = if left.has_controller {
@@ -175,7 +175,7 @@ async fn recover(
         .hint("the logs of the nodes say why"))
 }
 
-fn ask_for_name() -> Result<Option<Uuid>, Failure> {
+fn prompt_for_name() -> Result<Option<Uuid>, Failure> {
     write!(std::io::stderr(), "To accept that, type the name of the cluster: ")?;
     let mut line = String::new();
     std::io::stdin().read_line(&mut line)?;
@@ -183,7 +183,7 @@ fn ask_for_name() -> Result<Option<Uuid>, Failure> {
 }
 
 /// Renders what may be lost.
-fn costs(loss: &RecoverResponse) -> String {
+fn render_losses(loss: &RecoverResponse) -> String {
     let mut text = format!("cluster {}\n", Uuid::from_bytes(loss.cluster_id));
     if !loss.emptied.is_empty() {
         text += &format!("nodes with empty data directories: {}\n", list(&loss.emptied));

@@ -10,11 +10,15 @@ use crate::common::Format;
 use crate::failure::{Failure, note};
 
 /// The end offsets of the partitions when they were recovered.
-type Ends<'a> = BTreeMap<(&'a str, PartitionIndex), Offset>;
+type EndOffsets<'a> = BTreeMap<(&'a str, PartitionIndex), Offset>;
 
 /// Rewinds such groups to the recovered end offsets and reports it. For a group with consumers, reports what the operator must do.
-pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Format) -> Result<(), Failure> {
-    let ends = ends_of(loss);
+pub(super) async fn rewind_groups(
+    client: &Client,
+    loss: &RecoverResponse,
+    format: Format,
+) -> Result<(), Failure> {
+    let ends = end_offsets(loss);
     if ends.is_empty() {
         return Ok(());
     }
@@ -51,7 +55,7 @@ pub(super) async fn set_back(client: &Client, loss: &RecoverResponse, format: Fo
 }
 
 /// Returns the known end offsets. A node that could not be queried may have any.
-fn ends_of(loss: &RecoverResponse) -> Ends<'_> {
+fn end_offsets(loss: &RecoverResponse) -> EndOffsets<'_> {
     let end = |orphan: &Orphan| orphan.end.or(is_wholly_lost(orphan, loss).then_some(Offset::ZERO));
     loss.partitions.iter().filter_map(|it| Some(((it.topic.as_str(), it.index), end(it)?))).collect()
 }
@@ -61,7 +65,7 @@ pub(super) fn is_wholly_lost(orphan: &Orphan, loss: &RecoverResponse) -> bool {
     orphan.nodes.iter().all(|node| loss.emptied.contains(node))
 }
 
-fn beyond(committed: Vec<GroupOffset>, ends: &Ends<'_>) -> Vec<Move> {
+fn beyond(committed: Vec<GroupOffset>, ends: &EndOffsets<'_>) -> Vec<Move> {
     let back = |GroupOffset { topic, partition, offset, .. }| {
         let to = ends.get(&(topic.as_str(), partition)).copied().filter(|end| *end < offset)?;
         Some(Move { topic, partition, from: Some(offset), to })
@@ -92,7 +96,7 @@ mod tests {
             offset: Offset(100),
             ..GroupOffset::default()
         };
-        let moves = beyond((0..5).map(committed).collect(), &ends_of(&loss));
+        let moves = beyond((0..5).map(committed).collect(), &end_offsets(&loss));
         let moves: Vec<(u32, i64)> = moves.iter().map(|one| (one.partition.get(), one.to.get())).collect();
         assert_eq!(moves, [(0, 40), (2, 0)]);
     }

@@ -10,7 +10,7 @@ const MONTH_DAYS: f64 = 30.0;
 
 /// The billed resources of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Order {
+pub(super) struct BilledResources {
     pub(super) nodes: u32,
     /// The number of metadata-only machines, which other brokers need.
     pub(super) controllers: u32,
@@ -27,7 +27,7 @@ pub(super) struct Order {
 
 /// The monthly cost with one kind of disk. Programs parse it, so fields may only be added.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Month {
+pub(super) struct MonthlyCost {
     pub(super) disk: String,
     pub(super) each_node: f64,
     pub(super) nodes: f64,
@@ -42,7 +42,7 @@ pub(super) struct Month {
     pub(super) per_million_messages: Option<f64>,
 }
 
-impl Order {
+impl BilledResources {
     /// The example cluster that is priced if the user describes none.
     pub(super) const EXAMPLE: Self = Self {
         nodes: 10,
@@ -74,7 +74,7 @@ impl Order {
     }
 
     /// Returns the monthly cost for each kind of disk, cheapest first.
-    pub(super) fn months(&self, prices: &Prices) -> Vec<Month> {
+    pub(super) fn months(&self, prices: &Prices) -> Vec<MonthlyCost> {
         // As in price lists, a machine's monthly price is rounded to a whole number.
         let machine = |hour: f64| (hour * 24.0 * MONTH_DAYS).round();
         let count = f64::from(self.nodes);
@@ -91,7 +91,7 @@ impl Order {
             let iops = hundredths(iops_each_node * count);
             let total_without_controllers = hundredths(nodes + storage + iops + egress + cross_zone);
             let total = hundredths(total_without_controllers + controllers);
-            months.push(Month {
+            months.push(MonthlyCost {
                 disk: name.clone(),
                 each_node,
                 nodes,
@@ -125,24 +125,26 @@ mod tests {
 
     #[test]
     fn the_example_has_its_lines_exactly() {
-        let [gp3, io2]: [Month; 2] = Order::EXAMPLE.months(&Prices::built_in()).try_into().unwrap();
+        let [gp3, io2]: [MonthlyCost; 2] =
+            BilledResources::EXAMPLE.months(&Prices::built_in()).try_into().unwrap();
         assert_eq!((io2.each_node, io2.nodes, io2.controllers), (363.0, 3630.0, 207.0));
         assert_eq!((io2.storage, io2.iops_each_node, io2.iops), (25_000.0, 4160.0, 41_600.0));
         assert_eq!((io2.egress, io2.cross_zone, io2.total), (900.0, 500.0, 71_837.0));
         assert_eq!((gp3.storage, gp3.iops, gp3.total), (16_000.0, 0.0, 21_237.0));
-        assert_eq!(Order::EXAMPLE.per_million_messages(40_000.0), Some(1.3333));
+        assert_eq!(BilledResources::EXAMPLE.per_million_messages(40_000.0), Some(1.3333));
     }
 
     #[test]
     fn only_iops_above_those_included_are_paid() {
-        let months = Order { iops: Some(20_000.0), ..Order::EXAMPLE }.months(&Prices::built_in());
+        let months =
+            BilledResources { iops: Some(20_000.0), ..BilledResources::EXAMPLE }.months(&Prices::built_in());
         assert_eq!((months[0].iops_each_node, months[1].iops_each_node), (20.0, 1300.0));
     }
 
     #[test]
     fn a_load_pays_for_what_crosses_zones() {
-        let order = Order::for_load(&EXAMPLE, 3);
+        let order = BilledResources::for_load(&EXAMPLE, 3);
         assert_eq!((order.disk_bytes, whole(order.cross_zone_bytes / GB)), (25_235e9, 1_555_200));
-        assert_eq!(Order::for_load(&EXAMPLE, 1).cross_zone_bytes, 0.0);
+        assert_eq!(BilledResources::for_load(&EXAMPLE, 1).cross_zone_bytes, 0.0);
     }
 }

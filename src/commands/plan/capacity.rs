@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::load::{LoadArguments, heading, no_load};
 use super::measure::Measured;
-use super::sizing::{Load, NODES_MAX, Share};
+use super::sizing::{Load, NODES_MAX, NodeLoad};
 use super::units::{bytes, decimals, hundredths, parse_capacity_bytes, rate, whole};
 use crate::common::Format;
 use crate::failure::Failure;
@@ -88,7 +88,7 @@ pub(super) fn run(arguments: &CapacityArguments, format: Format) -> Result<(), F
             load: LoadDocument::new(&load),
             partitions: load.partitions(),
             each_node: ShareDocument::new(load.share()),
-            each_node_after_loss: load.share_after_loss().map(ShareDocument::new),
+            each_node_after_loss: load.node_load_after_loss().map(ShareDocument::new),
             disk_needed_bytes: whole(load.disk_bytes()),
             disk,
             measured: measured.as_ref(),
@@ -97,7 +97,7 @@ pub(super) fn run(arguments: &CapacityArguments, format: Format) -> Result<(), F
 }
 
 fn text(load: &Load, disk: Option<&DiskDocument>) -> String {
-    type Cell = fn(&Share) -> String;
+    type Cell = fn(&NodeLoad) -> String;
     let rows: [(&str, Cell); 7] = [
         ("in from producers", |share| rate(share.inbound)),
         ("in with copies", |share| rate(share.received)),
@@ -107,7 +107,7 @@ fn text(load: &Load, disk: Option<&DiskDocument>) -> String {
         ("room for segments", |share| bytes(share.segment_bytes)),
         ("disk, 80 % full", |share| bytes(share.disk_bytes())),
     ];
-    let (share, after_loss) = (load.share(), load.share_after_loss());
+    let (share, after_loss) = (load.share(), load.node_load_after_loss());
     let mut table = Table::new(&["EACH NODE", ">ALL THERE", ">ONE LOST"]);
     for (name, cell) in rows {
         table.row(vec![
@@ -157,7 +157,7 @@ impl LoadDocument {
 }
 
 impl ShareDocument {
-    fn new(share: Share) -> Self {
+    fn new(share: NodeLoad) -> Self {
         Self {
             storage_bytes: whole(share.record_bytes),
             inbound_bytes_per_second: whole(share.inbound),

@@ -8,7 +8,7 @@ use clap::Args;
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
-use super::bill::{Month, Order};
+use super::bill::{BilledResources, MonthlyCost};
 use super::capacity::LoadDocument;
 use super::load::{LoadArguments, heading, no_load};
 use super::measure::Measured;
@@ -78,7 +78,7 @@ struct CostDocument<'a> {
     cross_zone_bytes: u128,
     messages_per_day: Option<u128>,
     /// The monthly cost for each kind of disk, cheapest first.
-    months: Vec<Month>,
+    months: Vec<MonthlyCost>,
     /// The kind of disk whose monthly cost the savings are based on. Null if they are based on a separate bill.
     savings_disk: Option<String>,
     savings: Outlook,
@@ -133,7 +133,7 @@ fn read_prices(path: &Path) -> Result<Prices, Failure> {
         Prices::parse(&content)
     };
     prices.map_err(|words| {
-        Failure::passed_on(EXIT_FAILED, "prices_invalid", &format!("{}: {words}", path.display()))
+        Failure::from_message(EXIT_FAILED, "prices_invalid", &format!("{}: {words}", path.display()))
     })
 }
 
@@ -144,14 +144,16 @@ impl CostArguments {
         load: Option<&Load>,
         measured: Option<&'a Measured>,
     ) -> CostDocument<'a> {
-        let usual = load.map_or(Order::EXAMPLE, |load| Order::for_load(load, self.zones.unwrap_or(3)));
+        let usual = load.map_or(BilledResources::EXAMPLE, |load| {
+            BilledResources::for_load(load, self.zones.unwrap_or(3))
+        });
         // The measured record rate only applies if the planned load is the measured one.
         let same = measured.zip(load).filter(|(measured, load)| {
             whole(load.write / measured.compression.unwrap_or(load.compression))
                 == measured.sent_bytes_per_second
         });
         let seen = same.and_then(|(measured, _)| measured.records_per_second).map(|records| records * DAY);
-        let order = Order {
+        let order = BilledResources {
             nodes: self.load.nodes.unwrap_or(usual.nodes),
             controllers: self.controllers.unwrap_or(usual.controllers),
             disk_bytes: self.disk.unwrap_or(usual.disk_bytes),
@@ -160,7 +162,7 @@ impl CostArguments {
             cross_zone_bytes: self.cross_zone.unwrap_or(usual.cross_zone_bytes),
             messages_a_day: self.messages.or(seen).or(usual.messages_a_day),
         };
-        let is_example = order == Order::EXAMPLE;
+        let is_example = order == BilledResources::EXAMPLE;
         let months = order.months(prices);
         let total = self.bill.or(is_example.then_some(Bill::EXAMPLE_TOTAL));
         let cheapest = months.first().expect("prices have a kind of disk");
@@ -216,7 +218,7 @@ impl CostDocument<'_> {
         let mut head = vec![format!("{} A MONTH", self.currency.trim_start_matches('>'))];
         head.extend(self.months.iter().map(|month| format!(">{}", month.disk)));
         let mut table = Table::new(&head.iter().map(String::as_str).collect::<Vec<_>>());
-        let mut row = |name: String, cell: fn(&Month) -> String| {
+        let mut row = |name: String, cell: fn(&MonthlyCost) -> String| {
             table.row([name].into_iter().chain(self.months.iter().map(cell)).collect());
         };
         let each_node = self.months.first().map_or(0.0, |month| month.each_node);

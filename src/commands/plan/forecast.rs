@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringmain_wire::ids::TopicId;
 use serde::Serialize;
 
-use super::sizing::FILL_MAX;
+use super::sizing::UTILIZATION_MAX;
 use super::units::{DAY, hundredths, whole};
 
 /// Nothing is forecast beyond this time.
@@ -28,7 +28,7 @@ pub(super) struct Topic {
 
 /// A sample of a node's statistics.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Look {
+pub(super) struct Sample {
     /// Bytes appended since the node started, including replicated ones.
     pub(super) appended_bytes: u64,
     pub(super) topic_bytes: BTreeMap<TopicId, u64>,
@@ -42,11 +42,11 @@ pub(super) struct Look {
 
 /// Two samples of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Watched {
+pub(super) struct SamplePair {
     pub(super) node: u32,
     pub(super) seconds: f64,
-    pub(super) before: Look,
-    pub(super) after: Look,
+    pub(super) before: Sample,
+    pub(super) after: Sample,
 }
 
 /// The forecast for a node's disk. Programs parse it, so fields may only be added.
@@ -78,7 +78,7 @@ pub(super) struct Traffic {
     pub(super) topics: BTreeMap<TopicId, f64>,
 }
 
-impl Watched {
+impl SamplePair {
     fn received(&self) -> f64 {
         self.after.appended_bytes.saturating_sub(self.before.appended_bytes) as f64 / self.seconds
     }
@@ -114,10 +114,10 @@ impl Watched {
         // For each topic: its rate, and how much it can still grow before retention removes as much as arrives.
         let room = |(id, rate): (TopicId, f64)| {
             let topic = &topics[&id];
-            let copies = (topic.copies() / f64::from(nodes)).ceil();
+            let replicas = (topic.replicas() / f64::from(nodes)).ceil();
             let by_age = topic.retention_seconds.map_or(f64::INFINITY, |seconds| seconds * rate);
-            let by_size = topic.retention_bytes.map_or(f64::INFINITY, |bytes| bytes * copies);
-            let segments = (topic.segment_bytes * copies).min(topic.segment_seconds * rate);
+            let by_size = topic.retention_bytes.map_or(f64::INFINITY, |bytes| bytes * replicas);
+            let segments = (topic.segment_bytes * replicas).min(topic.segment_seconds * rate);
             (rate, (by_age.min(by_size) + segments - self.after.topic_bytes[&id] as f64).max(0.0))
         };
         let mut growing: Vec<(f64, f64)> = self.rates(topics).into_iter().map(room).collect();
@@ -130,7 +130,7 @@ impl Watched {
         let until = |fill: f64| {
             let (size, free) = self.after.disk?;
             let room = free as f64 - size as f64 * (1.0 - fill);
-            first_moment(|seconds| gain(&growing, seconds) >= room).map(whole)
+            seconds_until(|seconds| gain(&growing, seconds) >= room).map(whole)
         };
         DiskOutlook {
             node: self.node,
@@ -139,14 +139,14 @@ impl Watched {
             growth_bytes_per_day,
             disk_bytes: self.after.disk.map(|(size, _)| size),
             free_bytes: self.after.disk.map(|(_, free)| free),
-            at_80_percent_in_seconds: until(FILL_MAX),
+            at_80_percent_in_seconds: until(UTILIZATION_MAX),
             full_in_seconds: until(1.0),
         }
     }
 }
 
 /// Returns the seconds until `holds` first becomes true. It must stay true from then on.
-fn first_moment(holds: impl Fn(f64) -> bool) -> Option<f64> {
+fn seconds_until(holds: impl Fn(f64) -> bool) -> Option<f64> {
     let (mut early, mut late) = (0.0, HORIZON_SECONDS);
     while late - early > 0.001 {
         let middle = f64::midpoint(early, late);
@@ -164,7 +164,7 @@ impl Topic {
         self.retention_seconds.is_some() || self.retention_bytes.is_some() || self.is_compacted
     }
 
-    fn copies(&self) -> f64 {
+    fn replicas(&self) -> f64 {
         f64::from(self.partitions) * f64::from(self.replication_factor)
     }
 }
@@ -173,7 +173,7 @@ impl Traffic {
     /// Computes the traffic of a cluster of `nodes` nodes. Nodes that were not sampled count as the mean of the others. Topics without a
     /// retention limit are assumed to keep records for `unlimited_seconds`.
     pub(super) fn of(
-        watched: &[Watched],
+        watched: &[SamplePair],
         topics: &BTreeMap<TopicId, Topic>,
         nodes: u32,
         unlimited_seconds: f64,
@@ -187,7 +187,7 @@ impl Traffic {
         let mut unlimited = Vec::new();
         for (id, &rate) in &rates {
             let topic = &topics[id];
-            let by_size = topic.retention_bytes.map(|bytes| bytes * topic.copies() / rate);
+            let by_size = topic.retention_bytes.map(|bytes| bytes * topic.replicas() / rate);
             let seconds = topic.retention_seconds.into_iter().chain(by_size).reduce(f64::min);
             if seconds.is_none() {
                 unlimited.push(topic.name.clone());
@@ -229,16 +229,16 @@ mod tests {
     }
 
     /// Builds ten seconds of observations of a node with 1 MB of disk, half of it free.
-    fn watched(appended_bytes: u64, sizes: &[(TopicId, u64, u64)]) -> Watched {
+    fn watched(appended_bytes: u64, sizes: &[(TopicId, u64, u64)]) -> SamplePair {
         let before =
-            Look { topic_bytes: sizes.iter().map(|size| (size.0, size.1)).collect(), ..Look::default() };
-        let after = Look {
+            Sample { topic_bytes: sizes.iter().map(|size| (size.0, size.1)).collect(), ..Sample::default() };
+        let after = Sample {
             appended_bytes,
             topic_bytes: sizes.iter().map(|size| (size.0, size.2)).collect(),
             disk: Some((1_000_000, 500_000)),
-            ..Look::default()
+            ..Sample::default()
         };
-        Watched { node: 1, seconds: 10.0, before, after }
+        SamplePair { node: 1, seconds: 10.0, before, after }
     }
 
     #[test]

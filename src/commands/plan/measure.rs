@@ -11,19 +11,19 @@ use ringmain_metadata::config::SettingsInForce;
 use ringmain_wire::ids::{NodeId, PartitionId, TopicId};
 use serde::Serialize;
 
-use super::forecast::{DiskOutlook, Look, Topic, Traffic, Watched};
+use super::forecast::{DiskOutlook, Sample, SamplePair, Topic, Traffic};
 use super::units::{hundredths, whole};
 use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::Progress;
-use crate::session::{ANSWERS_WITHIN, TIMEOUT_DEFAULT, connect_to, if_known, with_connected};
+use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, connect_to, if_supported, with_connected};
 
 /// How many of the busiest topics are sampled, and how many of the newest records are read from each.
 const SAMPLED_TOPICS_MAX: usize = 8;
 const SAMPLED_RECORDS_MAX: u64 = 100;
 
-type Ends = BTreeMap<PartitionId, PartitionEnds>;
+type EndOffsets = BTreeMap<PartitionId, PartitionEnds>;
 /// Why nodes could not be measured.
 type Reasons = BTreeMap<NodeId, String>;
 
@@ -67,13 +67,13 @@ pub(super) fn measure(
     with_connected(connecting, async |client| {
         let cluster = client.describe_cluster().await?;
         let mut reasons = Reasons::new();
-        let timeout = broker.timeout.unwrap_or(ANSWERS_WITHIN);
+        let timeout = broker.timeout.unwrap_or(RESPONSE_TIMEOUT);
         let others = connect_others(&client, &security, timeout, &mut reasons).await?;
         let topics = describe_topics(&client).await?;
         let progress = Progress::new(format == Format::Text);
         progress.show(&format!("measuring for {length:?}"));
         let first_ends = ends(&client).await;
-        let watched = watch(&client, &others, length, &mut reasons).await?;
+        let watched = sample_twice(&client, &others, length, &mut reasons).await?;
         let last_ends = ends(&client).await;
         drop(progress);
         if watched.is_empty() {
@@ -97,7 +97,7 @@ pub(super) fn measure(
             Some((_, ends)) => compression(&client, &topics, &traffic, (&watched, nodes), ends).await,
             None => None,
         };
-        let members: Option<Vec<u32>> = briefly(client.list_groups(""))
+        let members: Option<Vec<u32>> = with_short_timeout(client.list_groups(""))
             .await
             .map(|groups| groups.iter().map(|group| group.members).filter(|&members| members > 0).collect());
         let largest = watched.iter().map(|node| (node.after.log_bytes_max, node.after.shards.max(1))).max();
@@ -124,8 +124,8 @@ pub(super) fn measure(
 }
 
 /// Runs an optional request with a short timeout. Returns `None` on any failure.
-async fn briefly<T>(request: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
-    tokio::time::timeout(ANSWERS_WITHIN, request).await.ok()?.ok()
+async fn with_short_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Option<T> {
+    tokio::time::timeout(RESPONSE_TIMEOUT, request).await.ok()?.ok()
 }
 
 /// Connects to each other node that is reachable from this host.
@@ -136,7 +136,7 @@ async fn connect_others(
     reasons: &mut Reasons,
 ) -> Result<Vec<(NodeId, Client)>, Failure> {
     let mut others = Vec::new();
-    for (node, endpoint) in if_known(client.other_nodes().await)?.unwrap_or_default() {
+    for (node, endpoint) in if_supported(client.other_nodes().await)?.unwrap_or_default() {
         match connect_to(&endpoint.to_string(), security.clone(), timeout).await {
             Ok(other) => others.push((node, other)),
             Err(failure) => drop(reasons.insert(node, failure.words())),
@@ -170,15 +170,15 @@ async fn describe_topics(client: &Client) -> Result<BTreeMap<TopicId, Topic>, Fa
 }
 
 /// Samples the nodes twice. Returns those that responded both times without restarting, ordered by id.
-async fn watch(
+async fn sample_twice(
     first_client: &Client,
     others: &[(NodeId, Client)],
     length: Duration,
     reasons: &mut Reasons,
-) -> Result<Vec<Watched>, Failure> {
-    let mut first = look_at_all(first_client, others, reasons).await?;
+) -> Result<Vec<SamplePair>, Failure> {
+    let mut first = sample_all(first_client, others, reasons).await?;
     tokio::time::sleep(length).await;
-    let last = look_at_all(first_client, others, reasons).await?;
+    let last = sample_all(first_client, others, reasons).await?;
     let both = last.into_iter().filter_map(|(node, (at, after))| {
         let (since, before) = first.remove(&node)?;
         let seconds = at.duration_since(since).as_secs_f64();
@@ -186,19 +186,19 @@ async fn watch(
             reasons.insert(node, "it was restarted meanwhile".to_owned());
             return None;
         }
-        Some(Watched { node: node.get(), seconds, before, after })
+        Some(SamplePair { node: node.get(), seconds, before, after })
     });
     Ok(both.collect())
 }
 
-async fn look_at_all(
+async fn sample_all(
     first_client: &Client,
     others: &[(NodeId, Client)],
     reasons: &mut Reasons,
-) -> Result<BTreeMap<NodeId, (Instant, Look)>, Failure> {
-    let mut samples = BTreeMap::from([look(first_client).await?]);
+) -> Result<BTreeMap<NodeId, (Instant, Sample)>, Failure> {
+    let mut samples = BTreeMap::from([sample_node(first_client).await?]);
     for (node, other) in others {
-        match look(other).await {
+        match sample_node(other).await {
             Ok(found) => samples.extend([found]),
             Err(error) => drop(reasons.insert(*node, Failure::from(error).words())),
         }
@@ -206,13 +206,13 @@ async fn look_at_all(
     Ok(samples)
 }
 
-async fn look(client: &Client) -> Result<(NodeId, (Instant, Look)), ClientError> {
+async fn sample_node(client: &Client) -> Result<(NodeId, (Instant, Sample)), ClientError> {
     let (stats, sizes) = (client.stats().await?, client.topic_sizes().await?);
     let sum = |name: &str| -> u64 {
         let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
         counters.filter(|counter| counter.name == name).map(|counter| counter.value).sum()
     };
-    let look = Look {
+    let sample_node = Sample {
         appended_bytes: sum("batch_bytes_appended_total"),
         topic_bytes: sizes.iter().map(|size| (size.id, size.bytes)).collect(),
         shards: stats.shards.len() as u32,
@@ -220,18 +220,18 @@ async fn look(client: &Client) -> Result<(NodeId, (Instant, Look)), ClientError>
         log_bytes_max: sum("log_bytes_max"),
         disk: Some((sum("disk_bytes"), sum("disk_free_bytes"))).filter(|&(size, _)| size > 0),
     };
-    Ok((stats.node, (instant(), look)))
+    Ok((stats.node, (instant(), sample_node)))
 }
 
 /// Returns the end offsets of all partitions of user topics, and the time of the query.
-async fn ends(client: &Client) -> Option<(Instant, Ends)> {
-    let mut topics = briefly(client.known_topics()).await?;
+async fn ends(client: &Client) -> Option<(Instant, EndOffsets)> {
+    let mut topics = with_short_timeout(client.known_topics()).await?;
     topics.retain(|topic| !is_internal(&topic.name));
-    let ends = briefly(client.ends(&topics)).await?;
+    let ends = with_short_timeout(client.ends(&topics)).await?;
     Some((instant(), ends))
 }
 
-fn records_per_second((since, first): &(Instant, Ends), (at, last): &(Instant, Ends)) -> f64 {
+fn records_per_second((since, first): &(Instant, EndOffsets), (at, last): &(Instant, EndOffsets)) -> f64 {
     let gain = |(id, ends): (&PartitionId, &PartitionEnds)| {
         Some((ends.stored_end.get() - first.get(id)?.stored_end.get()).max(0))
     };
@@ -244,8 +244,8 @@ async fn compression(
     client: &Client,
     topics: &BTreeMap<TopicId, Topic>,
     traffic: &Traffic,
-    (watched, nodes): (&[Watched], u32),
-    ends: &Ends,
+    (watched, nodes): (&[SamplePair], u32),
+    ends: &EndOffsets,
 ) -> Option<f64> {
     // The offsets of a compacted topic do not give its number of records.
     let mut busiest: Vec<_> = traffic.topics.iter().filter(|(id, _)| !topics[id].is_compacted).collect();
@@ -261,12 +261,12 @@ async fn compression(
         let bytes: u64 = watched.iter().filter_map(|node| node.after.topic_bytes.get(id)).sum();
         let Some(&(_, fullest)) = held.iter().max().filter(|_| records > 0 && bytes > 0) else { continue };
         let consumer = client.consumer(ConsumerConfig::default());
-        let sample = briefly(async {
+        let sample = with_short_timeout(async {
             consumer.assign(&topic.name, fullest, Start::Tail(SAMPLED_RECORDS_MAX)).await?;
             consumer.next().await
         });
         let Some(Fetched::Records { records: sample, .. }) = sample.await else { continue };
-        let plain_each = sample.iter().map(plain_bytes).sum::<usize>() as f64 / sample.len() as f64;
+        let plain_each = sample.iter().map(uncompressed_bytes).sum::<usize>() as f64 / sample.len() as f64;
         let copies = f64::from(topic.replication_factor.max(1));
         let stored_each = bytes as f64 * f64::from(nodes) / watched.len() as f64 / copies / records as f64;
         plain += rate / copies * plain_each / stored_each;
@@ -276,7 +276,7 @@ async fn compression(
     (stored > 0.0).then(|| hundredths(plain / stored).max(1.0))
 }
 
-fn plain_bytes(record: &Record) -> usize {
+fn uncompressed_bytes(record: &Record) -> usize {
     let headers = record.headers.iter().flat_map(|(name, value)| [Some(name), value.as_ref()]);
     [record.key.as_ref(), record.value.as_ref()]
         .into_iter()

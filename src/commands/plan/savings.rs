@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::bill::Month;
+use super::bill::MonthlyCost;
 use super::prices::{BillShares, Savings};
 use super::units::hundredths;
 
@@ -62,7 +62,7 @@ impl Bill {
     }
 
     /// Returns the bill for a cluster's month. IOPS are not counted as storage, because storing less does not reduce them.
-    pub(super) fn of(month: &Month) -> Self {
+    pub(super) fn of(month: &MonthlyCost) -> Self {
         Self {
             total: month.total,
             storage: month.storage,

@@ -3,7 +3,7 @@
 use super::units::{DAY, GIB};
 
 /// The maximum disk utilization. The alerting rule from `generate` fires above it.
-pub(super) const FILL_MAX: f64 = 0.8;
+pub(super) const UTILIZATION_MAX: f64 = 0.8;
 /// The maximum number of nodes in a plan.
 pub(super) const NODES_MAX: u32 = 10_000;
 /// The default size and age at which a segment is sealed.
@@ -36,7 +36,7 @@ pub(super) struct Load {
 
 /// The load on each node, assuming an even distribution.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct Share {
+pub(super) struct NodeLoad {
     pub(super) record_bytes: f64,
     /// The rate from producers.
     pub(super) inbound: f64,
@@ -49,15 +49,15 @@ pub(super) struct Share {
     pub(super) segment_bytes: f64,
 }
 
-impl Share {
+impl NodeLoad {
     /// Returns the total disk usage.
     pub(super) fn used_bytes(&self) -> f64 {
         self.record_bytes + self.log_bytes + self.segment_bytes
     }
 
-    /// Returns the disk size that keeps utilization within [`FILL_MAX`].
+    /// Returns the disk size that keeps utilization within [`UTILIZATION_MAX`].
     pub(super) fn disk_bytes(&self) -> f64 {
-        self.used_bytes() / FILL_MAX
+        self.used_bytes() / UTILIZATION_MAX
     }
 }
 
@@ -75,18 +75,18 @@ impl Load {
     }
 
     /// Returns the load per node while all nodes are up.
-    pub(super) fn share(&self) -> Share {
-        self.share_among(self.nodes)
+    pub(super) fn share(&self) -> NodeLoad {
+        self.node_load_among(self.nodes)
     }
 
     /// Returns the load per node after one node is lost and the others have taken over its replicas. `None` if its records would be lost.
-    pub(super) fn share_after_loss(&self) -> Option<Share> {
-        (self.nodes > 1 && self.replication_factor > 1.0).then(|| self.share_among(self.nodes - 1))
+    pub(super) fn node_load_after_loss(&self) -> Option<NodeLoad> {
+        (self.nodes > 1 && self.replication_factor > 1.0).then(|| self.node_load_among(self.nodes - 1))
     }
 
     /// Returns the disk size that each node needs, allowing for the loss of one node.
     pub(super) fn disk_bytes(&self) -> f64 {
-        let after_loss = self.share_after_loss().map_or(0.0, |share| share.disk_bytes());
+        let after_loss = self.node_load_after_loss().map_or(0.0, |share| share.disk_bytes());
         self.share().disk_bytes().max(after_loss)
     }
 
@@ -96,14 +96,14 @@ impl Load {
         (fewest..=NODES_MAX).find(|&nodes| Self { nodes, ..*self }.disk_bytes() <= disk_bytes)
     }
 
-    fn share_among(&self, nodes: u32) -> Share {
+    fn node_load_among(&self, nodes: u32) -> NodeLoad {
         let nodes = f64::from(nodes);
         // No node holds two replicas of the same partition.
         let replicas = self.replication_factor.min(nodes);
         let inbound = self.sent() / nodes;
         let received = self.sent() * replicas / nodes;
         let held = (self.partitions().max(self.partitions_present) as f64 * replicas / nodes).ceil();
-        Share {
+        NodeLoad {
             record_bytes: received * self.retention_seconds,
             inbound,
             received,
@@ -136,7 +136,7 @@ pub(super) mod tests {
 
     #[test]
     fn the_example_has_its_numbers_exactly() {
-        let Share { record_bytes, inbound, received, outbound, .. } = EXAMPLE.share();
+        let NodeLoad { record_bytes, inbound, received, outbound, .. } = EXAMPLE.share();
         assert_eq!((record_bytes, inbound, received, outbound), (18.144e12, 1e7, 3e7, 7e7));
         assert_eq!(EXAMPLE.partitions(), 50);
         assert_eq!(Load { consumers: 1, ..EXAMPLE }.partitions(), 10);
@@ -145,7 +145,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_disk_has_room_for_a_lost_node_for_logs_and_for_segments() {
-        let lost = EXAMPLE.share_after_loss().unwrap();
+        let lost = EXAMPLE.node_load_after_loss().unwrap();
         assert_eq!(whole(lost.record_bytes), 20_160_000_000_000);
         assert_eq!((lost.log_bytes, lost.segment_bytes), (8.0 * GIB, 18.0 * GIB));
         assert_eq!(whole(EXAMPLE.disk_bytes()), 25_234_896_609_280);
@@ -155,8 +155,8 @@ pub(super) mod tests {
     #[test]
     fn no_node_takes_over_what_it_has_or_what_nobody_has() {
         let three = Load { nodes: 3, ..EXAMPLE };
-        assert_eq!(three.share_after_loss().unwrap().record_bytes, three.share().record_bytes);
-        assert_eq!(Load { replication_factor: 1.0, ..EXAMPLE }.share_after_loss(), None);
+        assert_eq!(three.node_load_after_loss().unwrap().record_bytes, three.share().record_bytes);
+        assert_eq!(Load { replication_factor: 1.0, ..EXAMPLE }.node_load_after_loss(), None);
     }
 
     #[test]

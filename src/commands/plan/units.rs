@@ -16,7 +16,7 @@ const DECIMAL: [(&str, f64); 5] = [("PB", 1e15), ("TB", 1e12), ("GB", GB), ("MB"
 /// # Errors
 /// Returns a description of the expected format.
 pub(super) fn parse_bytes(text: &str) -> Result<f64, String> {
-    Amount::of_size(text).and_then(Amount::approximate).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
+    Amount::from_size(text).and_then(Amount::approximate).filter(|&bytes| bytes <= 1e18).ok_or_else(|| {
         "expected up to 1000PB, as a number with kB, MB, GB, TB, PB or KiB, MiB, GiB, TiB, as in 20TB"
             .to_owned()
     })
@@ -37,7 +37,7 @@ pub(super) fn parse_capacity_bytes(text: &str) -> Result<f64, String> {
 /// Returns a description of the expected format.
 pub(super) fn parse_rate(text: &str) -> Result<f64, String> {
     // Require a unit: a bare number is unlikely to mean bytes.
-    let amount = Amount::of_rate(text).filter(|amount| amount.has_unit);
+    let amount = Amount::from_rate(text).filter(|amount| amount.has_unit);
     let rate = amount.and_then(Amount::approximate).filter(|rate| (1.0..=1e12).contains(rate));
     rate.ok_or_else(|| "expected bytes a second from 1B/s to 1TB/s, with a unit, as in 100MB/s".to_owned())
 }

@@ -4,7 +4,7 @@ use clap::{ArgGroup, Args};
 use ringmain_access::quotas::{AlterQuota, Entity, Key, REQUEST_PERCENTAGE};
 use ringmain_wire::native::quotas::QuotaEntry;
 
-use super::Whom;
+use super::EntityArguments;
 use super::list::print;
 use crate::acl::AdminBrokerArguments;
 use crate::common::Format;
@@ -26,7 +26,7 @@ Examples:
   ringmain quota set --ip '*' --connections 50")]
 pub struct SetArguments {
     #[command(flatten)]
-    whom: Whom,
+    whom: EntityArguments,
     /// Bytes that may be produced (producer_byte_rate), as in 10MiB.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes, conflicts_with = "ip")]
     produce: Option<f64>,
@@ -54,7 +54,7 @@ Examples:
   ringmain quota remove --user '*' --produce")]
 pub struct RemoveArguments {
     #[command(flatten)]
-    whom: Whom,
+    whom: EntityArguments,
     /// Remove only the produce quota; without any of these flags, all quotas are removed.
     #[arg(long, conflicts_with = "ip")]
     produce: bool,
@@ -105,9 +105,8 @@ pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), 
         let removed = QuotaEntry { entity: subjects.clone(), limits };
         if removed.limits.is_empty() {
             let message = format!("{entity} has no such quota");
-            return Err(
-                Failure::passed_on(EXIT_FAILED, "unknown_quota", &message).hint("see `ringmain quota list`")
-            );
+            return Err(Failure::from_message(EXIT_FAILED, "unknown_quota", &message)
+                .hint("see `ringmain quota list`"));
         }
         let mut request = removed.clone();
         request.limits.iter_mut().for_each(|limit| limit.rate_bits = None);

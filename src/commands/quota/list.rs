@@ -5,7 +5,7 @@ use ringmain_access::quotas::Entity;
 use ringmain_admin::documents::{QuotaDocument, QuotasDocument};
 use ringmain_wire::native::quotas::QuotaEntry;
 
-use super::Whom;
+use super::EntityArguments;
 use crate::acl::AdminBrokerArguments;
 use crate::common::Format;
 use crate::failure::Failure;
@@ -19,7 +19,7 @@ Examples:
   ringmain quota list --user billing --format json")]
 pub struct ListArguments {
     #[command(flatten)]
-    whom: Whom,
+    whom: EntityArguments,
     #[command(flatten)]
     broker: AdminBrokerArguments,
 }

@@ -34,7 +34,7 @@ pub fn run(verb: &QuotaVerb, format: Format) -> Result<(), Failure> {
 
 /// The entity that quotas apply to.
 #[derive(Debug, Args)]
-struct Whom {
+struct EntityArguments {
     /// The user; '*' means each user without its own quotas, ANONYMOUS means unauthenticated clients.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
@@ -46,7 +46,7 @@ struct Whom {
     ip: Option<String>,
 }
 
-impl Whom {
+impl EntityArguments {
     /// Returns the entity's parts as type and name. The default entity has no name.
     fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         let named = Subject::ALL.into_iter().zip([&self.user, &self.client_id, &self.ip]);

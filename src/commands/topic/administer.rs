@@ -84,7 +84,7 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
     let request = CreateTopicRequest { name, partitions, replication_factor, configs, validate_only: false };
     let created =
         with_client(&broker, async |client| Ok(client.create_topic_with_replicas(request).await?))?;
-    tell(&created, format, |topic| {
+    print_result(&created, format, |topic| {
         let (partitions, replicas) = (topic.partitions.len(), topic.replication_factor);
         format!(
             "created {}: partitions {partitions}, replication factor {replicas}, {}\n",
@@ -104,7 +104,7 @@ pub(super) fn alter(arguments: AlterArguments, format: Format) -> Result<(), Fai
     let set = set.into_iter().map(Setting::into_entry).collect();
     let request = AlterTopicRequest { name: name.clone(), set, unset };
     let altered = change(&broker, &name, async |client: Client| client.alter_topic(request).await)?;
-    tell(&altered, format, |topic| {
+    print_result(&altered, format, |topic| {
         let configs = topic.configs.iter().map(|entry| format!("{}={}", entry.key, entry.value));
         let configs = configs.collect::<Vec<_>>().join(" ");
         let configs = if configs.is_empty() { "all settings at their defaults" } else { &configs };
@@ -116,7 +116,9 @@ pub(super) fn alter(arguments: AlterArguments, format: Format) -> Result<(), Fai
 pub(super) fn add_partitions(arguments: &AddPartitionsArguments, format: Format) -> Result<(), Failure> {
     let AddPartitionsArguments { name, partitions, broker } = arguments;
     let grown = change(broker, name, async |client: Client| client.add_partitions(name, *partitions).await)?;
-    tell(&grown, format, |topic| format!("{} has {} partitions now\n", topic.name, topic.partitions.len()))
+    print_result(&grown, format, |topic| {
+        format!("{} has {} partitions now\n", topic.name, topic.partitions.len())
+    })
 }
 
 /// Deletes a topic.
@@ -141,7 +143,7 @@ fn change<T>(
     })
 }
 
-fn tell(
+fn print_result(
     topic: &TopicDescription,
     format: Format,
     text: impl FnOnce(&TopicDescription) -> String,

@@ -15,7 +15,7 @@ use super::unknown::explain;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_known, with_client};
+use crate::session::{if_supported, with_client};
 
 /// The number of partitions whose offsets are requested concurrently.
 const CONCURRENT_QUERIES_MAX: usize = 64;
@@ -41,8 +41,8 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
             Ok(topic) => topic,
             Err(error) => return Err(explain(&client, &arguments.name, error).await),
         };
-        let ends = find_ends(&client, &topic, patience(&arguments.broker)).await;
-        let replicas = if_known(client.describe_replicas(&arguments.name).await)?;
+        let ends = find_offsets(&client, &topic, patience(&arguments.broker)).await;
+        let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
         Ok((topic, ends, replicas))
     })?;
     let document = TopicDocument::new(&topic, &ends);
@@ -54,18 +54,18 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
         Format::Json => write_document(&document)?,
         Format::Text => write_text(&render_text(&document))?,
     }
-    check_ends(&topic, &ends)
+    check_offsets(&topic, &ends)
 }
 
 /// Returns the start and end offsets of the partitions. Does not wait for leaderless partitions, which cannot respond.
-async fn find_ends(client: &Client, topic: &TopicDescription, patience: Duration) -> Ends {
+async fn find_offsets(client: &Client, topic: &TopicDescription, patience: Duration) -> Ends {
     let none = BTreeSet::new();
     let leaderless = tokio::select! {
         biased;
-        ends = request_ends(client, topic, &none) => return ends,
+        ends = request_offsets(client, topic, &none) => return ends,
         leaderless = find_leaderless(client, &topic.name, None, patience) => leaderless,
     };
-    let mut ends = request_ends(client, topic, &leaderless).await;
+    let mut ends = request_offsets(client, topic, &leaderless).await;
     ends.extend(leaderless.into_iter().map(|index| (index, Err(no_leader()))));
     ends
 }
@@ -76,7 +76,7 @@ fn no_leader() -> ClientError {
 }
 
 /// Requests the offsets of all partitions except those in `but`.
-async fn request_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
+async fn request_offsets(client: &Client, topic: &TopicDescription, but: &BTreeSet<PartitionIndex>) -> Ends {
     let mut ends = Ends::new();
     for partitions in topic.partitions.chunks(CONCURRENT_QUERIES_MAX) {
         let mut requests = JoinSet::new();
@@ -97,7 +97,7 @@ async fn request_ends(client: &Client, topic: &TopicDescription, but: &BTreeSet<
 }
 
 /// Fails if the offsets of any partition could not be read.
-fn check_ends(topic: &TopicDescription, ends: &Ends) -> Result<(), Failure> {
+fn check_offsets(topic: &TopicDescription, ends: &Ends) -> Result<(), Failure> {
     let mut unknown = ends.iter().filter_map(|(index, ends)| ends.as_ref().err().map(|error| (index, error)));
     let Some((first, error)) = unknown.next() else { return Ok(()) };
     let (count, name) = (1 + unknown.count(), &topic.name);
@@ -105,7 +105,7 @@ fn check_ends(topic: &TopicDescription, ends: &Ends) -> Result<(), Failure> {
         1 => format!("the offsets of {name}/{first} could not be read: {error}"),
         _ => format!("the offsets of {count} partitions could not be read, first {name}/{first}: {error}"),
     };
-    Err(Failure::passed_on(EXIT_FAILED, error.code().name(), &message))
+    Err(Failure::from_message(EXIT_FAILED, error.code().name(), &message))
 }
 
 fn render_text(topic: &TopicDocument) -> String {
@@ -222,7 +222,7 @@ mod tests {
         assert!(text.ends_with(line), "{text}");
         let failure =
             Failure::failed("timed_out", "the offsets of orders/1 could not be read: it has no leader");
-        assert_eq!(check_ends(&topic, &ends), Err(failure.hint("see `cluster health`")));
+        assert_eq!(check_offsets(&topic, &ends), Err(failure.hint("see `cluster health`")));
         topic.partitions[1].leader = NodeId(2);
         let text = render_text(&TopicDocument::new(&topic, &ends));
         assert!(text.contains("      ?    ?  offsets unknown: it has no leader"), "{text}");
@@ -322,11 +322,11 @@ mod tests {
             assert!(text.contains(line), "{line}{text}");
         }
         let message = "the offsets of orders/1 could not be read: timed out waiting for its offsets";
-        assert_eq!(check_ends(&topic, &ends), Err(Failure::failed("timed_out", message)));
-        assert_eq!(check_ends(&topic, &Ends::from([known])), Ok(()));
+        assert_eq!(check_offsets(&topic, &ends), Err(Failure::failed("timed_out", message)));
+        assert_eq!(check_offsets(&topic, &Ends::from([known])), Ok(()));
         let none = Ends::from([(PartitionIndex(0), Err(lost())), (PartitionIndex(1), Err(lost()))]);
         let message = "the offsets of 2 partitions could not be read, first orders/0: \
                        timed out waiting for its offsets";
-        assert_eq!(check_ends(&topic, &none), Err(Failure::failed("timed_out", message)));
+        assert_eq!(check_offsets(&topic, &none), Err(Failure::failed("timed_out", message)));
     }
 }

@@ -9,7 +9,7 @@ use super::unknown;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
-use crate::session::{if_known, with_client};
+use crate::session::{if_supported, with_client};
 
 /// The maximum number of table rows, unless more partitions are hot.
 const LISTED_MAX: usize = 10;
@@ -37,7 +37,7 @@ pub(super) fn run(arguments: &HotArguments, format: Format) -> Result<(), Failur
         {
             return Err(unknown::explain(&client, name, error).await);
         }
-        if_known(client.hot_partitions(HotRequest::default()).await)?.ok_or_else(|| {
+        if_supported(client.hot_partitions(HotRequest::default()).await)?.ok_or_else(|| {
             Failure::failed(
                 "unsupported_version",
                 "this broker runs a release that does not watch for hot partitions",

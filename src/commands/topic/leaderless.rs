@@ -11,14 +11,14 @@ use crate::common::BrokerArguments;
 use crate::session::TIMEOUT_DEFAULT;
 
 /// An election takes less than a second, so a partition that is leaderless for this long may stay so.
-const LEADERLESS_FOR: Duration = Duration::from_secs(2);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longer limit used if several brokers are given: after some seconds a client moves on from a broker that finds no leaders, because
 /// another may.
-const LEADERLESS_EVERYWHERE_FOR: Duration = Duration::from_secs(6);
+const MULTI_BROKER_LEADER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// Returns how long a partition may be leaderless before a command continues without it.
 pub(super) fn patience(broker: &BrokerArguments) -> Duration {
-    let usual = if broker.broker.contains(',') { LEADERLESS_EVERYWHERE_FOR } else { LEADERLESS_FOR };
+    let usual = if broker.broker.contains(',') { MULTI_BROKER_LEADER_TIMEOUT } else { LEADER_TIMEOUT };
     // Must expire before the request itself times out.
     usual.min(broker.timeout.unwrap_or(TIMEOUT_DEFAULT) / 2)
 }

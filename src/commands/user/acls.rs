@@ -22,7 +22,7 @@ pub(super) fn of_user(acls: &[AclEntry], user: &str) -> Vec<AclEntry> {
 }
 
 /// Warns that a new user has rights from the start.
-pub(super) fn note_inherited(format: Format, user: &str, acls: &[AclEntry]) {
+pub(super) fn warn_inherited_acls(format: Format, user: &str, acls: &[AclEntry]) {
     if !acls.is_empty() {
         let count = counted(acls.len(), "permission");
         let message =
@@ -32,7 +32,7 @@ pub(super) fn note_inherited(format: Format, user: &str, acls: &[AclEntry]) {
 }
 
 /// Warns that the rights of a deleted user remain.
-pub(super) fn note_kept(format: Format, user: &str, acls: &[AclEntry]) {
+pub(super) fn warn_remaining_acls(format: Format, user: &str, acls: &[AclEntry]) {
     if !acls.is_empty() {
         let count = counted(acls.len(), "permission");
         let message = format!(

@@ -94,7 +94,7 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         client.alter_user(alter.request()).await?;
         Ok(acls::list_for_note(&client, format).await)
     })?;
-    acls::note_inherited(format, &arguments.name, &acls::of_user(&all_acls, &arguments.name));
+    acls::warn_inherited_acls(format, &arguments.name, &acls::of_user(&all_acls, &arguments.name));
     match format {
         Format::Json => {
             write_document(&UserDocument::new(arguments.name.clone(), arguments.is_super, mechanisms))

@@ -42,7 +42,7 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
         for name in &arguments.users {
             let Some(user) = known.iter().find(|user| user.name == *name) else {
                 let message = format!("there is no user {name:?}");
-                return Err(Failure::passed_on(EXIT_FAILED, "unknown_user", &message)
+                return Err(Failure::from_message(EXIT_FAILED, "unknown_user", &message)
                     .hint("see `ringmain user list`"));
             };
             delete(&client, user).await?;
@@ -51,7 +51,7 @@ pub(super) fn run(arguments: &DeleteArguments, format: Format) -> Result<(), Fai
             if arguments.with_acls {
                 remove_acls(&client, &own_acls).await?;
             } else {
-                acls::note_kept(format, name, &own_acls);
+                acls::warn_remaining_acls(format, name, &own_acls);
             }
             if format == Format::Text {
                 write_text(&format!("deleted {name}\n"))?;

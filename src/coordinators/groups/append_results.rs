@@ -6,28 +6,28 @@ use super::allowance::Allowance;
 use super::context::Context;
 use super::coordinator::Coordinator;
 use super::group::Group;
-use super::journal::{Settled, Then};
+use super::journal::{AppendAction, Settled};
 use super::record::{ConsumerRecord, Record};
 use super::{Answer, GroupError, Topics};
 
 /// The number of records applied in one chunk.
-const RECORDS_AT_ONCE: usize = 256;
+const RECORDS_PER_CHUNK: usize = 256;
 /// The number of records whose application counts as one step.
 const RECORDS_PER_STEP: usize = 2;
 
 impl Coordinator {
     /// Applies completed appends in log order. Of a large append only the first chunk is applied; the rest follows when there is time.
     pub(super) fn settle(&mut self, now: Now) {
-        while !self.out.journal.is_settling() && self.flush_next(now) {}
+        while !self.out.journal.is_partly_applied() && self.apply_next(now) {}
     }
 
     /// Continues applying a large append, then handles the requests that have waited for it.
     pub(super) fn continue_applying_append(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
-        while left.is_left() && self.out.journal.is_settling() {
-            left.spend(RECORDS_AT_ONCE / RECORDS_PER_STEP);
-            self.flush_next(now);
+        while left.is_left() && self.out.journal.is_partly_applied() {
+            left.spend(RECORDS_PER_CHUNK / RECORDS_PER_STEP);
+            self.apply_next(now);
         }
-        if !self.out.journal.is_settling() {
+        if !self.out.journal.is_partly_applied() {
             for (ticket, request) in core::mem::take(&mut self.behind) {
                 self.handle(now, ticket, request, topics);
             }
@@ -35,8 +35,8 @@ impl Coordinator {
     }
 
     /// Applies the next completed append or chunk. Returns whether there was one.
-    fn flush_next(&mut self, now: Now) -> bool {
-        let Some(settled) = self.out.journal.poll_settled(RECORDS_AT_ONCE) else { return false };
+    fn apply_next(&mut self, now: Now) -> bool {
+        let Some(settled) = self.out.journal.poll_completed(RECORDS_PER_CHUNK) else { return false };
         let Settled { mut records, transaction, then, result, may_be_stored } = settled;
         let producer = transaction.map(|it| it.holder.producer);
         if result.is_ok() || may_be_stored && producer.is_some() {
@@ -48,14 +48,14 @@ impl Coordinator {
             records.clear();
         }
         if may_be_stored {
-            records.iter().filter_map(Record::group_offset_key).for_each(|key| self.doubt(now, key));
+            records.iter().filter_map(Record::group_offset_key).for_each(|key| self.mark_uncertain(now, key));
         }
         match &result {
             Ok(()) => self.apply_all(now, records),
             Err(_) => records.into_iter().for_each(|record| self.handle_refused(now, record)),
         }
         for then in then {
-            self.follow(now, then, &result);
+            self.run_action(now, then, &result);
         }
         true
     }
@@ -130,23 +130,25 @@ impl Coordinator {
     }
 
     /// Runs the action that was waiting for a completed append.
-    pub(super) fn follow(&mut self, now: Now, then: Then, result: &Result<(), GroupError>) {
+    pub(super) fn run_action(&mut self, now: Now, then: AppendAction, result: &Result<(), GroupError>) {
         let result = result.clone();
         match then {
-            Then::Nothing => {}
-            Then::Commit(ticket, results) => self.answer(ticket, Answer::Commit(result.map(|()| results))),
-            Then::DeleteOffsets(ticket, results) => {
+            AppendAction::Nothing => {}
+            AppendAction::Commit(ticket, results) => {
+                self.answer(ticket, Answer::Commit(result.map(|()| results)))
+            }
+            AppendAction::DeleteOffsets(ticket, results) => {
                 self.answer(ticket, Answer::DeleteOffsets(result.map(|()| results)));
             }
-            Then::EndTransaction(ticket, ..) if result == Err(GroupError::NotCoordinator) => {
+            AppendAction::EndTransaction(ticket, ..) if result == Err(GroupError::NotCoordinator) => {
                 self.answer(ticket, Answer::EndTransaction(result));
             }
-            Then::EndTransaction(ticket, marker) => {
+            AppendAction::EndTransaction(ticket, marker) => {
                 self.end_transaction(now, &marker);
                 self.answer(ticket, Answer::EndTransaction(Ok(())));
             }
-            Then::Delete(ticket) => self.answer(ticket, Answer::Delete(result)),
-            Then::Fetch(ticket, fetch) => {
+            AppendAction::Delete(ticket) => self.answer(ticket, Answer::Delete(result)),
+            AppendAction::Fetch(ticket, fetch) => {
                 let offsets = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
                     // Records whose append failed are written again later and take effect then.
@@ -154,36 +156,36 @@ impl Coordinator {
                 };
                 self.answer(ticket, Answer::FetchOffsets(offsets));
             }
-            Then::Heard(ticket, heard, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_since(refusals));
+            AppendAction::Heard(ticket, heard, refusals) => {
+                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
                 self.answer(ticket, Answer::ConsumerHeartbeat(result.map(|()| heard)));
             }
-            Then::Joined(ticket, joined, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_since(refusals));
+            AppendAction::Joined(ticket, joined, refusals) => {
+                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
                 self.answer(ticket, Answer::Join(result.map(|()| joined)));
             }
-            Then::Removed(ticket, results, refusals) => {
-                let result = result.and_then(|()| self.out.journal.check_since(refusals));
+            AppendAction::Removed(ticket, results, refusals) => {
+                let result = result.and_then(|()| self.out.journal.check_no_failure_since(refusals));
                 self.answer(ticket, Answer::Leave(result.map(|()| results)));
             }
-            Then::Assign { group, generation, assignments } => {
+            AppendAction::Assign { group, generation, assignments } => {
                 self.with_group(now, &group, |group, cx| {
                     group.membership.handle_assigned(cx, generation, assignments, result);
                 });
             }
-            Then::Replace { group, replaced } => {
+            AppendAction::Replace { group, replaced } => {
                 self.with_group(now, &group, |group, cx| {
                     group.membership.handle_replaced(cx, replaced, result);
                 });
             }
-            Then::Topic(change) => {
+            AppendAction::Topic(change) => {
                 if result.is_err() {
-                    self.put_off(now, change);
+                    self.schedule_retry(now, change);
                 }
             }
-            Then::Restated(key) => {
+            AppendAction::OffsetRewritten(key) => {
                 if result.is_err() {
-                    self.doubt(now, key);
+                    self.mark_uncertain(now, key);
                 }
             }
         }

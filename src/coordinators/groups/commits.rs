@@ -8,7 +8,7 @@ use ringmain_wire::ids::{PartitionId, TimestampMs};
 use super::allowance::Allowance;
 use super::coordinator::Coordinator;
 use super::group::{GROUP_BYTES, Group};
-use super::journal::{Entry, Then};
+use super::journal::{AppendAction, Entry};
 use super::offsets::Offsets;
 use super::record::{Record, TEXT_BYTES_MAX};
 use super::{
@@ -145,7 +145,7 @@ impl Coordinator {
             let CommitOffset { topic, partition, offset, leader_epoch, metadata } = offset;
             commit.results.push(match found.filter(|shape| partition.get() < shape.partitions) {
                 None => Err(GroupError::UnknownPartition),
-                Some(_) if !self.settings.takes_metadata(&metadata) => Err(GroupError::MetadataTooLarge),
+                Some(_) if !self.settings.accepts_metadata(&metadata) => Err(GroupError::MetadataTooLarge),
                 Some(shape) => {
                     let topic_id = (!self.may_lack_topics).then_some(shape.id);
                     let expires = commit.expires;
@@ -189,10 +189,10 @@ impl Coordinator {
             // Retrying would never help.
             return Err(GroupError::TooLarge);
         }
-        if growth > self.room_bytes {
+        if growth > self.free_bytes {
             return Err(GroupError::Full);
         }
-        self.write_entry(now, entry, Then::Commit(ticket, results));
+        self.write_entry(now, entry, AppendAction::Commit(ticket, results));
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use ringmain_wire::ids::PartitionIndex;
 use super::commits::Commit;
 use super::context::{Context, Outbox};
 use super::group::Group;
-use super::journal::{Append, AppendNumber, Entry, Then};
+use super::journal::{Append, AppendAction, AppendNumber, Entry};
 use super::member_ids::MemberIds;
 use super::membership::Membership;
 use super::offsets::Offsets;
@@ -20,7 +20,7 @@ use super::retention::{PendingChange, Sweep};
 use super::timers::Timer;
 use super::topic_log::TopicLog;
 use super::uncertain_offsets::GroupOffsetKey;
-use super::walks::{News, Readers, Walk};
+use super::walks::{GroupsByTopic, TopicEvent, TopicScan};
 use super::work::Busy;
 use super::{
     Answer, Caller, DeleteOffsets, FetchOffsets, GroupError, GroupSummary, ListGroups, Name, Request, Ticket,
@@ -28,7 +28,7 @@ use super::{
 };
 
 /// The maximum number of expired timers that are handled at once.
-const TIMERS_AT_ONCE: usize = 100;
+const TIMERS_PER_CHUNK: usize = 100;
 
 /// Manages the groups of one partition.
 ///
@@ -43,7 +43,7 @@ pub struct Coordinator {
     pub(super) sweep: Sweep,
     pub(super) topic_changes: Vec<PendingChange>,
     /// Offsets whose value in the log may differ from the one in memory.
-    pub(super) doubts: BTreeSet<GroupOffsetKey>,
+    pub(super) uncertain_keys: BTreeSet<GroupOffsetKey>,
     pub(super) pending: Pending,
     /// Groups whose leader may not notice when a topic gains partitions.
     may_miss_growth: BTreeSet<Name>,
@@ -51,20 +51,20 @@ pub struct Coordinator {
     /// The log of topic changes.
     topic_log: TopicLog,
     /// Topic changes that are being applied to the groups incrementally.
-    pub(super) walks: VecDeque<Walk>,
-    pub(super) readers: Readers,
+    pub(super) walks: VecDeque<TopicScan>,
+    pub(super) readers: GroupsByTopic,
     /// Large commits that still have offsets to validate.
     pub(super) commits: VecDeque<Commit>,
     /// Requests that wait while a large append is only partly applied.
     pub(super) behind: Vec<(Ticket, Request)>,
     /// More timers have expired than could be handled at once.
-    pub(super) is_late: bool,
+    pub(super) has_overdue_timers: bool,
     /// Groups with unfinished work, which continues when there is time.
     pub(super) busy: Busy,
     pub(super) may_lack_topics: bool,
     held_bytes: usize,
     /// The memory that may still be used in addition to `held_bytes`.
-    pub(super) room_bytes: usize,
+    pub(super) free_bytes: usize,
 }
 
 impl Coordinator {
@@ -78,20 +78,20 @@ impl Coordinator {
             out,
             sweep: Sweep::default(),
             topic_changes: Vec::new(),
-            doubts: BTreeSet::new(),
+            uncertain_keys: BTreeSet::new(),
             pending: Pending::default(),
             may_miss_growth: BTreeSet::new(),
             ids: MemberIds::new(seed),
             topic_log: TopicLog::default(),
             walks: VecDeque::new(),
-            readers: Readers::default(),
+            readers: GroupsByTopic::default(),
             commits: VecDeque::new(),
             behind: Vec::new(),
-            is_late: false,
+            has_overdue_timers: false,
             busy: Busy::default(),
             may_lack_topics: false,
             held_bytes: 0,
-            room_bytes: usize::MAX,
+            free_bytes: usize::MAX,
         }
     }
 
@@ -107,7 +107,7 @@ impl Coordinator {
 
     /// Sets how much additional memory the groups may use. At the limit, new members, groups and offsets are rejected.
     pub fn set_room(&mut self, bytes: usize) {
-        self.room_bytes = bytes;
+        self.free_bytes = bytes;
     }
 
     /// Sets whether other nodes may know a different topic under the same name. If so, offsets cannot be attributed to a topic id.
@@ -125,7 +125,7 @@ impl Coordinator {
 
     /// Handles a request. `topics` has the existing topics; offsets for any other topic are rejected.
     pub fn handle(&mut self, now: Now, ticket: Ticket, request: Request, topics: &dyn Topics) {
-        if self.out.journal.is_settling() {
+        if self.out.journal.is_partly_applied() {
             self.behind.push((ticket, request));
             return;
         }
@@ -152,15 +152,17 @@ impl Coordinator {
             Request::CommitInTransaction(enrolment, commit) => {
                 self.commit(now, ticket, commit, Some(enrolment), topics);
             }
-            Request::EndTransaction(marker) => self.follow_all(now, Then::EndTransaction(ticket, marker)),
+            Request::EndTransaction(marker) => {
+                self.after_appends(now, AppendAction::EndTransaction(ticket, marker))
+            }
             Request::FetchOffsets(fetch) => {
                 let has_news = self.catch_up(now, &fetch.group, topics);
                 let offsets = self.fetch(&fetch);
                 if offsets.is_ok() {
-                    self.keep_in_use(now, &fetch, topics);
+                    self.renew_fetched(now, &fetch, topics);
                 }
                 if has_news {
-                    self.follow_all(now, Then::Fetch(ticket, fetch));
+                    self.after_appends(now, AppendAction::Fetch(ticket, fetch));
                 } else {
                     self.answer(ticket, Answer::FetchOffsets(offsets));
                 }
@@ -213,7 +215,7 @@ impl Coordinator {
     /// Handles an ACL change, which may change the topics that users can see. Members that subscribe by pattern are updated on their next
     /// heartbeat.
     pub fn handle_permissions(&mut self) {
-        self.topic_log.note_any();
+        self.topic_log.record_all_changed();
     }
 
     /// Handles the creation, deletion or growth of a topic.
@@ -230,19 +232,19 @@ impl Coordinator {
             TopicChange::Deleted { .. } => None,
         };
         if !matches!(change, TopicChange::Created { .. }) {
-            self.begin_walk(now, News::Change(PendingChange::new(now, change)));
+            self.begin_scan(now, TopicEvent::Change(PendingChange::new(now, change)));
         }
         // This walk must follow the one that logs the start offsets of the new partitions.
         if let Some((topic, partitions)) = growing.filter(|_| !self.may_miss_growth.is_empty()) {
             let groups = self.may_miss_growth.iter().cloned().collect();
-            self.begin_walk(now, News::Growth { topic, partitions, groups });
+            self.begin_scan(now, TopicEvent::Growth { topic, partitions, groups });
         }
         self.settle(now);
     }
 
     /// Handles expired timers.
     pub fn handle_time(&mut self, now: Now) {
-        for _ in 0..TIMERS_AT_ONCE {
+        for _ in 0..TIMERS_PER_CHUNK {
             let Some(timer) = self.out.timers.pop_due(now.mono) else { break };
             match timer {
                 Timer::Session { group, member } => {
@@ -265,20 +267,20 @@ impl Coordinator {
                 Timer::Retention => self.sweep(now),
                 Timer::Topics => {
                     for change in core::mem::take(&mut self.topic_changes) {
-                        self.begin_walk(now, News::Change(change));
+                        self.begin_scan(now, TopicEvent::Change(change));
                     }
                 }
-                Timer::Doubts => self.rewrite_uncertain_offsets(now),
+                Timer::UncertainOffsets => self.rewrite_uncertain_offsets(now),
             }
         }
-        self.is_late = self.out.timers.next().is_some_and(|next| next <= now.mono);
+        self.has_overdue_timers = self.out.timers.next().is_some_and(|next| next <= now.mono);
         self.settle(now);
     }
 
     /// Returns when [`handle_time`](Self::handle_time) should be called next. A backlog of expired timers is handled by
     /// [`work`](Self::work) instead.
     pub fn deadline(&self) -> Option<Mono> {
-        self.out.timers.next().filter(|_| !self.is_late)
+        self.out.timers.next().filter(|_| !self.has_overdue_timers)
     }
 
     /// Returns the next batch to append to the log.
@@ -310,7 +312,7 @@ impl Coordinator {
     pub fn close(mut self, now: Now) -> Vec<(Ticket, Answer)> {
         self.refuse_commits(None, &GroupError::NotCoordinator);
         for then in self.out.journal.abandon() {
-            self.follow(now, then, &Err(GroupError::NotCoordinator));
+            self.run_action(now, then, &Err(GroupError::NotCoordinator));
         }
         self.dismiss(now);
         self.out.answers.into()
@@ -372,7 +374,7 @@ impl Coordinator {
         }
         let mut topics = group.map_or(&Offsets::default(), |group| &group.offsets).fetch(fetch);
         if fetch.wants_stable {
-            self.note_unstable(&fetch.group, &mut topics);
+            self.mark_unstable(&fetch.group, &mut topics);
         }
         Ok(topics)
     }
@@ -389,7 +391,7 @@ impl Coordinator {
             None => true,
         };
         let name = Name::from(delete.group);
-        let in_flight = self.out.journal.unsettled_of(&name).filter_map(Record::group_offset_key);
+        let in_flight = self.out.journal.unapplied_of(&name).filter_map(Record::group_offset_key);
         let in_flight: BTreeSet<GroupOffsetKey> = in_flight.chain(self.pending.of(&name).cloned()).collect();
         let mut records = Vec::new();
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
@@ -406,7 +408,7 @@ impl Coordinator {
             Ok(())
         });
         let results = results.collect();
-        self.write(now, records, Then::DeleteOffsets(ticket, results));
+        self.write(now, records, AppendAction::DeleteOffsets(ticket, results));
         Ok(())
     }
 
@@ -416,7 +418,7 @@ impl Coordinator {
             return Err(GroupError::NotEmpty);
         }
         let records = self.tombstones(&Name::from(name));
-        self.write(now, records, Then::Delete(ticket));
+        self.write(now, records, AppendAction::Delete(ticket));
         Ok(())
     }
 
@@ -432,29 +434,29 @@ impl Coordinator {
     pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
-        let in_flight = self.out.journal.unsettled_of(name).filter_map(Record::group_offset_key);
+        let in_flight = self.out.journal.unapplied_of(name).filter_map(Record::group_offset_key);
         let in_flight = in_flight.chain(self.pending.of(name).cloned());
         held.chain(in_flight.map(|(_, topic, partition)| (topic, partition))).collect()
     }
 
     /// Appends records, if there are any. `then` runs in either case.
-    pub(super) fn write(&mut self, now: Now, records: Vec<Record>, then: Then) {
+    pub(super) fn write(&mut self, now: Now, records: Vec<Record>, then: AppendAction) {
         self.write_entry(now, records.into_iter().collect(), then);
     }
 
     /// Like `write`, for records that are already encoded.
-    pub(super) fn write_entry(&mut self, now: Now, entry: Entry, then: Then) {
+    pub(super) fn write_entry(&mut self, now: Now, entry: Entry, then: AppendAction) {
         if entry.is_empty() {
-            self.follow(now, then, &Ok(()));
+            self.run_action(now, then, &Ok(()));
         } else {
             self.out.journal.push_entry(now.wall, entry, then);
         }
     }
 
     /// Runs `then` once all appends in flight have completed.
-    pub(super) fn follow_all(&mut self, now: Now, then: Then) {
-        if let Some(then) = self.out.journal.push_behind(then) {
-            self.follow(now, then, &Ok(()));
+    pub(super) fn after_appends(&mut self, now: Now, then: AppendAction) {
+        if let Some(then) = self.out.journal.push_after_appends(then) {
+            self.run_action(now, then, &Ok(()));
         }
     }
 }

@@ -31,11 +31,11 @@ pub struct Append {
 }
 
 /// Records accumulate up to this many bytes per batch; further ones go into the next batch.
-const GATHERED_BYTES: usize = 256 * 1024;
+const BATCH_TARGET_BYTES: usize = 256 * 1024;
 
 /// The action to run when an append completes.
 #[derive(Debug)]
-pub(super) enum Then {
+pub(super) enum AppendAction {
     /// No request is waiting.
     Nothing,
     /// Respond to a commit, with a result for each offset.
@@ -54,20 +54,20 @@ pub(super) enum Then {
     /// Let a static member continue under a new id.
     Replace { group: Name, replaced: Replaced },
     /// Respond to a consumer protocol heartbeat. Succeeds only if all appends that were in flight have been stored.
-    Heard(Ticket, ConsumerHeard, Refusals),
+    Heard(Ticket, ConsumerHeard, FailureCount),
     /// Like `Heard`, for a classic protocol member that has joined a group in which the coordinator assigns.
-    Joined(Ticket, Joined, Refusals),
+    Joined(Ticket, Joined, FailureCount),
     /// Like `Heard`, for the removal of consumer protocol members, with a result for each.
-    Removed(Ticket, Vec<Result<(), GroupError>>, Refusals),
+    Removed(Ticket, Vec<Result<(), GroupError>>, FailureCount),
     /// Complete a topic change. If the append fails, the change is logged again later.
     Topic(PendingChange),
     /// Complete the rewrite of an uncertain offset, which supersedes any other value in the log. If the append fails, it is retried later.
-    Restated(GroupOffsetKey),
+    OffsetRewritten(GroupOffsetKey),
 }
 
 /// The number of failed appends at the time when an action was queued behind all appends in flight.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Refusals(u64);
+pub(super) struct FailureCount(u64);
 
 /// A static member that has rejoined.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ pub(super) struct Replaced {
     /// The member's new id.
     pub(super) member: Name,
     /// The previous leader.
-    pub(super) leader_before: Option<Name>,
+    pub(super) previous_leader: Option<Name>,
     /// Whether the member supports being the leader without computing an assignment.
     pub(super) can_skip_assignment: bool,
 }
@@ -87,7 +87,7 @@ pub(super) struct Settled {
     /// The transaction that the records belong to, if any.
     pub(super) transaction: Option<Enrolment>,
     /// The actions to run. Only the last part has any.
-    pub(super) then: Vec<Then>,
+    pub(super) then: Vec<AppendAction>,
     pub(super) result: Result<(), GroupError>,
     /// Whether the log may have the records even though `result` is an error.
     pub(super) may_be_stored: bool,
@@ -132,11 +132,11 @@ impl FromIterator<Record> for Entry {
 }
 
 #[derive(Debug)]
-struct Gathering {
+struct OpenBatch {
     builder: BatchBuilder,
     transaction: Option<Enrolment>,
     records: Vec<Record>,
-    then: Vec<Then>,
+    then: Vec<AppendAction>,
 }
 
 #[derive(Debug)]
@@ -144,7 +144,7 @@ struct InFlight {
     number: AppendNumber,
     transaction: Option<Enrolment>,
     records: VecDeque<Record>,
-    then: Vec<Then>,
+    then: Vec<AppendAction>,
     result: Option<Result<(), GroupError>>,
     may_be_stored: bool,
 }
@@ -152,64 +152,64 @@ struct InFlight {
 /// All records that are queued or in flight to the log.
 #[derive(Debug, Default)]
 pub(super) struct Journal {
-    refused: VecDeque<Then>,
-    gathering: VecDeque<Gathering>,
+    refused: VecDeque<AppendAction>,
+    open_batches: VecDeque<OpenBatch>,
     in_flight: VecDeque<InFlight>,
     /// The oldest append has been applied only in part.
-    is_settling: bool,
+    is_partly_applied: bool,
     /// The number of queued or in-flight records of each group.
-    coming: BTreeMap<Name, usize>,
+    pending_by_group: BTreeMap<Name, usize>,
     next: u64,
-    refusals: Refusals,
+    failure_count: FailureCount,
 }
 
 impl Journal {
     /// Queues records to be appended atomically. Fails like an append if they do not fit into one batch.
-    pub(super) fn push(&mut self, at: TimestampMs, records: Vec<Record>, then: Then) {
+    pub(super) fn push(&mut self, at: TimestampMs, records: Vec<Record>, then: AppendAction) {
         self.push_entry(at, records.into_iter().collect(), then);
     }
 
     /// Like `push`, for records that are already encoded.
-    pub(super) fn push_entry(&mut self, at: TimestampMs, entry: Entry, then: Then) {
+    pub(super) fn push_entry(&mut self, at: TimestampMs, entry: Entry, then: AppendAction) {
         let Entry { records, encoded, bytes, transaction } = entry;
         if bytes > BATCH_BYTES_MAX - BATCH_OVERHEAD_BYTES {
             self.refused.push_back(then);
             return;
         }
-        let has_room = |last: &Gathering| {
+        let has_room = |last: &OpenBatch| {
             last.transaction.or(transaction).is_none()
-                && last.builder.size_estimate_bytes() + bytes <= GATHERED_BYTES
+                && last.builder.size_estimate_bytes() + bytes <= BATCH_TARGET_BYTES
         };
-        if !self.gathering.back().is_some_and(has_room) {
+        if !self.open_batches.back().is_some_and(has_room) {
             let mut builder = BatchBuilder::new(Codec::None);
             if let Some(Enrolment { holder, .. }) = transaction {
                 builder.set_producer(holder.producer, holder.epoch, NO_PRODUCER_SEQUENCE);
                 builder.set_transactional();
             }
-            self.gathering.push_back(Gathering {
+            self.open_batches.push_back(OpenBatch {
                 builder,
                 transaction,
                 records: Vec::new(),
                 then: Vec::new(),
             });
         }
-        let last = self.gathering.back_mut().expect("there is one");
+        let last = self.open_batches.back_mut().expect("there is one");
         for (record, (key, value)) in records.iter().zip(&encoded) {
             let topic_id = record.topic_id();
             let header = topic_id.as_ref().map(|id| (TOPIC_ID_HEADER, Some(&id.0[..])));
             last.builder.append(at, Some(key), value.as_deref(), header.as_slice());
         }
         for of_one_group in records.chunk_by(|one, next| one.group() == next.group()) {
-            *self.coming.entry(of_one_group[0].group().clone()).or_default() += of_one_group.len();
+            *self.pending_by_group.entry(of_one_group[0].group().clone()).or_default() += of_one_group.len();
         }
         last.records.extend(records);
         last.then.push(then);
     }
 
     /// Queues `then` to run once all appends in flight have completed. Returns it if there are none.
-    pub(super) fn push_behind(&mut self, then: Then) -> Option<Then> {
-        let gathering = self.gathering.back_mut().map(|last| &mut last.then);
-        let last = gathering.or(self.in_flight.back_mut().map(|last| &mut last.then));
+    pub(super) fn push_after_appends(&mut self, then: AppendAction) -> Option<AppendAction> {
+        let open_batches = self.open_batches.back_mut().map(|last| &mut last.then);
+        let last = open_batches.or(self.in_flight.back_mut().map(|last| &mut last.then));
         match last {
             Some(last) => last.push(then),
             None => return Some(then),
@@ -218,18 +218,18 @@ impl Journal {
     }
 
     /// Returns the number of failed appends so far, to save with an action that is queued behind all appends in flight.
-    pub(super) fn refusals(&self) -> Refusals {
-        self.refusals
+    pub(super) fn failure_count(&self) -> FailureCount {
+        self.failure_count
     }
 
     /// Checks that no append has failed since `then` was taken. Call this once those appends have completed.
-    pub(super) fn check_since(&self, then: Refusals) -> Result<(), GroupError> {
-        if then == self.refusals { Ok(()) } else { Err(GroupError::Unavailable) }
+    pub(super) fn check_no_failure_since(&self, then: FailureCount) -> Result<(), GroupError> {
+        if then == self.failure_count { Ok(()) } else { Err(GroupError::Unavailable) }
     }
 
     /// Returns the next batch to append to the log.
     pub(super) fn poll_append(&mut self) -> Option<Append> {
-        let Gathering { builder, transaction, records, then } = self.gathering.pop_front()?;
+        let OpenBatch { builder, transaction, records, then } = self.open_batches.pop_front()?;
         let batch = builder.finish().expect("a batch has records, and far less than 2 GiB");
         let number = AppendNumber(self.next);
         self.next += 1;
@@ -262,12 +262,12 @@ impl Journal {
     }
 
     /// Returns whether an append has been applied only in part. Its groups must not be observed in that state.
-    pub(super) fn is_settling(&self) -> bool {
-        self.is_settling
+    pub(super) fn is_partly_applied(&self) -> bool {
+        self.is_partly_applied
     }
 
     /// Returns the oldest append if it has completed. One with more than `records_max` records is returned in parts.
-    pub(super) fn poll_settled(&mut self, records_max: usize) -> Option<Settled> {
+    pub(super) fn poll_completed(&mut self, records_max: usize) -> Option<Settled> {
         if let Some(then) = self.refused.pop_front() {
             return Some(Settled {
                 records: Vec::new(),
@@ -280,61 +280,64 @@ impl Journal {
         let append = self.in_flight.front_mut()?;
         let (result, may_be_stored, transaction) =
             (append.result.clone()?, append.may_be_stored, append.transaction);
-        self.is_settling = append.records.len() > records_max;
-        let (records, then): (Vec<Record>, Vec<Then>) = if self.is_settling {
+        self.is_partly_applied = append.records.len() > records_max;
+        let (records, then): (Vec<Record>, Vec<AppendAction>) = if self.is_partly_applied {
             (append.records.drain(..records_max).collect(), Vec::new())
         } else {
-            self.refusals.0 += u64::from(result.is_err());
+            self.failure_count.0 += u64::from(result.is_err());
             self.in_flight.pop_front().map(|append| (append.records.into(), append.then))?
         };
         for of_one_group in records.chunk_by(|one, next| one.group() == next.group()) {
             let group = of_one_group[0].group();
-            let coming = self.coming.get_mut(group).expect("it was counted when it was written down");
-            *coming -= of_one_group.len();
-            if *coming == 0 {
-                self.coming.remove(group);
+            let pending_by_group =
+                self.pending_by_group.get_mut(group).expect("it was counted when it was written down");
+            *pending_by_group -= of_one_group.len();
+            if *pending_by_group == 0 {
+                self.pending_by_group.remove(group);
             }
         }
         Some(Settled { records, transaction, then, result, may_be_stored })
     }
 
     /// Returns the number of queued or in-flight records.
-    pub(super) fn unsettled_count(&self) -> usize {
-        let gathering = self.gathering.iter().map(|gathering| gathering.records.len());
-        self.in_flight.iter().map(|append| append.records.len()).chain(gathering).sum()
+    pub(super) fn unapplied_count(&self) -> usize {
+        let open_batches = self.open_batches.iter().map(|open_batches| open_batches.records.len());
+        self.in_flight.iter().map(|append| append.records.len()).chain(open_batches).sum()
     }
 
     /// Returns whether a group has any queued or in-flight records.
-    pub(super) fn has_any_of(&self, group: &str) -> bool {
-        self.coming.contains_key(group)
+    pub(super) fn has_pending_for(&self, group: &str) -> bool {
+        self.pending_by_group.contains_key(group)
     }
 
     /// Returns a group's records that have not been applied yet.
-    pub(super) fn unsettled_of(&self, group: &str) -> impl Iterator<Item = &Record> {
-        let unsettled = self.has_any_of(group).then(|| self.unsettled());
+    pub(super) fn unapplied_of(&self, group: &str) -> impl Iterator<Item = &Record> {
+        let unsettled = self.has_pending_for(group).then(|| self.unsettled());
         unsettled.into_iter().flatten().filter(move |record| &**record.group() == group)
     }
 
     /// Returns all records that have not been applied yet.
     pub(super) fn unsettled(&self) -> impl Iterator<Item = &Record> {
-        let gathering = self.gathering.iter().flat_map(|gathering| &gathering.records);
-        self.in_flight.iter().flat_map(|append| &append.records).chain(gathering)
+        let open_batches = self.open_batches.iter().flat_map(|open_batches| &open_batches.records);
+        self.in_flight.iter().flat_map(|append| &append.records).chain(open_batches)
     }
 
     /// Returns the transactional records that have not been applied yet.
-    pub(super) fn unsettled_in_transactions(&self) -> impl Iterator<Item = &Record> {
-        let gathering = self.gathering.iter().filter(|gathering| gathering.transaction.is_some());
+    pub(super) fn unapplied_transactional(&self) -> impl Iterator<Item = &Record> {
+        let open_batches = self.open_batches.iter().filter(|open_batches| open_batches.transaction.is_some());
         let in_flight = self.in_flight.iter().filter(|append| append.transaction.is_some());
-        in_flight.flat_map(|append| &append.records).chain(gathering.flat_map(|gathering| &gathering.records))
+        in_flight
+            .flat_map(|append| &append.records)
+            .chain(open_batches.flat_map(|open_batches| &open_batches.records))
     }
 
     /// Abandons all unapplied appends, whose results will never be handled, and returns their actions.
-    pub(super) fn abandon(&mut self) -> Vec<Then> {
-        self.coming.clear();
-        self.is_settling = false;
-        let gathering = self.gathering.drain(..).flat_map(|gathering| gathering.then);
+    pub(super) fn abandon(&mut self) -> Vec<AppendAction> {
+        self.pending_by_group.clear();
+        self.is_partly_applied = false;
+        let open_batches = self.open_batches.drain(..).flat_map(|open_batches| open_batches.then);
         let in_flight = self.in_flight.drain(..).flat_map(|append| append.then);
-        self.refused.drain(..).chain(in_flight).chain(gathering).collect()
+        self.refused.drain(..).chain(in_flight).chain(open_batches).collect()
     }
 }
 

@@ -25,13 +25,13 @@ pub struct Passed {
 /// The groups built from the records read so far.
 #[derive(Debug, Default)]
 pub struct Loading {
-    groups: BTreeMap<Name, Loaded>,
+    groups: BTreeMap<Name, LoadedGroup>,
     pending: Pending,
     passed: Passed,
 }
 
 #[derive(Debug, Default)]
-struct Loaded {
+struct LoadedGroup {
     generation: Option<Generation>,
     consumers: ConsumerRecords,
     offsets: Offsets,
@@ -152,15 +152,15 @@ impl Loading {
     }
 }
 
-impl Loaded {
+impl LoadedGroup {
     fn is_void(&self) -> bool {
         self.generation.is_none() && self.consumers.is_void() && self.offsets.is_empty()
     }
 }
 
 impl Coordinator {
-    fn restore(&mut self, now: Now, name: &Name, loaded: Loaded, topics: &dyn Topics) {
-        let Loaded { generation, consumers, offsets } = loaded;
+    fn restore(&mut self, now: Now, name: &Name, loaded: LoadedGroup, topics: &dyn Topics) {
+        let LoadedGroup { generation, consumers, offsets } = loaded;
         offsets.topics().for_each(|topic| self.readers.set(topic, name, true));
         self.with_any_group(now, name, |group, cx| {
             let consumers = match generation {

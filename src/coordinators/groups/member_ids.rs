@@ -21,13 +21,13 @@ impl MemberIds {
     /// Returns a new id: `client`, so that users can recognize it, followed by a UUID that is as random as the seed.
     pub fn make(&mut self, client: &str) -> Name {
         let client = &client[..client.floor_char_boundary(CLIENT_BYTES_MAX)];
-        let random = u128::from(self.draw()) << 64 | u128::from(self.draw());
+        let random = u128::from(self.next_random()) << 64 | u128::from(self.next_random());
         let id = uuid::Builder::from_random_bytes(random.to_be_bytes()).into_uuid();
         format!("{client}-{id}").into()
     }
 
     /// SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
-    fn draw(&mut self) -> u64 {
+    fn next_random(&mut self) -> u64 {
         self.state = self.state.wrapping_add(SEED_STEP);
         mix(self.state)
     }

@@ -5,7 +5,7 @@ use ringmain_shard::time::Now;
 use super::consumer::{Waiter, check_heartbeat, heartbeat_bytes};
 use super::coordinator::Coordinator;
 use super::group::{GROUP_BYTES, Group};
-use super::journal::Then;
+use super::journal::AppendAction;
 use super::membership::join_bytes;
 use super::record::TEXT_BYTES_MAX;
 use super::{Answer, ConsumerHeartbeat, GROUP_BYTES_MAX, GroupError, JoinGroup, LeaveGroup, Ticket, Topics};
@@ -32,7 +32,7 @@ impl Coordinator {
         });
         let Some(beat) = beat.transpose()? else { return Ok(()) };
         let protocol = beat.classic.as_ref().map(|classic| classic.protocol().to_owned());
-        self.hear(now, beat, topics, Waiter::Join(ticket, protocol))
+        self.handle_consumer_heartbeat(now, beat, topics, Waiter::Join(ticket, protocol))
     }
 
     pub(super) fn consumer_heartbeat(
@@ -42,11 +42,11 @@ impl Coordinator {
         beat: ConsumerHeartbeat,
         topics: &dyn Topics,
     ) -> Result<(), GroupError> {
-        self.hear(now, beat, topics, Waiter::Heartbeat(ticket))
+        self.handle_consumer_heartbeat(now, beat, topics, Waiter::Heartbeat(ticket))
     }
 
     /// Handles a heartbeat for a group in which the coordinator assigns.
-    fn hear(
+    fn handle_consumer_heartbeat(
         &mut self,
         now: Now,
         beat: ConsumerHeartbeat,
@@ -64,7 +64,7 @@ impl Coordinator {
         // An existing member may always stay or rejoin, even from another address, but may not keep growing its subscription.
         let is_growing = if known > 0 { beat.epoch >= 0 && growth > GROUP_BYTES } else { beat.epoch == 0 };
         let held = group.map_or(GROUP_BYTES, Group::logged_bytes);
-        if is_growing && (growth + GROUP_BYTES > self.room_bytes || held + growth > GROUP_BYTES_MAX) {
+        if is_growing && (growth + GROUP_BYTES > self.free_bytes || held + growth > GROUP_BYTES_MAX) {
             return Err(GroupError::Full);
         }
         let heard = self.with_any_group(now, &name, |group, cx| {
@@ -77,7 +77,7 @@ impl Coordinator {
         if heard.is_none() {
             self.busy.insert(name.as_str().into());
         }
-        self.tell(now, heard);
+        self.respond_when_durable(now, heard);
         Ok(())
     }
 
@@ -100,7 +100,7 @@ impl Coordinator {
         }
         let bytes = join_bytes(instance.as_deref(), client_id, client_host, protocols) + group.len();
         // An existing member may always rejoin, because a group that could not rebalance would stall.
-        if member.is_empty() && bytes + GROUP_BYTES > self.room_bytes {
+        if member.is_empty() && bytes + GROUP_BYTES > self.free_bytes {
             Err(GroupError::Full)
         } else {
             Ok(())
@@ -115,8 +115,8 @@ impl Coordinator {
         let (results, is_written) =
             left.unwrap_or_else(|| (vec![Err(GroupError::UnknownMember); members], false));
         if is_written {
-            let refusals = self.out.journal.refusals();
-            self.follow_all(now, Then::Removed(ticket, results, refusals));
+            let failure_count = self.out.journal.failure_count();
+            self.after_appends(now, AppendAction::Removed(ticket, results, failure_count));
         } else {
             // In the classic protocol nothing is logged: a member that is still in the log expires after its session timeout.
             self.answer(ticket, Answer::Leave(Ok(results)));

@@ -148,7 +148,7 @@ pub(super) enum Retention {
 impl Committed {
     /// Returns whether this offset belongs to the deleted topic `id`. If the offset has no topic id, the commit time decides: a commit
     /// after `upto` belongs to a newer topic of the same name.
-    pub(super) fn is_of(&self, id: Option<TopicId>, upto: TimestampMs) -> bool {
+    pub(super) fn belongs_to(&self, id: Option<TopicId>, upto: TimestampMs) -> bool {
         match self.topic_id {
             Some(of) => id == Some(of),
             None => self.at <= upto,

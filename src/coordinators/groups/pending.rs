@@ -18,14 +18,14 @@ use super::{Committed, Enrolment, Name, TopicOffsets};
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     /// The pending values of each offset, in log order.
-    places: BTreeMap<GroupOffsetKey, Vec<(ProducerId, Committed)>>,
-    producers: BTreeMap<ProducerId, OfProducer>,
+    by_key: BTreeMap<GroupOffsetKey, Vec<(ProducerId, Committed)>>,
+    producers: BTreeMap<ProducerId, ProducerOffsets>,
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
-struct OfProducer {
-    places: BTreeSet<GroupOffsetKey>,
+struct ProducerOffsets {
+    by_key: BTreeSet<GroupOffsetKey>,
     bytes: usize,
     /// The position at which the transaction coordinator added these offsets to the transaction. Unknown for offsets from before this
     /// coordinator started.
@@ -38,39 +38,39 @@ const OFFSET_BYTES: usize = 320;
 impl Pending {
     /// Records the next record of the log. `producer` is set if the record is transactional.
     pub(super) fn note(&mut self, producer: Option<ProducerId>, record: &Record) {
-        if producer.is_none() && self.places.is_empty() {
+        if producer.is_none() && self.by_key.is_empty() {
             return;
         }
         let (Some(key), Record::Offset { committed, .. }) = (record.group_offset_key(), record) else {
             return;
         };
         let Some((producer, committed)) = producer.zip(committed.clone()) else {
-            self.places.remove(&key);
+            self.by_key.remove(&key);
             return;
         };
         let of_producer = self.producers.entry(producer).or_default();
-        if of_producer.places.insert(key.clone()) {
+        if of_producer.by_key.insert(key.clone()) {
             let bytes = OFFSET_BYTES + key.0.len() + 2 * key.1.len() + committed.metadata.len();
             of_producer.bytes += bytes;
             self.bytes += bytes;
         }
-        let waiting = self.places.entry(key).or_default();
+        let waiting = self.by_key.entry(key).or_default();
         waiting.retain(|(other, _)| *other != producer);
         waiting.push((producer, committed));
     }
 
     /// Ends a producer's transaction and returns the offsets that now take effect.
     pub(super) fn end(&mut self, producer: ProducerId, commits: bool) -> Vec<Record> {
-        let OfProducer { places: offset_keys, bytes, .. } =
+        let ProducerOffsets { by_key: offset_keys, bytes, .. } =
             self.producers.remove(&producer).unwrap_or_default();
         self.bytes -= bytes;
         let ended = |key: GroupOffsetKey| {
-            let waiting = self.places.get_mut(&key)?;
+            let waiting = self.by_key.get_mut(&key)?;
             let at = waiting.iter().position(|(other, _)| *other == producer)?;
             let (_, committed) = waiting.remove(at);
             waiting.drain(..if commits { at } else { 0 });
             if waiting.is_empty() {
-                self.places.remove(&key);
+                self.by_key.remove(&key);
             }
             let (group, topic, partition) = key;
             commits.then_some(Record::Offset { group, topic, partition, committed: Some(committed) })
@@ -89,23 +89,23 @@ impl Pending {
     }
 
     pub(super) fn has(&self, key: &GroupOffsetKey) -> bool {
-        self.places.contains_key(key)
+        self.by_key.contains_key(key)
     }
 
     /// Returns the keys of a group's pending offsets.
     pub(super) fn of(&self, group: &Name) -> impl Iterator<Item = &GroupOffsetKey> {
         let first = (group.clone(), String::new(), PartitionIndex(0));
-        self.places.range(first..).map(|(key, _)| key).take_while(move |(of, ..)| of == group)
+        self.by_key.range(first..).map(|(key, _)| key).take_while(move |(of, ..)| of == group)
     }
 
     /// Returns the latest pending offset for each partition of a group, with its topic.
     pub(super) fn last_of(&self, group: &Name) -> impl Iterator<Item = (&str, &Committed)> {
-        self.of(group).filter_map(|key| Some((key.1.as_str(), &self.places.get(key)?.last()?.1)))
+        self.of(group).filter_map(|key| Some((key.1.as_str(), &self.by_key.get(key)?.last()?.1)))
     }
 
     /// Returns the latest pending offset for each group and partition.
     pub(super) fn last(&self) -> impl Iterator<Item = (&GroupOffsetKey, &Committed)> {
-        self.places.iter().filter_map(|(key, waiting)| Some((key, &waiting.last()?.1)))
+        self.by_key.iter().filter_map(|(key, waiting)| Some((key, &waiting.last()?.1)))
     }
 }
 
@@ -122,10 +122,9 @@ impl Coordinator {
     }
 
     /// Marks those of a group's offsets that a transaction may still overwrite. A consumer that resumed from them would read records twice.
-    pub(super) fn note_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
+    pub(super) fn mark_unstable(&self, group: &str, topics: &mut [TopicOffsets]) {
         let group = Name::from(group);
-        let in_flight =
-            self.out.journal.unsettled_in_transactions().filter(|record| *record.group() == group);
+        let in_flight = self.out.journal.unapplied_transactional().filter(|record| *record.group() == group);
         let offset_keys =
             in_flight.filter_map(Record::group_offset_key).chain(self.pending.of(&group).cloned());
         let mut unstable: BTreeMap<String, BTreeSet<PartitionIndex>> = BTreeMap::new();
@@ -180,6 +179,6 @@ mod tests {
         pending.note(Some(one), &record(9));
         pending.note(None, &record(10));
         assert_eq!(pending.end(one, true), []);
-        assert!(pending.places.is_empty() && pending.producers.is_empty() && pending.bytes() == 0);
+        assert!(pending.by_key.is_empty() && pending.producers.is_empty() && pending.bytes() == 0);
     }
 }

@@ -11,17 +11,17 @@ use ringmain_wire::ids::{TimestampMs, TopicId};
 
 use super::coordinator::Coordinator;
 use super::group::Group;
-use super::journal::Then;
+use super::journal::AppendAction;
 use super::record::Record;
 use super::timers::Timer;
 use super::uncertain_offsets::GroupOffsetKey;
-use super::walks::News;
+use super::walks::TopicEvent;
 use super::{Committed, FetchOffsets, Name, TopicChange, Topics};
 
 /// The number of offsets scanned in one chunk. The shard's other work runs between chunks.
 const OFFSETS_PER_CHUNK: usize = 1_000;
 /// The pause between two chunks.
-const PAUSE: Duration = Duration::from_millis(5);
+const CHUNK_INTERVAL: Duration = Duration::from_millis(5);
 /// The clock skew tolerated between nodes when an offset has no topic id. Keeping an offset of a deleted topic would make consumers of its
 /// successor skip records.
 const OFFSET_CLOCK_SKEW_MS_MAX: i64 = 10_000;
@@ -60,7 +60,7 @@ impl Coordinator {
         let mut expired = Vec::new();
         for (name, group) in self.groups.range::<Name, _>((start, Bound::Unbounded)) {
             // Skip groups with commits in progress: a tombstone logged after a commit would delete it.
-            if !self.out.journal.has_any_of(name) && self.pending.of(name).next().is_none() {
+            if !self.out.journal.has_pending_for(name) && self.pending.of(name).next().is_none() {
                 let records = self.expired(now, name, group);
                 if !records.is_empty() {
                     expired.push(records);
@@ -73,16 +73,17 @@ impl Coordinator {
             }
         }
         for records in expired {
-            self.write(now, records, Then::Nothing);
+            self.write(now, records, AppendAction::Nothing);
         }
-        let pause = if self.sweep.last.is_some() { PAUSE } else { self.settings.offsets_retention_check };
+        let pause =
+            if self.sweep.last.is_some() { CHUNK_INTERVAL } else { self.settings.offsets_retention_check };
         self.out.timers.set(Timer::Retention, now.mono + pause);
     }
 
     /// Renews fetched offsets from time to time, as if they had been committed again. This is the only sign of life from consumers that are
     /// not group members and have nothing to commit. Requests for all of a group's offsets are ignored, because they come from tools. So
     /// are groups that have had consumers as members: monitoring may name partitions too, and would keep such groups forever.
-    pub(super) fn keep_in_use(&mut self, now: Now, fetch: &FetchOffsets, topics: &dyn Topics) {
+    pub(super) fn renew_fetched(&mut self, now: Now, fetch: &FetchOffsets, topics: &dyn Topics) {
         let group = self.groups.get_key_value(fetch.group.as_str());
         let group = group.filter(|(_, group)| group.is_empty() && !group.has_consumers());
         let (Some(requested), Some((name, group))) = (&fetch.topics, group) else { return };
@@ -114,14 +115,14 @@ impl Coordinator {
             return;
         }
         // A renewal would undo a commit in progress.
-        let in_flight = self.out.journal.unsettled_of(&fetch.group).filter_map(Record::group_offset_key);
+        let in_flight = self.out.journal.unapplied_of(&fetch.group).filter_map(Record::group_offset_key);
         in_flight.for_each(|key| drop(used.remove(&key)));
         used.retain(|key, _| !self.pending.has(key));
         let renew = |((group, topic, partition), committed)| {
             let committed = Some(committed);
             Record::Offset { group, topic, partition, committed }
         };
-        self.write(now, used.into_iter().map(renew).collect(), Then::Nothing);
+        self.write(now, used.into_iter().map(renew).collect(), AppendAction::Nothing);
     }
 
     /// Returns the tombstones for a group's expired offsets, and for the group itself if nothing else is left.
@@ -151,7 +152,7 @@ impl Coordinator {
     /// Deletes the offsets of topics that no longer exist, even if their names have been reused. After a restart, earlier topic changes may
     /// be missing from the log.
     pub fn forget_unknown_topics(&mut self, now: Now) {
-        self.begin_walk(now, News::Unknown);
+        self.begin_scan(now, TopicEvent::Unknown);
     }
 
     /// Deletes the offsets of deleted topics, given by name with their ids and the time of the last deletion. The coordinator at that time
@@ -162,12 +163,12 @@ impl Coordinator {
         deletions: &BTreeMap<String, (Vec<TopicId>, TimestampMs)>,
     ) {
         if !deletions.is_empty() {
-            self.begin_walk(now, News::Deletions(Arc::new(deletions.clone())));
+            self.begin_scan(now, TopicEvent::Deletions(Arc::new(deletions.clone())));
         }
     }
 
     /// Schedules a retry for a topic change whose records could not be appended.
-    pub(super) fn put_off(&mut self, now: Now, pending: PendingChange) {
+    pub(super) fn schedule_retry(&mut self, now: Now, pending: PendingChange) {
         if !self.topic_changes.contains(&pending) {
             self.topic_changes.push(pending);
         }

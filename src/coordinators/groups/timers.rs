@@ -43,7 +43,7 @@ pub(super) enum Timer {
     /// Topic changes whose append failed are logged again.
     Topics,
     /// Offsets whose value in the log is uncertain are logged again.
-    Doubts,
+    UncertainOffsets,
 }
 
 /// The active timers, each with one deadline.
@@ -66,7 +66,7 @@ impl Timers {
     }
 
     /// Sets a timer unless it is already set.
-    pub(super) fn set_once(&mut self, timer: Timer, deadline: Mono) {
+    pub(super) fn set_if_absent(&mut self, timer: Timer, deadline: Mono) {
         if !self.deadlines.contains_key(&timer) {
             self.set(timer, deadline);
         }
@@ -107,7 +107,7 @@ mod tests {
         timers.set(Timer::Join { group: "a".into() }, Mono(1));
         timers.set(Timer::Retention, Mono(9));
         timers.clear(Timer::Join { group: "a".into() });
-        timers.set_once(Timer::Retention, Mono(2));
+        timers.set_if_absent(Timer::Retention, Mono(2));
         assert_eq!(timers.next(), Some(Mono(6)));
         assert_eq!(timers.pop_due(Mono(5)), None);
         assert_eq!(timers.pop_due(Mono(9)), Some(Timer::Topics));

@@ -25,7 +25,7 @@ impl TopicLog {
     }
 
     /// Records that any topic may have changed.
-    pub(super) fn note_any(&mut self) {
+    pub(super) fn record_all_changed(&mut self) {
         self.names.clear();
         self.count += 1;
     }
@@ -55,7 +55,7 @@ mod tests {
         assert_eq!(last, ["9999", "10000"]);
         assert_eq!(log.since(count).map(Iterator::count), Some(0));
         assert!(log.since(1).is_some() && log.since(0).is_none());
-        log.note_any();
+        log.record_all_changed();
         assert!(log.since(count).is_none() && log.since(log.count()).is_some());
     }
 }

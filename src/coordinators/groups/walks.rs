@@ -13,7 +13,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, Topic
 use super::allowance::Allowance;
 use super::coordinator::Coordinator;
 use super::group::Group;
-use super::journal::Then;
+use super::journal::AppendAction;
 use super::record::Record;
 use super::retention::PendingChange;
 use super::{Committed, Name, TopicChange, Topics};
@@ -30,15 +30,15 @@ pub(super) type Deletions = BTreeMap<String, (Vec<TopicId>, TimestampMs)>;
 
 /// A change that is being applied to the groups.
 #[derive(Debug)]
-pub(super) struct Walk {
-    news: News,
+pub(super) struct TopicScan {
+    news: TopicEvent,
     /// The last group that the change has been applied to.
     last: Option<Name>,
 }
 
 /// A topic event to apply to the groups.
 #[derive(Clone, Debug)]
-pub(super) enum News {
+pub(super) enum TopicEvent {
     Change(PendingChange),
     /// These topics were deleted, and their names may have been reused.
     Deletions(Arc<Deletions>),
@@ -54,9 +54,9 @@ pub(super) enum News {
 
 /// The groups that have offsets for a topic, by topic name.
 #[derive(Debug, Default)]
-pub(super) struct Readers(BTreeMap<String, BTreeSet<Name>>);
+pub(super) struct GroupsByTopic(BTreeMap<String, BTreeSet<Name>>);
 
-impl Readers {
+impl GroupsByTopic {
     /// Records whether `group` has any offsets for `topic`.
     pub(super) fn set(&mut self, topic: &str, group: &Name, has_any: bool) {
         let Some(groups) = self.0.get_mut(topic) else {
@@ -74,29 +74,29 @@ impl Readers {
 }
 
 /// The in-flight offsets of one topic, by group.
-type Coming<'a> = BTreeMap<&'a Name, BTreeMap<PartitionIndex, &'a Committed>>;
+type InFlightOffsets<'a> = BTreeMap<&'a Name, BTreeMap<PartitionIndex, &'a Committed>>;
 
 impl Coordinator {
     /// Starts applying an event to the groups, one after another.
-    pub(super) fn begin_walk(&mut self, now: Now, news: News) {
-        if let News::Change(pending) = &news
+    pub(super) fn begin_scan(&mut self, now: Now, news: TopicEvent) {
+        if let TopicEvent::Change(pending) = &news
             && let TopicChange::Deleted { topic, .. } = pending.change()
         {
             // Groups with in-flight offsets may be added to the topic's readers only after the walk has passed them.
-            let groups: Vec<Name> = self.coming(topic).into_keys().cloned().collect();
-            self.lead(now, &groups, &news, None);
+            let groups: Vec<Name> = self.in_flight_offsets(topic).into_keys().cloned().collect();
+            self.log_event_records(now, &groups, &news, None);
         }
-        self.walks.push_back(Walk { news, last: None });
+        self.walks.push_back(TopicScan { news, last: None });
     }
 
     /// Applies the oldest event to the next chunk of groups.
     pub(super) fn walk(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
-        let Some(Walk { news, last }) = self.walks.pop_front() else { return };
+        let Some(TopicScan { news, last }) = self.walks.pop_front() else { return };
         let mut groups = self.next_groups(&news, last.as_ref());
         let affected_offsets = |group: &Group| match &news {
-            News::Change(pending) => group.offsets.count_of(pending.change().topic()),
-            News::Deletions(_) | News::Unknown => group.offsets.count_max(),
-            News::Growth { .. } => 0,
+            TopicEvent::Change(pending) => group.offsets.count_of(pending.change().topic()),
+            TopicEvent::Deletions(_) | TopicEvent::Unknown => group.offsets.count_max(),
+            TopicEvent::Growth { .. } => 0,
         };
         let mut offsets = 0;
         let has_room = |name: &&Name| {
@@ -105,10 +105,10 @@ impl Coordinator {
             has_room
         };
         groups.truncate(groups.iter().take_while(has_room).count());
-        left.spend(1 + groups.len() + offsets / 2 + self.out.journal.unsettled_count() / RECORDS_PER_STEP);
+        left.spend(1 + groups.len() + offsets / 2 + self.out.journal.unapplied_count() / RECORDS_PER_STEP);
         if let Some(last) = groups.last() {
-            self.lead(now, &groups, &news, Some(topics));
-            self.walks.push_front(Walk { last: Some(last.clone()), news });
+            self.log_event_records(now, &groups, &news, Some(topics));
+            self.walks.push_front(TopicScan { last: Some(last.clone()), news });
         }
     }
 
@@ -120,22 +120,23 @@ impl Coordinator {
         }
         let Some((group, _)) = self.groups.get_key_value(group) else { return false };
         let group = [group.clone()];
-        let is_behind = |walk: &&Walk| walk.last.as_ref().is_none_or(|last| *last < group[0]);
-        let news: Vec<News> = self.walks.iter().filter(is_behind).map(|walk| walk.news.clone()).collect();
-        news.iter().for_each(|news| self.lead(now, &group, news, Some(topics)));
+        let is_behind = |walk: &&TopicScan| walk.last.as_ref().is_none_or(|last| *last < group[0]);
+        let news: Vec<TopicEvent> =
+            self.walks.iter().filter(is_behind).map(|walk| walk.news.clone()).collect();
+        news.iter().for_each(|news| self.log_event_records(now, &group, news, Some(topics)));
         !news.is_empty()
     }
 
-    fn next_groups(&self, news: &News, last: Option<&Name>) -> Vec<Name> {
+    fn next_groups(&self, news: &TopicEvent, last: Option<&Name>) -> Vec<Name> {
         let behind = (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        if let News::Change(pending) = news
+        if let TopicEvent::Change(pending) = news
             && let TopicChange::Deleted { topic, .. } = pending.change()
         {
             let readers = self.readers.0.get(topic).into_iter();
             let readers = readers.flat_map(|groups| groups.range::<Name, _>(behind));
             return readers.take(GROUPS_PER_CHUNK).cloned().collect();
         }
-        if let News::Growth { groups, .. } = news {
+        if let TopicEvent::Growth { groups, .. } = news {
             let begin = last.map_or(0, |last| groups.partition_point(|name| name <= last));
             return groups[begin..].iter().take(GROUPS_PER_CHUNK).cloned().collect();
         }
@@ -146,22 +147,28 @@ impl Coordinator {
     }
 
     /// Logs the records that result from an event for these groups.
-    fn lead(&mut self, now: Now, groups: &[Name], news: &News, topics: Option<&dyn Topics>) {
+    fn log_event_records(
+        &mut self,
+        now: Now,
+        groups: &[Name],
+        news: &TopicEvent,
+        topics: Option<&dyn Topics>,
+    ) {
         let mut written: Vec<(Vec<Record>, PendingChange)> = Vec::new();
         match news {
-            News::Change(pending) => {
+            TopicEvent::Change(pending) => {
                 let records = match pending.change() {
                     TopicChange::Created { .. } => return,
                     TopicChange::Deleted { topic, id, .. } => {
-                        self.forget_topic(groups, topic, *id, pending.at())
+                        self.topic_tombstones(groups, topic, *id, pending.at())
                     }
                     TopicChange::Grown { topic, id, partitions } => {
-                        self.begin_partitions(now, groups, (topic, *id), partitions)
+                        self.initial_offset_records(now, groups, (topic, *id), partitions)
                     }
                 };
                 written.extend(records.into_iter().map(|records| (records, pending.clone())));
             }
-            News::Deletions(deletions) => {
+            TopicEvent::Deletions(deletions) => {
                 for group in groups {
                     let deleted = self.offsets_of(group).filter_map(|(topic, committed)| {
                         let (topic, (ids, at)) = deletions.get_key_value(topic)?;
@@ -171,20 +178,20 @@ impl Coordinator {
                     });
                     let deleted: BTreeSet<(&str, Option<TopicId>, TimestampMs)> = deleted.collect();
                     for (topic, id, at) in deleted {
-                        let records = self.forget_topic(core::slice::from_ref(group), topic, id, at);
+                        let records = self.topic_tombstones(core::slice::from_ref(group), topic, id, at);
                         let pending = PendingChange::deleted(topic, id, Some(at), at);
                         written.extend(records.into_iter().map(|records| (records, pending.clone())));
                     }
                 }
             }
-            News::Growth { topic, partitions, .. } => {
+            TopicEvent::Growth { topic, partitions, .. } => {
                 for name in groups {
                     self.with_group(now, name, |group, cx| {
                         group.membership.handle_grown(cx, topic, partitions.clone());
                     });
                 }
             }
-            News::Unknown => {
+            TopicEvent::Unknown => {
                 let Some(topics) = topics else { return };
                 for group in groups {
                     let gone = self.offsets_of(group).filter_map(|(topic, committed)| {
@@ -197,7 +204,7 @@ impl Coordinator {
                     for (topic, id) in gone {
                         // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
-                        let records = self.forget_topic(core::slice::from_ref(group), topic, id, at);
+                        let records = self.topic_tombstones(core::slice::from_ref(group), topic, id, at);
                         let pending = PendingChange::deleted(topic, id, None, at);
                         written.extend(records.into_iter().map(|records| (records, pending.clone())));
                     }
@@ -205,7 +212,7 @@ impl Coordinator {
             }
         }
         for (records, pending) in written.into_iter().filter(|(records, _)| !records.is_empty()) {
-            self.write(now, records, Then::Topic(pending));
+            self.write(now, records, AppendAction::Topic(pending));
         }
     }
 
@@ -215,32 +222,32 @@ impl Coordinator {
     }
 
     /// Returns a topic's offsets that are in flight or pending in a transaction.
-    fn coming(&self, of: &str) -> Coming<'_> {
-        let mut coming = Coming::new();
+    fn in_flight_offsets(&self, of: &str) -> InFlightOffsets<'_> {
+        let mut in_flight_offsets = InFlightOffsets::new();
         for ((group, _, partition), committed) in self.pending.last().filter(|((_, topic, _), _)| topic == of)
         {
-            coming.entry(group).or_default().insert(*partition, committed);
+            in_flight_offsets.entry(group).or_default().insert(*partition, committed);
         }
         for record in self.out.journal.unsettled() {
             if let Record::Offset { group, topic, partition, committed: Some(committed) } = record
                 && topic == of
             {
-                coming.entry(group).or_default().insert(*partition, committed);
+                in_flight_offsets.entry(group).or_default().insert(*partition, committed);
             }
         }
-        coming
+        in_flight_offsets
     }
 
     /// Returns, for each group, the tombstones for its offsets of a deleted topic up to `upto`. In-flight offsets are included: they would
     /// outlive the topic, and the next topic of that name would be read from there.
-    fn forget_topic(
+    fn topic_tombstones(
         &self,
         groups: &[Name],
         topic: &str,
         id: Option<TopicId>,
         upto: TimestampMs,
     ) -> Vec<Vec<Record>> {
-        let mut coming = self.coming(topic);
+        let mut in_flight_offsets = self.in_flight_offsets(topic);
         let forget = |name: &Name| {
             let group = self.groups.get(name);
             let held = group.into_iter().flat_map(|group| {
@@ -248,15 +255,15 @@ impl Coordinator {
                 group.offsets.of_topic(topic).filter_map(held)
             });
             let mut committed: BTreeMap<PartitionIndex, &Committed> = held.collect();
-            committed.extend(coming.remove(name).unwrap_or_default());
-            let gone = committed.into_iter().filter(|(_, committed)| committed.is_of(id, upto));
+            committed.extend(in_flight_offsets.remove(name).unwrap_or_default());
+            let gone = committed.into_iter().filter(|(_, committed)| committed.belongs_to(id, upto));
             gone.map(|(partition, _)| Record::forget(name, topic, partition)).collect()
         };
         groups.iter().map(forget).collect()
     }
 
     /// Returns, for each of these groups that reads the topic, the records that start the new partitions at their first record.
-    fn begin_partitions(
+    fn initial_offset_records(
         &self,
         now: Now,
         groups: &[Name],
@@ -272,7 +279,7 @@ impl Coordinator {
             topic_id: Some(id),
         };
         // Consider in-flight offsets too: a member may have seen the partition before this coordinator did.
-        let coming = self.coming(topic);
+        let in_flight_offsets = self.in_flight_offsets(topic);
         let begin = |name: &Name| {
             let group = self.groups.get(name)?;
             let reads = if group.is_empty() {
@@ -282,7 +289,9 @@ impl Coordinator {
                 group.reads(topic)
             };
             let is_new = |partition: &PartitionIndex| {
-                let is_coming = coming.get(name).is_some_and(|coming| coming.contains_key(partition));
+                let is_coming = in_flight_offsets
+                    .get(name)
+                    .is_some_and(|in_flight_offsets| in_flight_offsets.contains_key(partition));
                 !is_coming && group.offsets.get(topic, *partition).is_none()
             };
             let begin = |partition| Record::Offset {

@@ -42,13 +42,16 @@ impl Coordinator {
     /// Returns whether [`work`](Self::work) has anything to do.
     pub fn has_work(&self) -> bool {
         let is_in_progress = !self.walks.is_empty() || !self.commits.is_empty();
-        self.is_late || !self.busy.groups.is_empty() || is_in_progress || self.out.journal.is_settling()
+        self.has_overdue_timers
+            || !self.busy.groups.is_empty()
+            || is_in_progress
+            || self.out.journal.is_partly_applied()
     }
 
     /// Continues long-running work as far as the allowance permits. `topics` is as for [`handle`](Self::handle).
     pub fn work(&mut self, now: Now, topics: &dyn Topics, left: &mut Allowance) {
         self.continue_applying_append(now, topics, left);
-        while left.is_left() && self.is_late {
+        while left.is_left() && self.has_overdue_timers {
             left.spend(EXPIRY_STEPS);
             self.handle_time(now);
         }
@@ -69,18 +72,18 @@ impl Coordinator {
                 Some(Next::At(time)) => self.out.timers.set(Timer::Round { group: name }, time),
                 Some(Next::OnNextHeartbeat) | None => {}
             }
-            self.tell(now, heard);
+            self.respond_when_durable(now, heard);
         }
         self.settle(now);
     }
 
     /// Responds to heartbeats once all the state that the responses depend on is durable.
-    pub(super) fn tell(&mut self, now: Now, heard: impl IntoIterator<Item = Heard>) {
+    pub(super) fn respond_when_durable(&mut self, now: Now, heard: impl IntoIterator<Item = Heard>) {
         for (waiter, heard) in heard {
             match heard {
                 Ok(heard) => {
-                    let refusals = self.out.journal.refusals();
-                    self.follow_all(now, waiter.then(heard, refusals));
+                    let failure_count = self.out.journal.failure_count();
+                    self.after_appends(now, waiter.then(heard, failure_count));
                 }
                 Err(error) => {
                     let (ticket, answer) = waiter.refuse(error);

@@ -13,17 +13,17 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
-use super::rules::{self, NewId, PARTITIONS_MAX, TOPICS_MAX, Verdict};
+use super::rules::{self, Decision, NewId, PARTITIONS_MAX, TOPICS_MAX};
 use super::transaction::{State, Transaction};
 use super::{Name, record};
 
 /// How long a request waits in the queue or for the log before its client is told to retry.
-const PATIENCE: Duration = Duration::from_secs(3);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// The initial and the maximum backoff before retrying an append or a marker. It doubles each time.
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(250));
 /// The delay before a transaction's completion is logged, unless the next transaction has begun. Without that record, the next coordinator
 /// merely resends the markers.
-const COMPLETION_LOGGED_AFTER: Duration = Duration::from_millis(100);
+const COMPLETION_LOG_DELAY: Duration = Duration::from_millis(100);
 /// An id that is unused for this long is deleted (`transactional.id.expiration.ms`).
 const EXPIRY: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// The memory limit for the ids of one coordinator, including their overhead. All coordinators together hold over a million short ids.
@@ -65,7 +65,7 @@ pub struct Coordinator {
     ids: BTreeMap<Name, Entry>,
     bytes: usize,
     /// The ids that may have work to do now.
-    touched: BTreeSet<Name>,
+    dirty_ids: BTreeSet<Name>,
     /// The deadlines of the other ids.
     timers: BTreeSet<(Mono, Name)>,
     /// The records for the next batch, with the ids that they change.
@@ -73,7 +73,7 @@ pub struct Coordinator {
     in_flight: BTreeMap<u64, Vec<(Name, u32)>>,
     appended: u64,
     deliveries: VecDeque<Delivery>,
-    answers: VecDeque<(Ticket, Answer)>,
+    responses: VecDeque<(Ticket, Answer)>,
 }
 
 #[derive(Debug, Default)]
@@ -83,7 +83,7 @@ struct Entry {
     /// The next state to log. `Some(None)` deletes the id.
     change: Option<Option<Transaction>>,
     is_being_written: bool,
-    asked: VecDeque<Asked>,
+    queued_requests: VecDeque<QueuedRequest>,
     /// The partitions that are not known to have their markers.
     unmarked: BTreeSet<PartitionId>,
     /// The unmarked partitions that have no marker in flight.
@@ -95,14 +95,14 @@ struct Entry {
     /// When to log that the transaction has completed in all partitions.
     completion_due: Option<Mono>,
     /// When the transaction times out or the id expires.
-    over_at: Option<Mono>,
+    expires_at: Option<Mono>,
     timer: Option<Mono>,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct QueuedRequest {
     ticket: Ticket,
-    wish: Wish,
+    action: Wish,
     until: Mono,
     /// The change in progress grants this request.
     is_granted: bool,
@@ -122,7 +122,7 @@ impl Entry {
         self.logged = logged;
         (self.since, self.retry, self.completion_due) = (now.mono, (now.mono, Duration::ZERO), None);
         let known = self.logged.as_ref().map(|(transaction, _)| transaction);
-        self.over_at = known.map(|known| match known.state {
+        self.expires_at = known.map(|known| match known.state {
             State::Ongoing => after(now, known.started, Duration::from_millis(known.timeout_ms.into())),
             _ => after(now, known.updated, EXPIRY),
         });
@@ -136,11 +136,11 @@ impl Entry {
     fn complete_if_marked(&mut self, now: Mono) {
         if let Some((transaction, _)) = self.logged.as_mut().filter(|_| self.unmarked.is_empty()) {
             transaction.complete();
-            self.completion_due = Some(now + COMPLETION_LOGGED_AFTER);
+            self.completion_due = Some(now + COMPLETION_LOG_DELAY);
         }
     }
 
-    fn put_off(&mut self, now: Mono) {
+    fn back_off(&mut self, now: Mono) {
         if self.retry.0 <= now {
             let pause = (self.retry.1 * 2).clamp(RETRY_AFTER.0, RETRY_AFTER.1);
             self.retry = (now + pause, pause);
@@ -148,9 +148,9 @@ impl Entry {
     }
 
     /// Returns the response to a granted request.
-    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, wish: &Wish) -> Answer {
+    fn granted(&self, now: TimestampMs, id: &str, epoch: LeaderEpoch, action: &Wish) -> Answer {
         let Some((known, offset)) = &self.logged else { return Code::UnknownId.into() };
-        match wish {
+        match action {
             Wish::Enrol { .. } => Answer::Enrolled(CoordinatorPosition { epoch, offset: *offset }),
             Wish::Describe => Answer::Described(vec![known.describe(id, now, &self.unmarked)]),
             Wish::Init { .. } | Wish::End { .. } | Wish::Abort | Wish::AbortOnly(_) => {
@@ -160,10 +160,10 @@ impl Entry {
     }
 
     /// Merges queued requests that add partitions to the same transaction into the same record.
-    fn enrol_others(&mut self, next: &mut Transaction) {
+    fn merge_add_partitions(&mut self, next: &mut Transaction) {
         let mut count = next.partition_count();
-        for queued in self.asked.iter_mut().skip(1) {
-            let Wish::Enrol { holder, topics, only_checks: false } = &queued.wish else { break };
+        for queued in self.queued_requests.iter_mut().skip(1) {
+            let Wish::Enrol { holder, topics, only_checks: false } = &queued.action else { break };
             count += topics.iter().map(|topic| topic.partitions.len()).sum::<usize>();
             if *holder != next.holder
                 || count > PARTITIONS_MAX
@@ -179,13 +179,13 @@ impl Entry {
     /// Returns when the entry next has work of its own to do.
     fn deadline(&self, now: Mono) -> Option<Mono> {
         let awaits_retry = self.change.is_some() && !self.is_being_written || !self.unsent.is_empty();
-        let lacks_id = self.is_free() && !self.asked.is_empty();
+        let lacks_id = self.is_free() && !self.queued_requests.is_empty();
         let deadlines = [
-            self.asked.front().map(|queued| queued.until),
+            self.queued_requests.front().map(|queued| queued.until),
             awaits_retry.then_some(self.retry.0),
             lacks_id.then_some(now + RETRY_AFTER.0),
             self.completion_due,
-            self.over_at.filter(|_| self.is_free()),
+            self.expires_at.filter(|_| self.is_free()),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -214,13 +214,13 @@ impl Coordinator {
             epoch,
             ids: BTreeMap::new(),
             bytes: 0,
-            touched: BTreeSet::new(),
+            dirty_ids: BTreeSet::new(),
             timers: BTreeSet::new(),
             gathering: None,
             in_flight: BTreeMap::new(),
             appended: 0,
             deliveries: VecDeque::new(),
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
         }
     }
 
@@ -247,26 +247,27 @@ impl Coordinator {
     }
 
     /// Handles a request for an id. Every ticket gets exactly one response.
-    pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, wish: Wish) {
+    pub fn handle(&mut self, now: Now, ticket: Ticket, id: &str, action: Wish) {
         let entry = self.ids.get(id);
         // The enrolment is logged, so these partitions will get markers whatever happens to the change in progress.
-        let is_enrolled = |known: &Transaction| matches!(&wish, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
+        let is_enrolled = |known: &Transaction| matches!(&action, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
         let answer = match entry {
             _ if let Err(refusal) = check_id(id) => refusal,
-            Some(entry) if wish == Wish::Describe || entry.known().is_some_and(is_enrolled) => {
-                entry.granted(now.wall, id, self.epoch, &wish)
+            Some(entry) if action == Wish::Describe || entry.known().is_some_and(is_enrolled) => {
+                entry.granted(now.wall, id, self.epoch, &action)
             }
-            None if matches!(wish, Wish::Init { .. }) && self.bytes >= BYTES_MAX => {
+            None if matches!(action, Wish::Init { .. }) && self.bytes >= BYTES_MAX => {
                 let problem =
                     "the coordinator has no capacity for more transactional ids; reuse existing ones";
                 Answer::Refused(Code::Unavailable, Some(problem.to_owned()))
             }
             _ => {
-                let queued = Asked { ticket, wish, until: now.mono + PATIENCE, is_granted: false };
-                return self.touch(id).asked.push_back(queued);
+                let queued =
+                    QueuedRequest { ticket, action, until: now.mono + REQUEST_TIMEOUT, is_granted: false };
+                return self.touch(id).queued_requests.push_back(queued);
             }
         };
-        self.answers.push_back((ticket, answer));
+        self.responses.push_back((ticket, answer));
     }
 
     /// Describes all ids or, with `only_open`, those whose transactions have not completed in all partitions.
@@ -287,14 +288,14 @@ impl Coordinator {
                 let logged =
                     entry.change.take().flatten().map(|transaction| (transaction, offset.plus(index)));
                 entry.set_logged(now, logged);
-                while let Some(queued) = entry.asked.pop_front_if(|queued| queued.is_granted) {
-                    self.answers
-                        .push_back((queued.ticket, entry.granted(now.wall, &id, self.epoch, &queued.wish)));
+                while let Some(queued) = entry.queued_requests.pop_front_if(|queued| queued.is_granted) {
+                    self.responses
+                        .push_back((queued.ticket, entry.granted(now.wall, &id, self.epoch, &queued.action)));
                 }
             } else {
-                entry.put_off(now.mono);
+                entry.back_off(now.mono);
             }
-            self.touched.insert(id);
+            self.dirty_ids.insert(id);
         }
     }
 
@@ -305,16 +306,16 @@ impl Coordinator {
         let Some(entry) = self.ids.get_mut(&id) else { return };
         if !is_marked {
             entry.unsent.insert(partition);
-            entry.put_off(now);
+            entry.back_off(now);
         } else if entry.unmarked.remove(&partition) {
             entry.complete_if_marked(now);
         }
-        self.touched.insert(id);
+        self.dirty_ids.insert(id);
     }
 
     /// Returns when the coordinator next has work of its own to do.
     pub fn deadline(&self) -> Option<Mono> {
-        if self.touched.is_empty() && self.answers.is_empty() {
+        if self.dirty_ids.is_empty() && self.responses.is_empty() {
             self.timers.first().map(|(at, _)| *at)
         } else {
             Some(Mono(0))
@@ -325,16 +326,17 @@ impl Coordinator {
     pub fn work(&mut self, now: Now, new_id: NewId<'_>) {
         for _ in 0..IDS_PER_CHUNK {
             let due = self.timers.first().filter(|(at, _)| *at <= now.mono).map(|(_, id)| id.clone());
-            let Some(id) = self.touched.pop_first().or(due) else { break };
+            let Some(id) = self.dirty_ids.pop_first().or(due) else { break };
             let Some(mut entry) = self.ids.remove(&id) else { continue };
             self.decide(now, &id, &mut entry, new_id);
-            self.carry_out(now, &id, &mut entry);
+            self.issue_pending(now, &id, &mut entry);
             if let Some(at) = entry.timer {
                 self.timers.remove(&(at, id.clone()));
             }
             entry.timer = entry.deadline(now.mono);
             self.timers.extend(entry.timer.map(|at| (at, id.clone())));
-            let is_void = entry.logged.is_none() && entry.change.is_none() && entry.asked.is_empty();
+            let is_void =
+                entry.logged.is_none() && entry.change.is_none() && entry.queued_requests.is_empty();
             self.ids.insert(id.clone(), entry);
             if is_void {
                 self.forget(&id);
@@ -351,7 +353,7 @@ impl Coordinator {
 
     /// Responds to the queued requests, up to the first one that needs a change.
     fn decide(&mut self, now: Now, id: &Name, entry: &mut Entry, new_id: NewId<'_>) {
-        let is_over = entry.is_free() && entry.over_at.is_some_and(|at| at <= now.mono);
+        let is_over = entry.is_free() && entry.expires_at.is_some_and(|at| at <= now.mono);
         if let Some(known) = entry.known().filter(|known| is_over && known.state == State::Ongoing) {
             tracing::info!(
                 transactional_id = &**id,
@@ -363,36 +365,36 @@ impl Coordinator {
             entry.change = Some(None);
         }
         while entry.is_free()
-            && let Some(Asked { ticket, wish, .. }) = entry.asked.front()
+            && let Some(QueuedRequest { ticket, action, .. }) = entry.queued_requests.front()
         {
-            let answer = match rules::judge(entry.known(), wish, now.wall, new_id) {
+            let answer = match rules::evaluate(entry.known(), action, now.wall, new_id) {
                 Err(code) => code.into(),
-                Ok(Verdict::Granted) => entry.granted(now.wall, id, self.epoch, wish),
-                Ok(Verdict::LacksId) => break,
-                Ok(Verdict::After(next)) => {
+                Ok(Decision::Granted) => entry.granted(now.wall, id, self.epoch, action),
+                Ok(Decision::NeedsProducerId) => break,
+                Ok(Decision::After(next)) => {
                     entry.change = Some(Some(next));
                     break;
                 }
-                Ok(Verdict::GrantedWith(mut next)) => {
-                    entry.asked[0].is_granted = true;
+                Ok(Decision::GrantedWith(mut next)) => {
+                    entry.queued_requests[0].is_granted = true;
                     if next.state == State::Ongoing {
-                        entry.enrol_others(&mut next);
+                        entry.merge_add_partitions(&mut next);
                     }
                     entry.change = Some(Some(next));
                     break;
                 }
             };
-            self.answers.push_back((*ticket, answer));
-            entry.asked.pop_front();
+            self.responses.push_back((*ticket, answer));
+            entry.queued_requests.pop_front();
         }
         let code = if entry.unmarked.is_empty() { Code::Unavailable } else { Code::Busy };
-        while let Some(queued) = entry.asked.pop_front_if(|queued| queued.until <= now.mono) {
-            self.answers.push_back((queued.ticket, code.into()));
+        while let Some(queued) = entry.queued_requests.pop_front_if(|queued| queued.until <= now.mono) {
+            self.responses.push_back((queued.ticket, code.into()));
         }
     }
 
     /// Issues the outstanding appends and markers.
-    fn carry_out(&mut self, now: Now, id: &Name, entry: &mut Entry) {
+    fn issue_pending(&mut self, now: Now, id: &Name, entry: &mut Entry) {
         if entry.change.is_some() {
             entry.completion_due = None;
         } else if entry.completion_due.take_if(|at| *at <= now.mono).is_some() {
@@ -440,13 +442,13 @@ impl Coordinator {
 
     /// Returns the next response.
     pub fn poll_answer(&mut self) -> Option<(Ticket, Answer)> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 
     /// Closes the coordinator because another one takes over. Returns the responses for all waiting requests.
     pub fn close(self) -> impl Iterator<Item = (Ticket, Answer)> {
-        let waiting = self.ids.into_values().flat_map(|entry| entry.asked);
-        self.answers.into_iter().chain(waiting.map(|queued| (queued.ticket, Code::NotLeader.into())))
+        let waiting = self.ids.into_values().flat_map(|entry| entry.queued_requests);
+        self.responses.into_iter().chain(waiting.map(|queued| (queued.ticket, Code::NotLeader.into())))
     }
 
     /// Returns the entry of an id, creating it if necessary, and marks it as having work to do.
@@ -456,13 +458,13 @@ impl Coordinator {
             self.bytes += ID_BYTES + id.len();
             Name::from(id)
         });
-        self.touched.insert(name.clone());
+        self.dirty_ids.insert(name.clone());
         self.ids.entry(name).or_default()
     }
 
     fn forget(&mut self, id: &Name) {
         self.ids.remove(id);
-        self.touched.remove(id);
+        self.dirty_ids.remove(id);
         self.bytes -= ID_BYTES + id.len();
     }
 }

@@ -16,7 +16,7 @@ pub(super) const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 const VERSION: i16 = 0;
 const TOPIC_IDS_HEADER: &[u8] = b"topic-ids";
-const BEFORE_HEADER: &[u8] = b"before";
+const PREVIOUS_PRODUCER_HEADER: &[u8] = b"before";
 
 /// Appends the record for an id's state, or a tombstone if `transaction` is `None`.
 pub(super) fn append(
@@ -42,7 +42,7 @@ pub(super) fn append(
     value.put_i64(transaction.updated.get());
     value.put_i64(transaction.started.get());
     transaction.before.into_iter().for_each(|holder| put_incarnation(&mut before, holder));
-    let headers = [(TOPIC_IDS_HEADER, Some(&topic_ids[..])), (BEFORE_HEADER, Some(&before[..]))];
+    let headers = [(TOPIC_IDS_HEADER, Some(&topic_ids[..])), (PREVIOUS_PRODUCER_HEADER, Some(&before[..]))];
     builder.append(now, Some(&key), Some(&value), &headers);
 }
 
@@ -56,7 +56,7 @@ pub(super) fn read(record: Record<'_>) -> Option<(Name, Option<Transaction>)> {
     for (name, bytes) in record.headers {
         match name {
             TOPIC_IDS_HEADER => topic_ids = bytes?,
-            BEFORE_HEADER => before = take_incarnation(&mut bytes?),
+            PREVIOUS_PRODUCER_HEADER => before = take_incarnation(&mut bytes?),
             _ => {}
         }
     }

@@ -20,7 +20,7 @@ const LAST_EPOCH: ProducerEpoch = ProducerEpoch(i16::MAX);
 
 /// How to handle a request.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum Decision {
     /// The request is granted without a change.
     Granted,
     /// The request is granted once this state is logged.
@@ -28,25 +28,25 @@ pub(super) enum Verdict {
     /// This state is logged first, and the request is evaluated again once that transaction has ended.
     After(Transaction),
     /// The request needs a new producer id, and none is available.
-    LacksId,
+    NeedsProducerId,
 }
 
 /// Returns an unused producer id, if one is available.
 pub(super) type NewId<'a> = &'a mut dyn FnMut() -> Option<ProducerId>;
 
 /// Evaluates `wish` against `known`, the logged state of its id. All markers must have been written.
-pub(super) fn judge(
+pub(super) fn evaluate(
     known: Option<&Transaction>,
     wish: &Wish,
     now: TimestampMs,
     new_id: NewId<'_>,
-) -> Result<Verdict, Code> {
+) -> Result<Decision, Code> {
     match (wish, known) {
         (&Wish::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
         (Wish::Abort | Wish::AbortOnly(_) | Wish::Describe, None) => Err(Code::UnknownId),
         (Wish::Enrol { .. } | Wish::End { .. }, None) => Err(Code::UnknownProducer),
         (Wish::Enrol { holder, topics, only_checks }, Some(known)) => {
-            enrol(known, *holder, topics, *only_checks, now)
+            add_partitions(known, *holder, topics, *only_checks, now)
         }
         (&Wish::End { holder, commits, raises_epoch: false }, Some(known)) => {
             end(known, holder, commits, now)
@@ -55,11 +55,11 @@ pub(super) fn judge(
             end_epoch(known, holder, commits, now, new_id)
         }
         (Wish::Abort, Some(known)) if known.state == State::Ongoing => {
-            Ok(Verdict::GrantedWith(fenced(known, None, now)))
+            Ok(Decision::GrantedWith(fenced(known, None, now)))
         }
         (Wish::Abort, Some(_)) => Err(Code::InvalidState),
         (&Wish::AbortOnly(target), Some(known)) => abort(known, target, now),
-        (Wish::Describe, Some(_)) => Ok(Verdict::Granted),
+        (Wish::Describe, Some(_)) => Ok(Decision::Granted),
     }
 }
 
@@ -70,15 +70,15 @@ pub(super) fn fenced(known: &Transaction, before: Option<Incarnation>, now: Time
 }
 
 /// Aborts the transaction that an operator has named. A repeated request succeeds again, and changes nothing.
-fn abort(known: &Transaction, target: AbortTarget, now: TimestampMs) -> Result<Verdict, Code> {
+fn abort(known: &Transaction, target: AbortTarget, now: TimestampMs) -> Result<Decision, Code> {
     let current = AbortTarget { holder: known.holder, started: known.started };
     match known.state {
-        State::Ongoing if current == target => Ok(Verdict::GrantedWith(fenced(known, None, now))),
+        State::Ongoing if current == target => Ok(Decision::GrantedWith(fenced(known, None, now))),
         State::CompleteAbort
             if known.before.is_none()
                 && current == AbortTarget { holder: raised(target.holder), ..target } =>
         {
-            Ok(Verdict::Granted)
+            Ok(Decision::Granted)
         }
         _ => Err(Code::InvalidState),
     }
@@ -104,17 +104,17 @@ fn check_holder(known: &Transaction, holder: Incarnation) -> Result<(), Code> {
 }
 
 /// Grants the request with state `next`, using a new producer id if the epochs are exhausted.
-fn usable(mut next: Transaction, new_id: NewId<'_>) -> Verdict {
+fn grant_usable(mut next: Transaction, new_id: NewId<'_>) -> Decision {
     if next.holder.epoch == LAST_EPOCH {
-        let Some(producer) = new_id() else { return Verdict::LacksId };
+        let Some(producer) = new_id() else { return Decision::NeedsProducerId };
         next.holder = Incarnation { producer, epoch: ProducerEpoch(0) };
     }
-    Verdict::GrantedWith(next)
+    Decision::GrantedWith(next)
 }
 
 /// Grants a retried request, so that the producer learns its current id and epoch.
-fn repeated(known: &Transaction, new_id: NewId<'_>) -> Verdict {
-    if known.holder.epoch == LAST_EPOCH { usable(known.clone(), new_id) } else { Verdict::Granted }
+fn grant_retry(known: &Transaction, new_id: NewId<'_>) -> Decision {
+    if known.holder.epoch == LAST_EPOCH { grant_usable(known.clone(), new_id) } else { Decision::Granted }
 }
 
 fn init(
@@ -123,15 +123,15 @@ fn init(
     held: Option<Incarnation>,
     now: TimestampMs,
     new_id: NewId<'_>,
-) -> Result<Verdict, Code> {
+) -> Result<Decision, Code> {
     if let Some((known, held)) = known.zip(held) {
         if known.before == Some(held) {
-            return Ok(repeated(known, new_id));
+            return Ok(grant_retry(known, new_id));
         }
         check_holder(known, held).map_err(|_| Code::Fenced)?;
     }
     if let Some(known) = known.filter(|known| known.state == State::Ongoing) {
-        return Ok(Verdict::After(fenced(known, held, now)));
+        return Ok(Decision::After(fenced(known, held, now)));
     }
     let used_up = Incarnation { epoch: LAST_EPOCH, ..Incarnation::default() };
     let next = Transaction {
@@ -143,19 +143,19 @@ fn init(
         started: TimestampMs(-1),
         updated: now,
     };
-    Ok(usable(next, new_id))
+    Ok(grant_usable(next, new_id))
 }
 
-fn enrol(
+fn add_partitions(
     known: &Transaction,
     holder: Incarnation,
     topics: &[TransactionTopic],
     only_checks: bool,
     now: TimestampMs,
-) -> Result<Verdict, Code> {
+) -> Result<Decision, Code> {
     check_holder(known, holder)?;
     if known.has(topics) {
-        return Ok(Verdict::Granted);
+        return Ok(Decision::Granted);
     }
     if only_checks {
         return Err(Code::NotEnrolled);
@@ -167,16 +167,16 @@ fn enrol(
     if next.partition_count() > PARTITIONS_MAX || next.topics.len() > TOPICS_MAX {
         Err(Code::InvalidRequest)
     } else {
-        Ok(Verdict::GrantedWith(next))
+        Ok(Decision::GrantedWith(next))
     }
 }
 
 /// Ends a transaction in the older protocol, in which all transactions of an incarnation share one epoch.
-fn end(known: &Transaction, holder: Incarnation, commits: bool, now: TimestampMs) -> Result<Verdict, Code> {
+fn end(known: &Transaction, holder: Incarnation, commits: bool, now: TimestampMs) -> Result<Decision, Code> {
     check_holder(known, holder)?;
     match (known.state, commits) {
-        (State::Ongoing, _) => Ok(Verdict::GrantedWith(ending(known, commits, now))),
-        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(Verdict::Granted),
+        (State::Ongoing, _) => Ok(Decision::GrantedWith(ending(known, commits, now))),
+        (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(Decision::Granted),
         _ => Err(Code::InvalidState),
     }
 }
@@ -188,10 +188,10 @@ fn end_epoch(
     commits: bool,
     now: TimestampMs,
     new_id: NewId<'_>,
-) -> Result<Verdict, Code> {
+) -> Result<Decision, Code> {
     if known.before == Some(holder) {
         return match (known.state, commits) {
-            (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(repeated(known, new_id)),
+            (State::CompleteCommit, true) | (State::CompleteAbort, false) => Ok(grant_retry(known, new_id)),
             (State::CompleteCommit, false) => Err(Code::InvalidState),
             _ => Err(Code::Fenced),
         };
@@ -205,5 +205,5 @@ fn end_epoch(
     let next =
         Transaction { holder: raised(holder), before: Some(holder), started, ..ending(known, commits, now) };
     // If the epochs are exhausted, the markers must use the old producer id. Afterwards the request is handled like a retry.
-    Ok(if next.holder.epoch == LAST_EPOCH { Verdict::After(next) } else { Verdict::GrantedWith(next) })
+    Ok(if next.holder.epoch == LAST_EPOCH { Decision::After(next) } else { Decision::GrantedWith(next) })
 }

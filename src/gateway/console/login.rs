@@ -11,9 +11,9 @@ use serde_json::json;
 
 use crate::App;
 use crate::body::command;
-use crate::callers::By;
-use crate::guard::check_is_of_console;
-use crate::passwords::{Basic, Slot};
+use crate::callers::RequestCaller;
+use crate::guard::check_from_console;
+use crate::passwords::{BasicCredentials, CacheSlot};
 use crate::problem::Problem;
 use crate::response::json;
 use crate::server::Sender;
@@ -23,13 +23,17 @@ use crate::traffic::now;
 pub(crate) const PATH: &str = "/session";
 
 pub(super) fn route() -> MethodRouter<Arc<App>> {
-    get(tell).post(log_in).delete(log_out)
+    get(current_user).post(log_in).delete(log_out)
 }
 
 /// Responds with the caller's identity.
-async fn tell(State(app): State<Arc<App>>, By(caller): By, headers: HeaderMap) -> Response {
+async fn current_user(
+    State(app): State<Arc<App>>,
+    RequestCaller(caller): RequestCaller,
+    headers: HeaderMap,
+) -> Response {
     let has_session = app.logins.sessions.find(now(), &headers).is_some();
-    let can_log_in = app.logins.are_possible();
+    let can_log_in = app.logins.is_enabled();
     json(&json!({ "user": caller.user.as_deref(), "can_log_in": can_log_in, "has_session": has_session }))
 }
 
@@ -38,17 +42,17 @@ async fn log_in(
     Extension(sender): Extension<Sender>,
     request: Request,
 ) -> Result<Response, Problem> {
-    check_is_of_console(request.headers())?;
+    check_from_console(request.headers())?;
     // A proxy may have terminated TLS.
     let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok());
     let is_encrypted = sender.is_encrypted || origin.is_some_and(|origin| origin.starts_with("https://"));
-    let login: Basic = command(request).await?;
-    let slot = Slot::new(Some(app.logins.check(&app.auth_caller, &sender, &login).await?).into());
+    let login: BasicCredentials = command(request).await?;
+    let slot = CacheSlot::new(Some(app.logins.check(&app.auth_caller, &sender, &login).await?).into());
     let cookie = app.logins.sessions.begin(now(), login.user.as_str().into(), slot, is_encrypted);
     Ok(([(SET_COOKIE, cookie)], json(&json!({ "user": login.user }))).into_response())
 }
 
 async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Problem> {
-    check_is_of_console(&headers)?;
+    check_from_console(&headers)?;
     Ok(([(SET_COOKIE, app.logins.sessions.end(&headers))], json(&json!({ "user": null }))).into_response())
 }

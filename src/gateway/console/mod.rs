@@ -14,7 +14,7 @@ use axum::routing::get;
 
 pub(super) use self::sessions::Sessions;
 use super::App;
-use super::coding::has;
+use super::coding::is_cached;
 
 /// An embedded file: its path, media type and contents.
 struct File(&'static str, &'static str, &'static str);
@@ -43,7 +43,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 /// Returns the router for the console's files and login.
 pub(super) fn router() -> Router<Arc<App>> {
-    let files = FILES.iter().fold(Router::new(), |router, file| router.route(file.0, get(give)));
+    let files = FILES.iter().fold(Router::new(), |router, file| router.route(file.0, get(serve_file)));
     files.route(login::PATH, login::route())
 }
 
@@ -54,12 +54,12 @@ pub(super) fn is_public_route(request: &Request) -> bool {
         || path == login::PATH && [Method::POST, Method::DELETE].contains(request.method())
 }
 
-async fn give(uri: Uri, headers: HeaderMap) -> Response {
+async fn serve_file(uri: Uri, headers: HeaderMap) -> Response {
     let Some(File(_, content_type, text)) = FILES.iter().find(|file| file.0 == uri.path()) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let tag = format!("\"{:08x}\"", crc32c::crc32c(text.as_bytes()));
-    let is_known = has(&headers, &tag);
+    let is_known = is_cached(&headers, &tag);
     let headers = [
         (CONTENT_TYPE, (*content_type).to_owned()),
         (CONTENT_SECURITY_POLICY, POLICY.to_owned()),

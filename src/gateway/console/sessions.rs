@@ -10,25 +10,25 @@ use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_client::scram::Nonces;
 use tokio::time::Instant;
 
-use crate::passwords::Slot;
+use crate::passwords::CacheSlot;
 
 /// The lifetime of a session.
 const SESSION_LIFETIME: Duration = Duration::from_hours(12);
 /// Maximum number of sessions. Beyond it, the oldest is evicted.
 const SESSIONS_MAX: usize = 1_000;
 /// Maximum number of sessions per user.
-const SESSIONS_EACH: usize = 20;
+const SESSIONS_PER_USER_MAX: usize = 20;
 
 /// All open console sessions. They are kept only in memory, so a restart ends them.
 #[derive(Debug)]
 pub(crate) struct Sessions {
     /// The cookie name, which differs for each run: browsers send cookies to all ports of a host, where other nodes may listen.
     cookie: String,
-    open: Mutex<Open>,
+    open: Mutex<SessionTable>,
 }
 
 #[derive(Debug)]
-struct Open {
+struct SessionTable {
     tokens: Nonces,
     /// Sessions by cookie token.
     sessions: BTreeMap<String, Session>,
@@ -39,7 +39,7 @@ struct Open {
 pub(crate) struct Session {
     pub user: Arc<str>,
     /// The cached password check, used to detect a password change.
-    pub(crate) password: Slot,
+    pub(crate) password: CacheSlot,
     until: Instant,
 }
 
@@ -50,17 +50,23 @@ impl Sessions {
             *digest.as_ref().first_chunk::<32>().expect("a digest of 256 bits")
         };
         let number = u64::from_le_bytes(*draw("cookie").first_chunk().expect("it is longer"));
-        let open = Open { tokens: Nonces::new(&draw("tokens")), sessions: BTreeMap::new() };
+        let open = SessionTable { tokens: Nonces::new(&draw("tokens")), sessions: BTreeMap::new() };
         Self { cookie: format!("ringmain-{number:016x}"), open: Mutex::new(open) }
     }
 
     /// Starts a session and returns its cookie. With `is_encrypted`, the browser may send it only over TLS.
-    pub(crate) fn begin(&self, now: Instant, user: Arc<str>, password: Slot, is_encrypted: bool) -> String {
+    pub(crate) fn begin(
+        &self,
+        now: Instant,
+        user: Arc<str>,
+        password: CacheSlot,
+        is_encrypted: bool,
+    ) -> String {
         let mut open = self.lock();
         open.sessions.retain(|_, session| now < session.until);
         // A user who logs in repeatedly must not evict other users' sessions.
         let own = open.sessions.values().filter(|session| session.user == user);
-        let has_many = own.count() >= SESSIONS_EACH;
+        let has_many = own.count() >= SESSIONS_PER_USER_MAX;
         if has_many || open.sessions.len() >= SESSIONS_MAX {
             let candidates = open.sessions.iter().filter(|(_, session)| !has_many || session.user == user);
             let oldest = candidates.min_by_key(|(_, session)| session.until);
@@ -101,7 +107,7 @@ impl Sessions {
         pairs.filter(|(name, _)| *name == self.cookie).map(|(_, token)| token)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, SessionTable> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -118,13 +124,13 @@ mod tests {
     }
 
     fn begin(sessions: &Sessions, now: Instant, user: &str) -> HeaderMap {
-        sent(&sessions.begin(now, user.into(), Slot::default(), true))
+        sent(&sessions.begin(now, user.into(), CacheSlot::default(), true))
     }
 
     #[test]
     fn cookie_is_valid_until_its_session_ends() {
         let (sessions, now) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
-        let cookie = sessions.begin(now, "ann".into(), Slot::default(), true);
+        let cookie = sessions.begin(now, "ann".into(), CacheSlot::default(), true);
         assert!(cookie.ends_with("; HttpOnly; SameSite=Strict; Secure"), "{cookie}");
         let (ann, bob) = (sent(&cookie), begin(&sessions, now, "bob"));
         let user = |now, headers| sessions.find(now, headers).map(|session| session.user);

@@ -17,13 +17,13 @@ use ringmain_admin::documents::{
 
 use super::App;
 use super::body::command;
-use super::callers::By;
+use super::callers::RequestCaller;
 use super::clock::now_ms;
-use super::live::{self, Watching};
+use super::live::{self, WantsStream};
 use super::messages::selection::start_of;
 use super::problem::Problem;
 use super::query::{Parameter, Query};
-use super::response::{At, json};
+use super::response::{PathParameters, json};
 
 /// The query parameters of `GET /v1/groups`.
 pub(super) const LIST: &[Parameter] = &[Parameter {
@@ -51,9 +51,9 @@ requests! {
 /// `GET /v1/groups`.
 pub(super) async fn list(
     State(app): State<Arc<App>>,
-    by: By,
+    by: RequestCaller,
     uri: Uri,
-    watching: Watching,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     let prefix = Query::parse(&uri, LIST)?.text("prefix").unwrap_or_default().to_owned();
     live::answer(app, by, watching, move |caller| {
@@ -66,9 +66,9 @@ pub(super) async fn list(
 /// `GET /v1/groups/{group}`.
 pub(super) async fn describe(
     State(app): State<Arc<App>>,
-    by: By,
-    At(group): At<String>,
-    watching: Watching,
+    by: RequestCaller,
+    PathParameters(group): PathParameters<String>,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::answer(app, by, watching, move |caller| {
         let group = group.clone();
@@ -80,9 +80,9 @@ pub(super) async fn describe(
 /// `GET /v1/groups/{group}/explanation`.
 pub(super) async fn explain(
     State(app): State<Arc<App>>,
-    by: By,
-    At(group): At<String>,
-    watching: Watching,
+    by: RequestCaller,
+    PathParameters(group): PathParameters<String>,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     live::answer(app, by, watching, move |caller| {
         let group = group.clone();
@@ -97,8 +97,8 @@ pub(super) async fn explain(
 
 /// `POST /v1/groups/{group}/seek`.
 pub(super) async fn seek(
-    By(caller): By,
-    At(group): At<String>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters(group): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
     let GroupSeek { to, time_ms, topic, partitions, dry_run } = command(request).await?;
@@ -121,7 +121,10 @@ pub(super) async fn seek(
 }
 
 /// `DELETE /v1/groups/{group}`.
-pub(super) async fn delete(By(caller): By, At(group): At<String>) -> Result<Response, Problem> {
+pub(super) async fn delete(
+    RequestCaller(caller): RequestCaller,
+    PathParameters(group): PathParameters<String>,
+) -> Result<Response, Problem> {
     caller.broker.client().await?.delete_group(&group).await?;
     Ok(json(&DeletedGroupsDocument { groups: vec![group] }))
 }

@@ -12,11 +12,11 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
 use crate::App;
 use crate::body::command;
-use crate::callers::By;
-use crate::live::{self, Watching};
+use crate::callers::RequestCaller;
+use crate::live::{self, WantsStream};
 use crate::messages::Reader;
 use crate::problem::Problem;
-use crate::response::{At, json};
+use crate::response::{PathParameters, json};
 
 requests! {
     /// A group's position in a partition: either the last processed record or the next one.
@@ -53,8 +53,8 @@ impl ProgressDocument {
 
 /// `PUT /v1/topics/{topic}/consumers/{group}/offsets`.
 pub(crate) async fn commit(
-    By(caller): By,
-    At((topic, group)): At<(String, String)>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters((topic, group)): PathParameters<(String, String)>,
     request: Request,
 ) -> Result<Response, Problem> {
     let Progress { partition, offset, next } = command(request).await?;
@@ -97,9 +97,9 @@ pub(crate) async fn commit(
 /// `GET /v1/topics/{topic}/consumers/{group}/offsets`.
 pub(crate) async fn committed(
     State(app): State<Arc<App>>,
-    by: By,
-    At((topic, group)): At<(String, String)>,
-    watching: Watching,
+    by: RequestCaller,
+    PathParameters((topic, group)): PathParameters<(String, String)>,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     // A client that watches only displays the offsets, so it does not count as a reader.
     let is_reader = !watching.0;
@@ -112,7 +112,7 @@ pub(crate) async fn committed(
             let offsets: Vec<GroupOffset> = offsets.filter(|offset| offset.topic == topic).collect();
             if is_reader {
                 let partitions = offsets.iter().map(|offset| offset.partition);
-                Reader::of(group).reads(client, &topic, partitions);
+                Reader::of(group).record_reading(client, &topic, partitions);
             }
             let offsets =
                 offsets.into_iter().map(|offset| ProgressDocument::new(offset.partition, offset.offset));

@@ -22,12 +22,12 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A dedicated connection for the records of one topic.
 #[derive(Debug)]
-pub(super) struct Way {
+pub(super) struct DedicatedConnection {
     broker: Broker,
     pub(super) producers: Producers,
 }
 
-impl Way {
+impl DedicatedConnection {
     /// Returns this connection's client, with the same topic metadata as `common` (which has `known`), so that both map a key to the same
     /// partition.
     ///
@@ -51,26 +51,26 @@ impl Way {
 
 /// The dedicated connections of one caller.
 #[derive(Debug, Default)]
-pub(crate) struct DedicatedConnections(Mutex<Known>);
+pub(crate) struct DedicatedConnections(Mutex<State>);
 
 #[derive(Debug, Default)]
-struct Known {
-    open: BTreeMap<String, Open>,
+struct State {
+    open: BTreeMap<String, OpenConnection>,
     /// The work per topic in the current window, and the window's start.
     work: BTreeMap<String, u64>,
-    counted_since: Option<Instant>,
+    window_start: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Open {
-    way: Arc<Way>,
+struct OpenConnection {
+    dedicated: Arc<DedicatedConnection>,
     used: Instant,
-    got_much: Instant,
+    last_busy: Instant,
 }
 
-impl Open {
+impl OpenConnection {
     fn is_idle(&self) -> bool {
-        Arc::strong_count(&self.way) == 1
+        Arc::strong_count(&self.dedicated) == 1
     }
 }
 
@@ -82,21 +82,27 @@ impl DedicatedConnections {
         topic: &str,
         bytes: usize,
         common: &Broker,
-    ) -> Option<Arc<Way>> {
+    ) -> Option<Arc<DedicatedConnection>> {
         let mut known = self.lock();
         let is_busy = known.count(now, topic, bytes) >= BUSY_WORK;
         if let Some(open) = known.open.get_mut(topic) {
-            (open.used, open.got_much) = (now, if is_busy { now } else { open.got_much });
-            return Some(Arc::clone(&open.way));
+            (open.used, open.last_busy) = (now, if is_busy { now } else { open.last_busy });
+            return Some(Arc::clone(&open.dedicated));
         }
         if is_busy && known.open.len() >= DEDICATED_CONNECTIONS_MAX {
-            known.open.retain(|_, open| !open.is_idle() || now < open.got_much + IDLE_TIMEOUT);
+            known.open.retain(|_, open| !open.is_idle() || now < open.last_busy + IDLE_TIMEOUT);
         }
         if !is_busy || known.open.len() >= DEDICATED_CONNECTIONS_MAX {
             return None;
         }
-        let connection = Arc::new(Way { broker: common.another(), producers: Producers::default() });
-        known.open.insert(topic.to_owned(), Open { way: Arc::clone(&connection), used: now, got_much: now });
+        let connection = Arc::new(DedicatedConnection {
+            broker: common.with_new_connections(),
+            producers: Producers::default(),
+        });
+        known.open.insert(
+            topic.to_owned(),
+            OpenConnection { dedicated: Arc::clone(&connection), used: now, last_busy: now },
+        );
         Some(connection)
     }
 
@@ -105,16 +111,16 @@ impl DedicatedConnections {
         self.lock().open.retain(|_, open| !open.is_idle() || now < open.used + IDLE_TIMEOUT);
     }
 
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Known {
+impl State {
     /// Adds a request and returns the topic's work in the current second.
     fn count(&mut self, now: Instant, topic: &str, bytes: usize) -> u64 {
-        if self.counted_since.is_none_or(|since| now - since >= WINDOW) {
-            self.counted_since = Some(now);
+        if self.window_start.is_none_or(|since| now - since >= WINDOW) {
+            self.window_start = Some(now);
             self.work.clear();
         }
         let work = self.work.entry(topic.to_owned()).or_default();
@@ -150,11 +156,11 @@ mod tests {
     fn there_are_few_and_only_those_that_nobody_uses_make_room() {
         let (ways, began) = (DedicatedConnections::default(), traffic::now());
         let choose = |later, topic: &str| ways.choose(began + later, topic, LARGE, &common());
-        let mut taken: Vec<_> =
+        let mut drained: Vec<_> =
             (0..10).filter_map(|topic| choose(Duration::ZERO, &topic.to_string())).collect();
-        assert_eq!(taken.len(), DEDICATED_CONNECTIONS_MAX);
+        assert_eq!(drained.len(), DEDICATED_CONNECTIONS_MAX);
         assert!(choose(IDLE_TIMEOUT, "further").is_none());
-        taken.pop();
+        drained.pop();
         assert!(ways.choose(began + IDLE_TIMEOUT, "3", 10, &common()).is_some(), "a trickle is left of it");
         assert!(choose(IDLE_TIMEOUT, "further").is_some());
         ways.close_idle(began + IDLE_TIMEOUT * 2);

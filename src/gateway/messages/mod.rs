@@ -13,7 +13,7 @@ pub(super) mod selection;
 mod watch;
 
 pub(super) use self::dedicated::DedicatedConnections;
-pub(super) use self::idempotency::Once;
+pub(super) use self::idempotency::IdempotencyKeys;
 pub(super) use self::parsing::Records;
 pub(super) use self::producers::Producers;
 pub(super) use self::reader::Reader;

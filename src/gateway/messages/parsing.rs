@@ -12,17 +12,17 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::body::{not_understood, object};
+use crate::body::{json_problem, object};
 use crate::problem::Problem;
 
 /// Maximum number of records in one request.
 const RECORDS_MAX: usize = 10_000;
 /// Parsing one more is enough to detect too many. Small records take ten times the memory of their text.
-const RECORDS_TAKEN: usize = RECORDS_MAX + 1;
+const RECORDS_PARSED_MAX: usize = RECORDS_MAX + 1;
 
 /// The format of the records in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum BodyFormat {
     /// A JSON object: a record, or a list of them.
     Json,
     /// One JSON object per line, each a record.
@@ -31,7 +31,7 @@ pub(super) enum Form {
     Value,
 }
 
-impl Form {
+impl BodyFormat {
     /// Returns the format for a content type. No content type, and the default of `curl -d`, mean JSON.
     pub(super) fn of(content_type: Option<&str>) -> Self {
         let essence =
@@ -68,7 +68,7 @@ pub(crate) enum Records {
 #[serde(deny_unknown_fields)]
 struct Object<'a> {
     #[serde(borrow, default)]
-    messages: Option<Listed<'a>>,
+    messages: Option<BoundedList<'a>>,
     #[serde(borrow, default, deserialize_with = "present")]
     key: Option<&'a RawValue>,
     #[serde(borrow, default, deserialize_with = "present")]
@@ -112,9 +112,9 @@ struct Base64 {
 }
 
 /// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
-struct Listed<'a>(Vec<&'a RawValue>);
+struct BoundedList<'a>(Vec<&'a RawValue>);
 
-impl<'de: 'a, 'a> Deserialize<'de> for Listed<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for BoundedList<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_seq(ListVisitor).map(Self)
     }
@@ -133,7 +133,7 @@ impl<'de> Visitor<'de> for ListVisitor {
         let mut taken = Vec::new();
         // The rest must still be valid JSON.
         while let Some(record) = records.next_element()? {
-            if taken.len() < RECORDS_TAKEN {
+            if taken.len() < RECORDS_PARSED_MAX {
                 taken.push(record);
             }
         }
@@ -153,7 +153,7 @@ impl Records {
     /// Returns what is wrong with the body.
     pub(super) fn from_json(body: &[u8]) -> Result<Self, Problem> {
         let Object { messages, key, value, headers, partition, timestamp_ms } = object(body)?;
-        let Some(Listed(messages)) = messages else {
+        let Some(BoundedList(messages)) = messages else {
             let record = Record { key, value, headers, partition, timestamp_ms };
             return record.read().map(Self::One);
         };
@@ -167,7 +167,7 @@ impl Records {
         }
         let records = messages.into_iter().enumerate().map(|(index, record)| {
             let record = object::<Record<'_>>(record.get().as_bytes()).and_then(Record::read);
-            record.map_err(|problem| problem.within(&format!("messages[{index}]")))
+            record.map_err(|problem| problem.with_location(&format!("messages[{index}]")))
         });
         Self::many(records.collect::<Result<_, _>>()?)
     }
@@ -178,10 +178,10 @@ impl Records {
     /// Returns what is wrong with the body, and in which line.
     pub(super) fn from_lines(body: &[u8]) -> Result<Self, Problem> {
         let lines = body.split(|&byte| byte == b'\n').enumerate();
-        let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_TAKEN);
+        let lines = lines.filter(|(_, line)| !line.trim_ascii().is_empty()).take(RECORDS_PARSED_MAX);
         let records = lines.map(|(index, line)| {
             let record = object::<Record<'_>>(line).and_then(Record::read);
-            record.map_err(|problem| problem.within(&format!("line {}", index + 1)))
+            record.map_err(|problem| problem.with_location(&format!("line {}", index + 1)))
         });
         Self::many(records.collect::<Result<_, _>>()?)
     }
@@ -271,11 +271,11 @@ impl Record<'_> {
             return Err(Problem::invalid("timestamp_ms is a time since 1970"));
         }
         Ok(NewRecord {
-            key: key.map(bytes_of).transpose().map_err(|problem| problem.within("key"))?.flatten(),
-            value: bytes_of(value).map_err(|problem| problem.within("value"))?,
+            key: key.map(bytes_of).transpose().map_err(|problem| problem.with_location("key"))?.flatten(),
+            value: bytes_of(value).map_err(|problem| problem.with_location("value"))?,
             headers: headers
                 .map_or(Ok(Vec::new()), headers_of)
-                .map_err(|problem| problem.within("headers"))?,
+                .map_err(|problem| problem.with_location("headers"))?,
             partition,
             timestamp_ms,
         })
@@ -288,7 +288,7 @@ fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, Problem> {
     match text.as_bytes().first() {
         Some(b'n') => Ok(None),
         Some(b'"') => {
-            let text: String = serde_json::from_str(text).map_err(|error| not_understood(&error))?;
+            let text: String = serde_json::from_str(text).map_err(|error| json_problem(&error))?;
             Ok(Some(text.into_bytes()))
         }
         _ => match serde_json::from_str(text) {
@@ -307,12 +307,12 @@ type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 
 /// Parses headers: a list of names and values, as in read responses, or an object.
 fn headers_of(raw: &RawValue) -> Result<Headers, Problem> {
-    let not_understood = |error: serde_json::Error| not_understood(&error);
+    let json_problem = |error: serde_json::Error| json_problem(&error);
     if raw.get().starts_with('{') {
-        let headers: BTreeMap<String, &RawValue> = serde_json::from_str(raw.get()).map_err(not_understood)?;
+        let headers: BTreeMap<String, &RawValue> = serde_json::from_str(raw.get()).map_err(json_problem)?;
         return headers.into_iter().map(|(name, value)| Ok((name.into_bytes(), bytes_of(value)?))).collect();
     }
-    let headers: Vec<&RawValue> = serde_json::from_str(raw.get()).map_err(not_understood)?;
+    let headers: Vec<&RawValue> = serde_json::from_str(raw.get()).map_err(json_problem)?;
     let read = |header: &RawValue| {
         let Header { name, value } = object(header.get().as_bytes())?;
         let name = bytes_of(name)?.ok_or_else(|| Problem::invalid("a header has a name"))?;
@@ -373,15 +373,15 @@ mod tests {
         let line = Records::from_lines(b"{\"value\":1}\n\n{\"value\":}\n").unwrap_err().text();
         assert!(line.contains("line 3: "), "{line}");
         // Invalid input beyond the record limit is not parsed.
-        let many = format!("{}x", "{\"value\":1}\n".repeat(RECORDS_TAKEN));
+        let many = format!("{}x", "{\"value\":1}\n".repeat(RECORDS_PARSED_MAX));
         assert!(Records::from_lines(many.as_bytes()).unwrap_err().text().contains("too many records"));
     }
 
     #[test]
     fn long_list_is_kept_only_far_enough_to_detect_the_excess() {
-        let list = format!("[{}0]", "0,".repeat(2 * RECORDS_TAKEN));
-        assert_eq!(serde_json::from_str::<Listed<'_>>(&list).unwrap().0.len(), RECORDS_TAKEN);
-        assert!(serde_json::from_str::<Listed<'_>>(&list.replace("0]", "x]")).is_err());
+        let list = format!("[{}0]", "0,".repeat(2 * RECORDS_PARSED_MAX));
+        assert_eq!(serde_json::from_str::<BoundedList<'_>>(&list).unwrap().0.len(), RECORDS_PARSED_MAX);
+        assert!(serde_json::from_str::<BoundedList<'_>>(&list.replace("0]", "x]")).is_err());
         assert_eq!(value(r#"{"messages":null,"value":"one"}"#).as_deref(), Some("one"));
     }
 
@@ -397,11 +397,11 @@ mod tests {
 
     #[test]
     fn curl_and_browsers_need_not_name_the_type() {
-        assert_eq!(Form::of(None), Form::Json);
-        assert_eq!(Form::of(Some("application/x-www-form-urlencoded")), Form::Json);
-        assert_eq!(Form::of(Some("Application/JSON; charset=utf-8")), Form::Json);
-        assert_eq!(Form::of(Some("application/x-ndjson")), Form::Lines);
-        assert_eq!(Form::of(Some("text/plain")), Form::Value);
-        assert_eq!(Form::of(Some("application/octet-stream")), Form::Value);
+        assert_eq!(BodyFormat::of(None), BodyFormat::Json);
+        assert_eq!(BodyFormat::of(Some("application/x-www-form-urlencoded")), BodyFormat::Json);
+        assert_eq!(BodyFormat::of(Some("Application/JSON; charset=utf-8")), BodyFormat::Json);
+        assert_eq!(BodyFormat::of(Some("application/x-ndjson")), BodyFormat::Lines);
+        assert_eq!(BodyFormat::of(Some("text/plain")), BodyFormat::Value);
+        assert_eq!(BodyFormat::of(Some("application/octet-stream")), BodyFormat::Value);
     }
 }

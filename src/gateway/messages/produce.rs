@@ -11,11 +11,11 @@ use ringmain_client::{ClientError, Delivered, ErrorCode};
 use serde_json::{Value, json};
 
 use super::idempotency::{Answered, Clients, check_key, name_of};
-use super::parsing::{Form, NewRecord, Records};
-use crate::callers::By;
+use super::parsing::{BodyFormat, NewRecord, Records};
+use crate::callers::RequestCaller;
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
-use crate::response::{At, json_with};
+use crate::response::{PathParameters, json_with};
 use crate::{App, traffic};
 
 /// Maximum size of a body.
@@ -72,13 +72,13 @@ const IDEMPOTENCY_KEY: &str = "idempotency-key";
 /// Produces the records and responds once all are durable, as their topic defines it.
 pub(crate) async fn produce(
     State(app): State<Arc<App>>,
-    By(caller): By,
-    At(topic): At<String>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters(topic): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
     let query = Query::parse(request.uri(), PRODUCE)?;
     let content_type = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
-    let form = Form::of(content_type);
+    let form = BodyFormat::of(content_type);
     let (key, partition) = (query.text("key"), query.number("partition", 0..=u32::MAX)?);
     let key = key.map(|key| key.as_bytes().to_vec());
     let once = idempotency_key(request.headers())?;
@@ -90,9 +90,9 @@ pub(crate) async fn produce(
         let checksum = crc32c::crc32c_append(crc32c::crc32c(&address), &body.bytes);
         let fingerprint = u64::from(checksum) << 32 | body.bytes.len() as u64;
         let mut records = match form {
-            Form::Json => Records::from_json(&body.bytes)?,
-            Form::Lines => Records::from_lines(&body.bytes)?,
-            Form::Value => {
+            BodyFormat::Json => Records::from_json(&body.bytes)?,
+            BodyFormat::Lines => Records::from_lines(&body.bytes)?,
+            BodyFormat::Value => {
                 Records::One(NewRecord { value: Some(body.bytes.to_vec()), ..NewRecord::default() })
             }
         };
@@ -106,7 +106,7 @@ pub(crate) async fn produce(
             return Err(Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "message_too_large", detail));
         }
         let headers: usize = records.as_slice().iter().map(|record| record.headers.len()).sum();
-        let _further = app.body_budget.hold_beside(&body, copied + headers * HEADER_BYTES)?;
+        let _further = app.body_budget.reserve_extra(&body, copied + headers * HEADER_BYTES)?;
         for record in records.as_mut_slice() {
             record.key = record.key.take().or_else(|| key.clone());
             record.partition = record.partition.or(partition);
@@ -118,14 +118,14 @@ pub(crate) async fn produce(
             // Another client may have added the partition.
             known = common.refreshed_topic(&topic).await?;
         }
-        let connection = caller.ways.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
+        let connection = caller.dedicated.choose(traffic::now(), &topic, body.bytes.len(), &caller.broker);
         let (client, producers) = match &connection {
             Some(connection) => (connection.client(common, &topic, &known).await?, &connection.producers),
             None => (common, &caller.producers),
         };
         let Some(name) = once else {
             let mut outcomes = producers.produce(client, &topic, records.as_slice()).await;
-            if outcomes.iter().all(is_of_no_topic) && client.refreshed_topic(&topic).await.is_ok() {
+            if outcomes.iter().all(is_unknown_topic) && client.refreshed_topic(&topic).await.is_ok() {
                 // The topic was recreated, and the records were sent to the previous one.
                 outcomes = producers.produce(client, &topic, records.as_slice()).await;
             }
@@ -135,7 +135,7 @@ pub(crate) async fn produce(
         let name = name_of(name, caller.user.as_deref());
         match app.once.produce(clients, &topic, &name, fingerprint, records.as_mut_slice()).await? {
             Answered::Now(outcomes) => answer(&records, &outcomes),
-            Answered::Before(positions) => {
+            Answered::Replayed(positions) => {
                 let positions =
                     positions.iter().map(|&(partition, offset)| RecordPositionDocument { partition, offset });
                 Ok(([("idempotency-replayed", "true")], stored(&records, positions)).into_response())
@@ -160,7 +160,7 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Problem> {
     Ok(Some(name.to_owned()))
 }
 
-fn is_of_no_topic(outcome: &Result<Delivered, ClientError>) -> bool {
+fn is_unknown_topic(outcome: &Result<Delivered, ClientError>) -> bool {
     outcome.as_ref().is_err_and(|error| error.code() == ErrorCode::UnknownTopicOrPartition)
 }
 
@@ -222,8 +222,9 @@ mod tests {
             if let Some(key) = key {
                 request.headers_mut().insert(IDEMPOTENCY_KEY, key.parse().unwrap());
             }
-            let by = By(Arc::clone(&stand.caller));
-            let produced = produce(State(Arc::clone(&stand.app)), by, At(TOPIC.to_owned()), request);
+            let by = RequestCaller(Arc::clone(&stand.caller));
+            let produced =
+                produce(State(Arc::clone(&stand.app)), by, PathParameters(TOPIC.to_owned()), request);
             stand.runtime.block_on(produced).unwrap().status()
         };
         assert_eq!(send(None), StatusCode::CREATED);

@@ -37,7 +37,7 @@ impl Producers {
         let outcomes = produce(&producer, topic, records).await;
         // A producer that has failed may still have records in flight.
         if outcomes.iter().all(Result::is_ok) {
-            self.give(since, producer);
+            self.release(since, producer);
         }
         outcomes
     }
@@ -49,7 +49,7 @@ impl Producers {
         idle.pop()
     }
 
-    fn give(&self, since: Instant, producer: Producer) {
+    fn release(&self, since: Instant, producer: Producer) {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         if idle.len() < IDLE_MAX {
             idle.push((since, producer));

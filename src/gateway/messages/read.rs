@@ -19,11 +19,11 @@ use super::reader::Reader;
 use super::scan::Scan;
 use super::selection::Selection;
 use super::watch::watch;
-use crate::callers::{By, Caller};
-use crate::live::{Watching, reconnect_later};
+use crate::callers::{Caller, RequestCaller};
+use crate::live::{WantsStream, reconnect_later};
 use crate::problem::Problem;
 use crate::query::{Parameter, Query};
-use crate::response::{At, json as answer};
+use crate::response::{PathParameters, json as answer};
 use crate::response_budget::Place;
 use crate::server::closed;
 use crate::{App, traffic};
@@ -139,44 +139,44 @@ impl Limits {
 /// Responds with existing records or waits for new ones. A client that requests events gets each record as it arrives.
 pub(crate) async fn read(
     State(app): State<Arc<App>>,
-    By(caller): By,
-    At(topic): At<String>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters(topic): PathParameters<String>,
     uri: Uri,
     headers: HeaderMap,
-    watching: Watching,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
-    give((app, caller), topic, None, None, &Query::parse(&uri, READ)?, &headers, watching).await
+    respond((app, caller), topic, None, None, &Query::parse(&uri, READ)?, &headers, watching).await
 }
 
 /// Reads for a consumer group, by default from its committed offsets. `GET …/consumers/{group}/messages`.
 pub(crate) async fn read_on(
     State(app): State<Arc<App>>,
-    By(caller): By,
-    At((topic, group)): At<(String, String)>,
+    RequestCaller(caller): RequestCaller,
+    PathParameters((topic, group)): PathParameters<(String, String)>,
     uri: Uri,
     headers: HeaderMap,
-    watching: Watching,
+    watching: WantsStream,
 ) -> Result<Response, Problem> {
     let query = Query::parse(&uri, READ)?;
     // With an explicit start position, do not wait for the group's coordinator, which may have to load its log first.
-    let committed = if Selection::is_reported(&query) {
+    let committed = if Selection::has_start_position(&query) {
         None
     } else {
         let offsets = caller.broker.client().await?.committed_offsets(&group).await?.into_iter();
         let offsets = offsets.filter(|offset| offset.topic == topic);
         Some(offsets.map(|offset| (offset.partition.get(), offset.offset.get())).collect())
     };
-    give((app, caller), topic, Some(Reader::of(group)), committed, &query, &headers, watching).await
+    respond((app, caller), topic, Some(Reader::of(group)), committed, &query, &headers, watching).await
 }
 
-async fn give(
+async fn respond(
     (app, caller): (Arc<App>, Arc<Caller>),
     topic: String,
     reader: Option<Reader>,
     committed: Option<BTreeMap<u32, i64>>,
     query: &Query,
     headers: &HeaderMap,
-    Watching(watching): Watching,
+    WantsStream(watching): WantsStream,
 ) -> Result<Response, Problem> {
     let or_committed = |selection: Selection| match committed {
         Some(committed) => selection.of_group(committed),
@@ -184,22 +184,23 @@ async fn give(
     };
     let (filter, limits) = (Filter::of(query), Limits::of(query)?);
     if watching {
-        let behind = headers.get("last-event-id").and_then(|id| Selection::behind(id.to_str().ok()?));
-        let is_resuming = behind.is_some();
-        let selection = match behind {
-            Some(behind) => behind.and_added(query),
+        let resume_after =
+            headers.get("last-event-id").and_then(|id| Selection::resume_after(id.to_str().ok()?));
+        let is_resuming = resume_after.is_some();
+        let selection = match resume_after {
+            Some(resume_after) => resume_after.with_added_partitions(query),
             None => or_committed(Selection::of(query, Start::End)?),
         };
         let watched = watch(&app, caller, topic, reader, selection, filter).await;
         return watched.or_else(|problem| {
-            if is_resuming && problem.is_passing() { Ok(reconnect_later(&problem)) } else { Err(problem) }
+            if is_resuming && problem.is_transient() { Ok(reconnect_later(&problem)) } else { Err(problem) }
         });
     }
     let selection = or_committed(Selection::of(query, Start::Beginning)?);
     let client = caller.broker.client().await?;
     let places = selection.find(client, &topic).await?;
     if let Some(mut reader) = reader {
-        reader.reads(client, &topic, places.keys().copied());
+        reader.record_reading(client, &topic, places.keys().copied());
     }
     // This reservation lasts until the response is complete; the response then gets its own.
     let mut reservation = app.response_budget.place();
@@ -208,7 +209,7 @@ async fn give(
         places
     } else {
         let mut scan = Scan::begin(client, &topic, places).await?;
-        messages = gather(&app, &mut scan, &filter, limits, &mut reservation).await?;
+        messages = collect_records(&app, &mut scan, &filter, limits, &mut reservation).await?;
         scan.places().clone()
     };
     let next = next.iter().map(|(partition, reading)| PositionDocument {
@@ -221,7 +222,7 @@ async fn give(
 
 /// Collects records until the limit, the end or the deadline is reached. Returns their text, because a record would keep its whole fetch in
 /// memory.
-async fn gather(
+async fn collect_records(
     app: &App,
     scan: &mut Scan,
     filter: &Filter,
@@ -230,7 +231,7 @@ async fn gather(
 ) -> Result<Vec<Box<RawValue>>, Problem> {
     let began = traffic::now();
     let mut closing = app.closing.clone();
-    let (mut taken, mut bytes) = (Vec::new(), around(scan.places().len()));
+    let (mut taken, mut bytes) = (Vec::new(), envelope_bytes(scan.places().len()));
     loop {
         let deadline = deadline(began, scan.is_behind(), taken.is_empty(), limits.wait);
         let fetched = tokio::select! {
@@ -248,14 +249,14 @@ async fn gather(
             if taken.is_empty() {
                 reservation.extend(bytes)?;
             } else if bytes > BYTES_MAX || reservation.extend(bytes).is_err() {
-                scan.give_back(&record);
+                scan.rewind_to(&record);
                 return Ok(taken);
             }
             taken.push(text);
             if taken.len() == limits.records {
                 // The next matching record may be far ahead.
-                if let Some(behind) = fetched.next() {
-                    scan.give_back(&behind);
+                if let Some(resume_after) = fetched.next() {
+                    scan.rewind_to(&resume_after);
                 }
                 return Ok(taken);
             }
@@ -264,7 +265,7 @@ async fn gather(
 }
 
 /// Returns an upper bound on a response's size apart from its records and their commas. The whole response must fit its reservation.
-const fn around(partitions: usize) -> usize {
+const fn envelope_bytes(partitions: usize) -> usize {
     /// The longest [`PositionDocument`], and a comma.
     const POSITION_BYTES: usize = 96;
     64 + partitions * POSITION_BYTES
@@ -302,7 +303,9 @@ mod tests {
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
             let (filter, limits) = (Filter::of(&query), Limits::of(&query).unwrap());
             let mut reservation = stand.app.response_budget.place();
-            found.extend(gather(&stand.app, &mut scan, &filter, limits, &mut reservation).await.unwrap());
+            found.extend(
+                collect_records(&stand.app, &mut scan, &filter, limits, &mut reservation).await.unwrap(),
+            );
         };
         let held = allocation_counter::measure(|| stand.runtime.block_on(find));
         assert_eq!(found.len(), FOUND);
@@ -336,7 +339,7 @@ mod tests {
     fn response_uses_no_more_memory_than_its_records_reserved() {
         let position = || PositionDocument { partition: u32::MAX, offset: i64::MAX, end_offset: i64::MAX };
         let record = to_raw_value("tea").unwrap();
-        let counted = around(2) + 2 * (record.get().len() + 1);
+        let counted = envelope_bytes(2) + 2 * (record.get().len() + 1);
         let messages = vec![record.clone(), record];
         let answer = MessagesDocument { messages, next: vec![position(), position()] };
         let text = serde_json::to_string(&answer).unwrap();

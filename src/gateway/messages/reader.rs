@@ -15,26 +15,26 @@ const NOTIFY_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Reader {
     group: String,
-    told: Option<Instant>,
+    last_notified: Option<Instant>,
 }
 
 impl Reader {
     pub(crate) fn of(group: String) -> Self {
-        Self { group, told: None }
+        Self { group, last_notified: None }
     }
 
     /// Records that the client is reading these partitions. Does not wait for the coordinator.
-    pub(crate) fn reads(
+    pub(crate) fn record_reading(
         &mut self,
         client: &Client,
         topic: &str,
         partitions: impl Iterator<Item = PartitionIndex>,
     ) {
         let now = traffic::now();
-        if self.told.is_some_and(|notified_at| now < notified_at + NOTIFY_INTERVAL) {
+        if self.last_notified.is_some_and(|notified_at| now < notified_at + NOTIFY_INTERVAL) {
             return;
         }
-        self.told = Some(now);
+        self.last_notified = Some(now);
         let partitions = partitions.map(|partition| GroupPartition { topic: topic.to_owned(), partition });
         let partitions: Vec<GroupPartition> = partitions.collect();
         let (client, group) = (client.clone(), self.group.clone());

@@ -9,7 +9,7 @@ use ringmain_client::{
 };
 use tokio::time::timeout;
 
-use super::selection::Reading;
+use super::selection::ReadPosition;
 use crate::problem::Problem;
 
 /// Maximum bytes prefetched for one request.
@@ -23,7 +23,7 @@ const SKIP_CHECK_AFTER: Duration = Duration::from_millis(100);
 pub(super) struct Scan {
     topic: String,
     consumer: Consumer,
-    places: BTreeMap<PartitionIndex, Reading>,
+    places: BTreeMap<PartitionIndex, ReadPosition>,
 }
 
 impl Scan {
@@ -34,7 +34,7 @@ impl Scan {
     pub(super) async fn begin(
         client: &Client,
         topic: &str,
-        places: BTreeMap<PartitionIndex, Reading>,
+        places: BTreeMap<PartitionIndex, ReadPosition>,
     ) -> Result<Self, Problem> {
         let config = ConsumerConfig { prefetch_bytes_max: PREFETCH_BYTES_MAX, ..ConsumerConfig::default() };
         let consumer = client.consumer(config);
@@ -55,7 +55,7 @@ impl Scan {
     }
 
     /// Returns the current positions.
-    pub(super) const fn places(&self) -> &BTreeMap<PartitionIndex, Reading> {
+    pub(super) const fn places(&self) -> &BTreeMap<PartitionIndex, ReadPosition> {
         &self.places
     }
 
@@ -71,7 +71,7 @@ impl Scan {
             if let Ok(fetched) = timeout(SKIP_CHECK_AFTER, self.consumer.next()).await {
                 break fetched?;
             }
-            if self.pass_over() {
+            if self.advance_past_skipped() {
                 return Ok(Vec::new());
             }
         };
@@ -83,7 +83,7 @@ impl Scan {
                     // The partition may be new. The replica that was read may report a lower end than the leader did.
                     let known_end = self.places.get(&last.partition).map_or(next, |reading| reading.end);
                     let end = high_watermark.max(known_end).max(next);
-                    self.places.insert(last.partition, Reading { next, end });
+                    self.places.insert(last.partition, ReadPosition { next, end });
                 }
                 Ok(records)
             }
@@ -93,12 +93,12 @@ impl Scan {
 
     /// Advances past markers, aborted records and compacted offsets that the consumer has silently skipped. Returns false if there are
     /// none.
-    fn pass_over(&mut self) -> bool {
+    fn advance_past_skipped(&mut self) -> bool {
         let mut has_passed = false;
         for (&partition, reading) in &mut self.places {
             let position = self.consumer.position(&self.topic, partition).map(|position| position.offset);
             if let Some(next) = position.filter(|&next| next > reading.next) {
-                *reading = Reading { next, end: reading.end.max(next) };
+                *reading = ReadPosition { next, end: reading.end.max(next) };
                 has_passed = true;
             }
         }
@@ -106,7 +106,7 @@ impl Scan {
     }
 
     /// Rewinds to `record`, because it and the records after it were not delivered.
-    pub(super) fn give_back(&mut self, record: &Record) {
+    pub(super) fn rewind_to(&mut self, record: &Record) {
         if let Some(reading) = self.places.get_mut(&record.partition) {
             reading.next = record.offset;
         }

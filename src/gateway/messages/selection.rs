@@ -12,7 +12,7 @@ use crate::problem::Problem;
 use crate::query::Query;
 
 /// Maximum number of partitions that a request or an event id may name.
-const NAMED_MAX: usize = 1_000;
+const NAMED_PARTITIONS_MAX: usize = 1_000;
 /// Maximum number of partitions read by a request that names none. The response lists each of them.
 const PARTITIONS_MAX: usize = 10_000;
 
@@ -34,7 +34,7 @@ enum From {
 
 /// The read position in a partition, and the end of its committed records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Reading {
+pub(super) struct ReadPosition {
     pub(super) next: Offset,
     pub(super) end: Offset,
 }
@@ -67,7 +67,7 @@ impl Selection {
     }
 
     /// Returns whether the request specifies a start position.
-    pub(super) fn is_reported(query: &Query) -> bool {
+    pub(super) fn has_start_position(query: &Query) -> bool {
         ["offset", "time_ms", "after"].iter().any(|name| query.text(name).is_some())
     }
 
@@ -79,19 +79,19 @@ impl Selection {
 
     /// Resumes after the event with this id. Returns `None` if the id is invalid. Deleted records are skipped, because an error would stop
     /// browsers from reconnecting.
-    pub(super) fn behind(event: &str) -> Option<Self> {
+    pub(super) fn resume_after(event: &str) -> Option<Self> {
         let each = offsets_after_event(event)?;
         Some(Self { partitions: Some(each.keys().copied().collect()), from: From::After(each) })
     }
 
     /// Includes partitions added since, from their first record, unless the request names its partitions.
     #[must_use]
-    pub(super) fn and_added(self, query: &Query) -> Self {
+    pub(super) fn with_added_partitions(self, query: &Query) -> Self {
         if query.text("partition").is_some() { self } else { Self { partitions: None, ..self } }
     }
 
     /// Returns whether all partitions are selected, including future ones.
-    pub(super) const fn is_of_all(&self) -> bool {
+    pub(super) const fn selects_all(&self) -> bool {
         self.partitions.is_none()
     }
 
@@ -103,7 +103,7 @@ impl Selection {
         &self,
         client: &Client,
         topic: &str,
-    ) -> Result<BTreeMap<PartitionIndex, Reading>, Problem> {
+    ) -> Result<BTreeMap<PartitionIndex, ReadPosition>, Problem> {
         let mut metadata = client.metadata(Some(vec![topic.to_owned()])).await?;
         let known = metadata.first().filter(|topic| topic.error == 0);
         let Some(known) = known else {
@@ -122,9 +122,9 @@ impl Selection {
                 format!("topic {topic:?} has no partition {missing}: it has {count}, counted from 0");
             return Err(Problem::new(StatusCode::NOT_FOUND, "unknown_topic_or_partition", detail));
         }
-        if wanted.len() > if self.partitions.is_some() { NAMED_MAX } else { PARTITIONS_MAX } {
+        if wanted.len() > if self.partitions.is_some() { NAMED_PARTITIONS_MAX } else { PARTITIONS_MAX } {
             return Err(Problem::invalid(format!(
-                "{} partitions: name at most {NAMED_MAX} at once, as in partition=0,1,2",
+                "{} partitions: name at most {NAMED_PARTITIONS_MAX} at once, as in partition=0,1,2",
                 wanted.len()
             )));
         }
@@ -156,7 +156,7 @@ impl Selection {
                 }
             };
             check(topic, index, next, ends.start..=ends.stored_end)?;
-            positions.insert(index, Reading { next, end: ends.end.max(next) });
+            positions.insert(index, ReadPosition { next, end: ends.end.max(next) });
         }
         Ok(positions)
     }
@@ -166,12 +166,14 @@ impl Selection {
 ///
 /// # Errors
 /// Returns an error if there are too many.
-pub(super) fn check_stream_partitions(positions: &BTreeMap<PartitionIndex, Reading>) -> Result<(), Problem> {
-    if positions.len() <= NAMED_MAX {
+pub(super) fn check_stream_partitions(
+    positions: &BTreeMap<PartitionIndex, ReadPosition>,
+) -> Result<(), Problem> {
+    if positions.len() <= NAMED_PARTITIONS_MAX {
         return Ok(());
     }
     let detail = format!(
-        "a stream of events has at most {NAMED_MAX} partitions, not {}: name some, as in partition=0,1,2",
+        "a stream of events has at most {NAMED_PARTITIONS_MAX} partitions, not {}: name some, as in partition=0,1,2",
         positions.len()
     );
     Err(Problem::invalid(detail))
@@ -249,28 +251,30 @@ mod tests {
 
     #[test]
     fn a_group_is_asked_only_where_the_request_does_not_say_from_where() {
-        let is_reported = |query: &str| {
-            Selection::is_reported(&Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap())
+        let has_start_position = |query: &str| {
+            Selection::has_start_position(
+                &Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap(),
+            )
         };
         assert!(
-            is_reported("partition=5&offset=12344")
-                && is_reported("time_ms=7")
-                && is_reported("after=5:12344")
+            has_start_position("partition=5&offset=12344")
+                && has_start_position("time_ms=7")
+                && has_start_position("after=5:12344")
         );
-        assert!(!is_reported("") && !is_reported("partition=5&limit=1&wait_ms=100"));
+        assert!(!has_start_position("") && !has_start_position("partition=5&limit=1&wait_ms=100"));
     }
 
     #[test]
     fn an_event_names_the_place_behind_it() {
-        let selection = Selection::behind("0:13,7:40").unwrap();
+        let selection = Selection::resume_after("0:13,7:40").unwrap();
         assert_eq!(selection.partitions, Some(vec![0, 7]));
         assert_eq!(selection.from, From::After([(0, 13), (7, 40)].into()));
-        assert!(Selection::behind("").is_none() && Selection::behind("0:13,x").is_none());
-        let and_added = |query: &str| {
+        assert!(Selection::resume_after("").is_none() && Selection::resume_after("0:13,x").is_none());
+        let with_added_partitions = |query: &str| {
             let query = Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
-            selection.clone().and_added(&query).is_of_all()
+            selection.clone().with_added_partitions(&query).selects_all()
         };
-        assert!(and_added("key=a") && !and_added("partition=0,7"));
+        assert!(with_added_partitions("key=a") && !with_added_partitions("partition=0,7"));
     }
 
     #[test]

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::filter::Filter;
 use super::reader::Reader;
 use super::scan::{Scan, check_topic};
-use super::selection::{Reading, Selection, check_stream_partitions};
+use super::selection::{ReadPosition, Selection, check_stream_partitions};
 use crate::callers::Caller;
-use crate::live::{Events, SILENT_AT_MOST};
+use crate::live::{Events, KEEP_ALIVE_INTERVAL};
 use crate::problem::Problem;
 use crate::{App, traffic};
 
@@ -25,12 +25,12 @@ const ELECTION_GRACE: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The topic being streamed.
-struct Followed {
+struct StreamedTopic {
     client: Client,
     /// The topic's metadata when the stream began.
     topic: Arc<Topic>,
     /// Whether added partitions are read too.
-    is_whole: bool,
+    follows_new_partitions: bool,
 }
 
 /// The outcome of sending fetched records.
@@ -38,7 +38,7 @@ enum SendOutcome {
     /// All matching records were sent or queued.
     All,
     /// The client has stalled. The remaining records must be read again.
-    Part,
+    Stalled,
     /// The client is gone.
     Disconnected,
 }
@@ -57,19 +57,23 @@ pub(super) async fn watch(
     let known = client.refreshed_topic(&topic).await?;
     let places = selection.find(client, &topic).await?;
     check_stream_partitions(&places)?;
-    let followed = Followed { client: client.clone(), topic: known, is_whole: selection.is_of_all() };
+    let followed = StreamedTopic {
+        client: client.clone(),
+        topic: known,
+        follows_new_partitions: selection.selects_all(),
+    };
     let scan = followed.read_from(places).await?;
     let (events, response) = Events::open(app, Arc::clone(&caller))?;
     tokio::spawn(send(events, followed, reader, scan, filter));
     Ok(response)
 }
 
-impl Followed {
+impl StreamedTopic {
     /// Starts reading, or resumes after a pause during which the topic may have been recreated.
-    async fn read_from(&self, places: BTreeMap<PartitionIndex, Reading>) -> Result<Scan, Problem> {
+    async fn read_from(&self, places: BTreeMap<PartitionIndex, ReadPosition>) -> Result<Scan, Problem> {
         let scan = Scan::begin(&self.client, &self.topic.name, places).await?;
         check_topic(&self.client, &self.topic.name, self.topic.id).await?;
-        if self.is_whole {
+        if self.follows_new_partitions {
             scan.follow(&self.topic);
         }
         Ok(scan)
@@ -78,31 +82,33 @@ impl Followed {
 
 async fn send(
     mut events: Events,
-    followed: Followed,
+    followed: StreamedTopic,
     mut reader: Option<Reader>,
     mut scan: Scan,
     filter: Filter,
 ) {
     // Send this immediately, so that the client knows it is connected.
-    let mut is_connected = events.stand_at(&place(&scan, None)).await;
+    let mut is_connected = events.send_position(&event_id(&scan, None)).await;
     let mut last_sent = traffic::now();
     while is_connected {
         if let Some(reader) = &mut reader {
-            reader.reads(&followed.client, &followed.topic.name, scan.places().keys().copied());
+            reader.record_reading(&followed.client, &followed.topic.name, scan.places().keys().copied());
         }
         let fetched = tokio::select! {
-            fetched = timeout_at(last_sent + SILENT_AT_MOST, scan.next()) => fetched,
+            fetched = timeout_at(last_sent + KEEP_ALIVE_INTERVAL, scan.next()) => fetched,
             () = events.ended() => return,
         };
         match fetched {
-            Ok(Ok(records)) => match give(&mut events, &mut scan, records, &filter, &mut last_sent).await {
-                SendOutcome::All => {}
-                SendOutcome::Part => {
-                    let Some(again) = wait(&mut events, &followed, scan).await else { return };
-                    (scan, last_sent) = (again, traffic::now());
+            Ok(Ok(records)) => {
+                match send_matching(&mut events, &mut scan, records, &filter, &mut last_sent).await {
+                    SendOutcome::All => {}
+                    SendOutcome::Stalled => {
+                        let Some(again) = wait(&mut events, &followed, scan).await else { return };
+                        (scan, last_sent) = (again, traffic::now());
+                    }
+                    SendOutcome::Disconnected => return,
                 }
-                SendOutcome::Disconnected => return,
-            },
+            }
             Ok(Err(problem)) => {
                 // The stream ends whether or not the client receives this.
                 events.fail(&problem).await;
@@ -110,12 +116,12 @@ async fn send(
             }
             // The position may have advanced past records that the filter rejected.
             Err(_) => {
-                let id = place(&scan, None);
+                let id = event_id(&scan, None);
                 if let Err(problem) = check_leaders(&followed.client, &followed.topic.name, &id).await {
                     events.fail(&problem).await;
                     return;
                 }
-                is_connected = events.stand_at(&id).await;
+                is_connected = events.send_position(&id).await;
                 last_sent = traffic::now();
             }
         }
@@ -123,7 +129,7 @@ async fn send(
 }
 
 /// Sends the matching records. `last_sent` is the time of the last event.
-async fn give(
+async fn send_matching(
     events: &mut Events,
     scan: &mut Scan,
     records: Vec<Record>,
@@ -132,13 +138,13 @@ async fn give(
 ) -> SendOutcome {
     for record in records.iter().filter(|record| filter.takes(record)) {
         let text = serde_json::to_string(&RecordDocument::new(record)).expect("documents have text for keys");
-        let id = place(scan, Some(record));
+        let id = event_id(scan, Some(record));
         match timeout(STALL_TIMEOUT, events.send(Some(&id), text)).await {
             Ok(true) => *last_sent = traffic::now(),
             Ok(false) => return SendOutcome::Disconnected,
             Err(_) => {
-                scan.give_back(record);
-                return SendOutcome::Part;
+                scan.rewind_to(record);
+                return SendOutcome::Stalled;
             }
         }
     }
@@ -146,10 +152,10 @@ async fn give(
 }
 
 /// Releases the fetched data until the client catches up, then resumes. Returns `None` if that is impossible.
-async fn wait(events: &mut Events, followed: &Followed, scan: Scan) -> Option<Scan> {
+async fn wait(events: &mut Events, followed: &StreamedTopic, scan: Scan) -> Option<Scan> {
     let places = scan.places().clone();
     drop(scan);
-    if !events.taken().await {
+    if !events.drained().await {
         return None;
     }
     match followed.read_from(places).await {
@@ -167,19 +173,19 @@ async fn wait(events: &mut Events, followed: &Followed, scan: Scan) -> Option<Sc
 /// # Errors
 /// Returns an error if such a client would have to retry later.
 async fn check_leaders(client: &Client, topic: &str, id: &str) -> Result<(), Problem> {
-    let Some(selection) = Selection::behind(id) else { return Ok(()) };
-    if !selection.find(client, topic).await.is_err_and(|problem| problem.is_passing()) {
+    let Some(selection) = Selection::resume_after(id) else { return Ok(()) };
+    if !selection.find(client, topic).await.is_err_and(|problem| problem.is_transient()) {
         return Ok(());
     }
     sleep(ELECTION_GRACE).await;
     match selection.find(client, topic).await {
-        Err(problem) if problem.is_passing() => Err(problem),
+        Err(problem) if problem.is_transient() => Err(problem),
         _ => Ok(()),
     }
 }
 
-/// Returns the event id for the current positions, or for those just after `record`. [`Selection::behind`] parses it.
-fn place(scan: &Scan, record: Option<&Record>) -> String {
+/// Returns the event id for the current positions, or for those just after `record`. [`Selection::resume_after`] parses it.
+fn event_id(scan: &Scan, record: Option<&Record>) -> String {
     let mut id = String::new();
     for (&partition, reading) in scan.places() {
         let record = record.filter(|record| record.partition == partition);
@@ -261,8 +267,9 @@ mod tests {
         stand.runtime.block_on(async {
             let client = stand.caller.broker.client().await.unwrap();
             let topic = client.refreshed_topic(TOPIC).await.unwrap();
-            let followed = Followed { client: client.clone(), topic, is_whole: true };
-            let places = BTreeMap::from([(PartitionIndex(0), Reading { next: Offset(5), end: Offset(5) })]);
+            let followed = StreamedTopic { client: client.clone(), topic, follows_new_partitions: true };
+            let places =
+                BTreeMap::from([(PartitionIndex(0), ReadPosition { next: Offset(5), end: Offset(5) })]);
             assert!(followed.read_from(places.clone()).await.is_ok());
             client.delete_topic(TOPIC).await.unwrap();
             client.create_topic(CreateTopicRequest::new(TOPIC, 1)).await.unwrap();

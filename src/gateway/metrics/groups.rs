@@ -23,8 +23,8 @@ const CONCURRENT_QUERIES_MAX: usize = 64;
 pub(super) struct Groups {
     listed: Vec<GroupListing>,
     shares: Vec<(String, Share)>,
-    waiting: BTreeMap<(String, PartitionIndex, i64), TimestampMs>,
-    left_out: usize,
+    oldest_unread: BTreeMap<(String, PartitionIndex, i64), TimestampMs>,
+    omitted: usize,
 }
 
 /// Fetches the groups and their offsets. `ends` are those of the partitions that are reported anyway.
@@ -34,7 +34,7 @@ pub(super) async fn find(
     ends: &BTreeMap<PartitionId, PartitionEnds>,
 ) -> Result<Groups, ClientError> {
     let mut listed = client.list_groups("").await?;
-    let mut left_out = listed.len().saturating_sub(GROUPS_MAX);
+    let mut omitted = listed.len().saturating_sub(GROUPS_MAX);
     listed.truncate(GROUPS_MAX);
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
     let mut shares = Vec::new();
@@ -50,7 +50,7 @@ pub(super) async fn find(
         for (name, offsets) in requests.join_all().await {
             let offsets = offsets?;
             if shares.len() + offsets.len() > GROUP_PARTITIONS_MAX {
-                left_out += 1;
+                omitted += 1;
                 continue;
             }
             shares.extend(offsets.into_iter().map(|offset| {
@@ -65,13 +65,13 @@ pub(super) async fn find(
     shares.sort_by(|(one, one_share), (other, other_share)| {
         (one, &one_share.topic, one_share.partition).cmp(&(other, &other_share.topic, other_share.partition))
     });
-    let waiting = waiting(client, &shares).await;
-    Ok(Groups { listed, shares, waiting, left_out })
+    let oldest_unread = oldest_unread(client, &shares).await;
+    Ok(Groups { listed, shares, oldest_unread, omitted })
 }
 
 /// Returns the timestamps of the oldest unread records. Groups at the same offset of a partition share the result; of several offsets, only
 /// the one furthest behind is looked up.
-async fn waiting(
+async fn oldest_unread(
     client: &Client,
     shares: &[(String, Share)],
 ) -> BTreeMap<(String, PartitionIndex, i64), TimestampMs> {
@@ -93,9 +93,9 @@ async fn waiting(
 
 /// Writes all group metrics.
 pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
-    let Groups { listed, shares, waiting, left_out } = groups;
+    let Groups { listed, shares, oldest_unread, omitted } = groups;
     let help = "Groups without series of their own, because there are too many.";
-    exposition.single("ringmain_metrics_groups_left_out", Kind::Gauge, help, left_out);
+    exposition.single("ringmain_metrics_groups_left_out", Kind::Gauge, help, omitted);
     exposition.family("kafka_consumergroup_members", Kind::Gauge, "Consumers of the group.");
     for group in listed {
         exposition.sample(
@@ -108,7 +108,7 @@ pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
     let seconds = |share: &Share| match share.lag()? {
         0 => Some(0.0),
         lag => {
-            let since = waiting.get(&(share.topic.clone(), share.partition, lag))?;
+            let since = oldest_unread.get(&(share.topic.clone(), share.partition, lag))?;
             Some((now_ms - since.get()).max(0) as f64 / 1e3)
         }
     };
@@ -201,8 +201,8 @@ mod tests {
                 ("shipping".to_owned(), share(0, 10, 17)),
                 ("shipping".to_owned(), Share { ends: None, ..share(1, 5, 5) }),
             ],
-            waiting: [(("orders".to_owned(), PartitionIndex(0), 7), TimestampMs(1_000))].into(),
-            left_out: 3,
+            oldest_unread: [(("orders".to_owned(), PartitionIndex(0), 7), TimestampMs(1_000))].into(),
+            omitted: 3,
         };
         let mut exposition = Exposition::default();
         write(&mut exposition, &groups, 3_500);

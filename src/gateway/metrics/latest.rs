@@ -21,7 +21,7 @@ pub(super) struct Latest<T>(watch::Sender<State<T>>);
 #[derive(Debug)]
 struct State<T> {
     /// Whether a refresh is in progress.
-    is_sought: bool,
+    is_refreshing: bool,
     found: Option<(Instant, Arc<T>)>,
 }
 
@@ -30,13 +30,13 @@ struct RefreshGuard<T>(watch::Sender<State<T>>);
 
 impl<T> Drop for RefreshGuard<T> {
     fn drop(&mut self) {
-        self.0.send_modify(|state| state.is_sought = false);
+        self.0.send_modify(|state| state.is_refreshing = false);
     }
 }
 
 impl<T> Default for Latest<T> {
     fn default() -> Self {
-        Self(watch::Sender::new(State { is_sought: false, found: None }))
+        Self(watch::Sender::new(State { is_refreshing: false, found: None }))
     }
 }
 
@@ -47,7 +47,7 @@ impl<T: Send + Sync + 'static> Latest<T> {
         until: Instant,
         refresh: impl Future<Output = Result<T, ClientError>> + Send + 'static,
     ) -> Option<Arc<T>> {
-        if self.0.send_if_modified(|state| !replace(&mut state.is_sought, true)) {
+        if self.0.send_if_modified(|state| !replace(&mut state.is_refreshing, true)) {
             let guard = RefreshGuard(self.0.clone());
             tokio::spawn(async move {
                 match refresh.await {
@@ -60,7 +60,7 @@ impl<T: Send + Sync + 'static> Latest<T> {
             });
         }
         // If the refresh takes longer, the next scrape gets its result.
-        drop(timeout_at(until, self.0.subscribe().wait_for(|state| !state.is_sought)).await);
+        drop(timeout_at(until, self.0.subscribe().wait_for(|state| !state.is_refreshing)).await);
         let (at, found) = self.0.borrow().found.clone()?;
         (now() - at <= STALE_MAX).then_some(found)
     }

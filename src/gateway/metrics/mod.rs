@@ -31,8 +31,8 @@ use self::groups::Groups;
 use self::latest::Latest;
 use self::replicas::{Replicas, Standing, is_alone};
 use super::App;
-use super::broker::RESPOND_WITHIN;
-use super::callers::By;
+use super::broker::REQUEST_TIMEOUT;
+use super::callers::RequestCaller;
 use super::clock::now_ms;
 use super::problem::Problem;
 use super::traffic::{BUCKET_NANOS, Traffic, now};
@@ -46,12 +46,12 @@ const PEERS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// With this query parameter, only the controller reports topics and groups. Without it, every node reports the same data, so that scraping
 /// one node is enough.
-const ONCE: &str = "cluster=once";
+const CONTROLLER_ONLY_PARAMETER: &str = "cluster=once";
 
 /// The state shared by scrapes.
 #[derive(Debug)]
 pub(super) struct Scrapes {
-    turns: Semaphore,
+    scrape_permits: Semaphore,
     partitions: Latest<Partitions>,
     groups: Latest<Groups>,
 }
@@ -66,18 +66,20 @@ struct Partitions {
 impl Default for Scrapes {
     fn default() -> Self {
         let permits = Semaphore::new(SCRAPES_MAX);
-        Self { turns: permits, partitions: Latest::default(), groups: Latest::default() }
+        Self { scrape_permits: permits, partitions: Latest::default(), groups: Latest::default() }
     }
 }
 
 /// Queries the broker and responds with all metrics.
 pub(super) async fn scrape(
     State(app): State<Arc<App>>,
-    By(caller): By,
+    RequestCaller(caller): RequestCaller,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let is_once = uri.query().is_some_and(|query| query.split('&').any(|parameter| parameter == ONCE));
-    let Scrapes { turns: permits, partitions, groups } = &app.scrapes;
+    let is_once = uri
+        .query()
+        .is_some_and(|query| query.split('&').any(|parameter| parameter == CONTROLLER_ONLY_PARAMETER));
+    let Scrapes { scrape_permits: permits, partitions, groups } = &app.scrapes;
     let _turn = permits.acquire().await;
     // A caller that may not describe the cluster gets no topic or group metrics either.
     let cluster = caller.here.client().await?.describe_cluster().await?;
@@ -94,10 +96,10 @@ pub(super) async fn scrape(
     if is_once && cluster.controller != cluster.node {
         return Ok(([("content-type", CONTENT_TYPE)], exposition.finish()).into_response());
     }
-    let (topics, left_out) = topics::within_room(owners);
+    let (topics, left_out) = topics::within_partition_limit(owners);
     let topics = Arc::new(topics);
     let is_alone = is_alone(&cluster.nodes);
-    let until = now() + if is_alone { RESPOND_WITHIN } else { PEERS_TIMEOUT };
+    let until = now() + if is_alone { REQUEST_TIMEOUT } else { PEERS_TIMEOUT };
     let lookup = find_partitions(Arc::clone(&app), Arc::clone(&topics), is_alone);
     let partitions = partitions.get(until, lookup).await.unwrap_or_default();
     let lookup = find_groups(Arc::clone(&app), Arc::clone(&topics), Arc::clone(&partitions));

@@ -1,7 +1,7 @@
 //! Per-shard metrics: everything that `ringmain cluster info` shows.
 
-use ringmain_metadata::health::{of_counter, rollout_waits_for};
-use ringmain_metadata::level::HELD_BACK;
+use ringmain_metadata::health::{decode_lag_counter, rollout_waits_for};
+use ringmain_metadata::level::HELD_BACK_PREFIX;
 use ringmain_wire::native::messages::{Counter, ShardStages, StageLatency, StagesResponse, StatsResponse};
 
 use super::exposition::{Exposition, Kind, label};
@@ -263,9 +263,9 @@ pub(super) fn write_stats(exposition: &mut Exposition, stats: &StatsResponse) {
 
 /// Returns whether the counter identifies a node only through its name, which makes it unsuitable as a series.
 fn names_a_node(counter: &Counter) -> bool {
-    of_counter(counter).is_some()
+    decode_lag_counter(counter).is_some()
         || rollout_waits_for(counter).is_some()
-        || counter.name.starts_with(HELD_BACK)
+        || counter.name.starts_with(HELD_BACK_PREFIX)
 }
 
 /// Writes the produce latencies: the total by shard, and the stages across all shards.

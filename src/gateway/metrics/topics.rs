@@ -18,18 +18,18 @@ struct Row {
     labels: String,
     ends: Option<PartitionEnds>,
     /// `None` if the cluster has not reported it.
-    standing: Option<Standing>,
+    replication: Option<Standing>,
     is_alone: bool,
 }
 
 /// Returns the state of a partition on a single node.
-fn standing_alone(partition: &PartitionMetadata) -> Standing {
+fn standalone_state(partition: &PartitionMetadata) -> Standing {
     let leader = Some(partition.leader).filter(|&leader| leader != NO_NODE);
     Standing { leader, replicas: 1, in_sync: 1 }
 }
 
 /// Keeps whole topics, in name order, while they fit the partition limit. Also returns the number of omitted partitions.
-pub(super) fn within_room(mut topics: Vec<TopicMetadata>) -> (Vec<TopicMetadata>, usize) {
+pub(super) fn within_partition_limit(mut topics: Vec<TopicMetadata>) -> (Vec<TopicMetadata>, usize) {
     let mut remaining = PARTITIONS_MAX;
     let all: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     topics.retain(|topic| {
@@ -66,8 +66,8 @@ pub(super) fn write(
             rows.push(Row {
                 labels: format!("{},{}", label("partition", partition.index), of_topic),
                 ends,
-                standing: match replicas.standings {
-                    None => Some(standing_alone(partition)),
+                replication: match replicas.standings {
+                    None => Some(standalone_state(partition)),
                     Some(standings) => standings.get(&id).copied(),
                 },
                 is_alone: replicas.standings.is_none(),
@@ -103,14 +103,14 @@ fn write_partitions(exposition: &mut Exposition, rows: &[Row]) {
         ("current_offset", "The offset of the next record.", |row| Some(row.ends?.stored_end.get())),
         ("oldest_offset", "The first offset that is stored.", |row| Some(row.ends?.start.get())),
         ("leader", "The node that leads the partition; -1 where none does.", |row| {
-            Some(row.standing?.leader.map_or(-1, |leader: NodeId| leader.get().into()))
+            Some(row.replication?.leader.map_or(-1, |leader: NodeId| leader.get().into()))
         }),
         // A cluster does not report which replica is preferred.
         ("leader_is_preferred", "1 if the preferred node leads it.", |row| row.is_alone.then_some(1)),
-        ("replicas", "Replicas of the partition.", |row| Some(row.standing?.replicas as i64)),
-        ("in_sync_replica", "Replicas that are in sync.", |row| Some(row.standing?.in_sync as i64)),
+        ("replicas", "Replicas of the partition.", |row| Some(row.replication?.replicas as i64)),
+        ("in_sync_replica", "Replicas that are in sync.", |row| Some(row.replication?.in_sync as i64)),
         ("under_replicated_partition", "1 if a replica is not in sync.", |row| {
-            let Standing { replicas, in_sync, .. } = row.standing?;
+            let Standing { replicas, in_sync, .. } = row.replication?;
             Some((in_sync < replicas).into())
         }),
     ];
@@ -180,9 +180,9 @@ mod tests {
     #[test]
     fn in_a_cluster_leaders_and_replicas_are_those_that_it_tells() {
         let id = |index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index));
-        let standing = Standing { leader: Some(NodeId(2)), replicas: 3, in_sync: 2 };
-        let leaderless = Standing { leader: None, in_sync: 0, ..standing };
-        let standings = BTreeMap::from([(id(0), standing), (id(1), leaderless)]);
+        let replication = Standing { leader: Some(NodeId(2)), replicas: 3, in_sync: 2 };
+        let leaderless = Standing { leader: None, in_sync: 0, ..replication };
+        let standings = BTreeMap::from([(id(0), replication), (id(1), leaderless)]);
         let replicas = Replicas { nodes: 2, standings: Some(&standings) };
         let mut exposition = Exposition::default();
         write(&mut exposition, &[topic(1, 3)], &replicas, &BTreeMap::new(), 0);
@@ -200,7 +200,7 @@ mod tests {
     #[test]
     fn topics_that_do_not_fit_are_left_out_whole_and_counted() {
         let many = PARTITIONS_MAX as u32;
-        let (kept, left_out) = within_room(vec![topic(1, many - 1), topic(2, 2), topic(3, 1)]);
+        let (kept, left_out) = within_partition_limit(vec![topic(1, many - 1), topic(2, 2), topic(3, 1)]);
         let names: Vec<&str> = kept.iter().map(|topic| topic.name.as_str()).collect();
         assert_eq!((names.as_slice(), left_out), (["topic-1", "topic-3"].as_slice(), 2));
     }

@@ -1,6 +1,6 @@
 //! Settings that are accepted as in Kafka but have a different effect.
 
-use super::known_keys::WITHOUT_EFFECT;
+use super::known_keys::IGNORED_SETTINGS;
 use super::{MAX_MESSAGE_BYTES_LIMIT, normalized};
 
 /// Describes for users how the effect of this value differs from Kafka's. `None` if it does not differ.
@@ -15,8 +15,9 @@ pub fn difference(key: &str, value: &str) -> Option<String> {
             Some(format!("batches above {MAX_MESSAGE_BYTES_LIMIT} bytes are refused"))
         }
         _ => {
-            let setting = WITHOUT_EFFECT.iter().find(|setting| setting.key == key)?;
-            (!value.eq_ignore_ascii_case(setting.default)).then(|| format!("no effect: {}", setting.instead))
+            let setting = IGNORED_SETTINGS.iter().find(|setting| setting.key == key)?;
+            (!value.eq_ignore_ascii_case(setting.default))
+                .then(|| format!("no effect: {}", setting.actual_behavior))
         }
     }
 }

@@ -104,7 +104,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     },
     Setting {
         key: DIRTY_RATIO,
-        read: |settings, value| put(&mut settings.compaction.dirty_parts, parts_of_million(value)),
+        read: |settings, value| put(&mut settings.compaction.dirty_parts, parts_per_million(value)),
         // Print whole numbers with a decimal point, as Kafka does.
         show: |settings| format!("{:?}", f64::from(settings.compaction.dirty_parts) / MILLION),
     },
@@ -145,13 +145,13 @@ pub(super) const SETTINGS: &[Setting] = &[
 ];
 
 /// A setting that is accepted but has no effect.
-pub(super) struct WithoutEffect {
+pub(super) struct IgnoredSetting {
     /// Kafka's key.
     pub(super) key: &'static str,
     /// Kafka's default.
     pub(super) default: &'static str,
     /// What this broker does regardless of the value.
-    pub(super) instead: &'static str,
+    pub(super) actual_behavior: &'static str,
     /// Rejects the values that Kafka would reject.
     pub(super) check: fn(&str) -> Result<(), Expected>,
 }
@@ -159,10 +159,10 @@ pub(super) struct WithoutEffect {
 const fn ignored(
     key: &'static str,
     default: &'static str,
-    instead: &'static str,
+    actual_behavior: &'static str,
     check: fn(&str) -> Result<(), Expected>,
-) -> WithoutEffect {
-    WithoutEffect { key, default, instead, check }
+) -> IgnoredSetting {
+    IgnoredSetting { key, default, actual_behavior, check }
 }
 
 const NO_COMPRESSION: &str = "the broker does not compress batches";
@@ -173,7 +173,7 @@ const OWN_INDEXES: &str = "the broker sizes its indexes itself";
 
 /// The other keys of Kafka 4.3's `LogConfig`.
 #[rustfmt::skip]
-pub(super) const WITHOUT_EFFECT: &[WithoutEffect] = &[
+pub(super) const IGNORED_SETTINGS: &[IgnoredSetting] = &[
     ignored("compression.gzip.level", "-1", NO_COMPRESSION, |value| if value == "-1" { Ok(()) } else { int(value, 1, 9) }),
     ignored("compression.lz4.level", "9", NO_COMPRESSION, |value| int(value, 1, 17)),
     ignored("compression.zstd.level", "3", NO_COMPRESSION, |value| int(value, -131_072, 22)),
@@ -265,7 +265,7 @@ fn cleanup(value: &str) -> Result<Option<Cleanup>, Expected> {
 const MILLION: f64 = 1_000_000.0;
 
 /// Parses a ratio from 0 to 1 into parts per million.
-fn parts_of_million(value: &str) -> Result<u32, Expected> {
+fn parts_per_million(value: &str) -> Result<u32, Expected> {
     let ratio = value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
     let parts = ratio.map(|ratio: f64| (ratio * MILLION).round() as u32);
     parts.ok_or_else(|| Expected("a number from 0 to 1".to_owned()))

@@ -31,7 +31,7 @@ pub(super) fn alter(
         // The metadata log keeps every change forever, and tools set the same values repeatedly.
         return Ok((Decided::Topic(topic.id), None));
     }
-    if request.is_of_groups() {
+    if request.changes_only_groups() {
         // A change that only removes settings is always allowed.
         if !request.set.is_empty() && bytes_of(&configs) > GROUP_CONFIGS_BYTES_MAX {
             return Err(refuse_config(format!(

@@ -6,8 +6,8 @@ use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::layout::Recovery;
 
-use super::placements::Rows;
-use super::spread::{self, Avoided, Racked};
+use super::placements::ReplicaLists;
+use super::spread::{self, Avoided, NodeRack};
 use super::{LayoutChange, Move, Placed, Step, planning};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT};
 
@@ -18,7 +18,7 @@ fn current(members: &[ReplicaId], copy: ReplicaId) -> ReplicaId {
 
 impl Catalog {
     /// Returns the members that can take new replicas, with their racks.
-    pub(super) fn racked(&self) -> Vec<Racked<'_>> {
+    pub(super) fn racked(&self) -> Vec<NodeRack<'_>> {
         self.staying().map(|node| (node, self.layout.rack(node))).collect()
     }
 
@@ -36,11 +36,11 @@ impl Catalog {
             let avoided = Avoided { nodes: self.unavailable_nodes(), replicas_needed };
             let rows = spread::rows(&self.racked(), width, (first, self.layout.placed), avoided);
             let disks = |row: Vec<NodeId>| row.into_iter().filter_map(|node| self.disk_of(node)).collect();
-            Rows::of(rows.into_iter().map(disks))
+            ReplicaLists::of(rows.into_iter().map(disks))
         } else if first == 0 {
-            Rows::round(&self.members, width)
+            ReplicaLists::round(&self.members, width)
         } else {
-            topic.places.as_first(|copy| current(&self.members, copy))
+            topic.places.initial_placement(|copy| current(&self.members, copy))
         };
         self.layout.placed += u64::from(added);
         self.topics.entry(id).and_modify(|topic| topic.places.begin(first, rows));
@@ -57,16 +57,16 @@ impl Catalog {
         self.members.sort_unstable();
         let founder: Vec<ReplicaId> = self.disk_of(founder).into_iter().collect();
         for topic in self.topics.values_mut().filter(|topic| topic.places.is_empty()) {
-            topic.places.begin(0, Rows::round(&founder, 1));
+            topic.places.begin(0, ReplicaLists::round(&founder, 1));
         }
     }
 
     /// Drops the moves of a deleted topic.
-    pub(crate) fn forget_moves(&mut self, topic: TopicId) {
+    pub(crate) fn drop_moves(&mut self, topic: TopicId) {
         let before = self.layout.moving.len();
         self.layout.moving.retain(|id| id.topic != topic);
         if self.layout.moving.len() < before {
-            self.lift_throttle();
+            self.clear_throttle();
         }
     }
 
@@ -115,7 +115,7 @@ impl Catalog {
         }
         self.layout.voters = spread::voters(&self.racked(), &voters);
         self.update_replication_factors(&affected);
-        self.lift_throttle();
+        self.clear_throttle();
         affected
     }
 
@@ -131,7 +131,7 @@ impl Catalog {
         !self.layout.moving.is_empty() || !self.layout.leaving.is_empty() || self.topics().any(grows)
     }
 
-    fn lift_throttle(&mut self) {
+    fn clear_throttle(&mut self) {
         if self.layout.throttle.is_some() && !self.has_moves() {
             self.layout.throttle = None;
         }

@@ -21,7 +21,7 @@ const NAMED_MAX: usize = 10;
 
 /// The reason why a partition cannot be moved to the requested nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Unmovable {
+pub enum MoveError {
     /// There is no such partition.
     Unknown,
     /// The list of nodes is empty.
@@ -29,23 +29,23 @@ pub enum Unmovable {
     /// This node is listed more than once.
     Twice(NodeId),
     /// This node is not a member of the cluster.
-    NoMember(NodeId),
+    NotMember(NodeId),
     /// This node is leaving the cluster.
     Leaving(NodeId),
     /// The topic requires this many in-sync replicas.
-    TooFew(u32),
+    TooFewReplicas(u32),
 }
 
-impl Unmovable {
+impl MoveError {
     /// Returns a message for users.
     pub fn words(&self) -> String {
         match self {
             Self::Unknown => "there is no such partition".to_owned(),
             Self::Nowhere => "it needs one node at least".to_owned(),
             Self::Twice(node) => format!("node {node} is named twice"),
-            Self::NoMember(node) => format!("the cluster has no node {node}; see `cluster info`"),
+            Self::NotMember(node) => format!("the cluster has no node {node}; see `cluster info`"),
             Self::Leaving(node) => format!("node {node} is being decommissioned, and takes nothing new"),
-            Self::TooFew(needed) => {
+            Self::TooFewReplicas(needed) => {
                 format!(
                     "its topic has min.insync.replicas={needed}, and would take no records; lower that first"
                 )
@@ -55,28 +55,28 @@ impl Unmovable {
 }
 
 /// Checks that a partition can be moved to these nodes.
-pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), Unmovable> {
-    let topic = catalog.topic_of(id).ok_or(Unmovable::Unknown)?;
+pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), MoveError> {
+    let topic = catalog.topic_of(id).ok_or(MoveError::Unknown)?;
     let (copies, mut named) = (topic.copies(id.index), BTreeSet::new());
     for &node in nodes {
         if !named.insert(node) {
-            return Err(Unmovable::Twice(node));
+            return Err(MoveError::Twice(node));
         }
         if !catalog.is_member(node) {
-            return Err(Unmovable::NoMember(node));
+            return Err(MoveError::NotMember(node));
         }
         if catalog.layout.leaving.contains(&node) && !copies.contains(&node) {
-            return Err(Unmovable::Leaving(node));
+            return Err(MoveError::Leaving(node));
         }
     }
     if let Some(node) = blocked_leaving_node(catalog, nodes) {
-        return Err(Unmovable::Leaving(node));
+        return Err(MoveError::Leaving(node));
     }
     let needed = topic.min_insync_replicas();
     match nodes.len() {
-        0 => Err(Unmovable::Nowhere),
+        0 => Err(MoveError::Nowhere),
         count if count < needed as usize && count < topic.places.settled(id.index).len() => {
-            Err(Unmovable::TooFew(needed))
+            Err(MoveError::TooFewReplicas(needed))
         }
         _ => Ok(()),
     }
@@ -106,7 +106,7 @@ pub fn check_rack(rack: &str) -> Result<(), String> {
 }
 
 /// Lists the first few names and the number of remaining ones.
-pub fn some_of(names: &[impl AsRef<str>]) -> String {
+pub fn abbreviate_list(names: &[impl AsRef<str>]) -> String {
     listed(names.iter().map(|name| name.as_ref().to_owned()))
 }
 
@@ -220,7 +220,7 @@ fn leave(catalog: &Catalog, node: NodeId, is_leaving: bool) -> Result<bool, Refu
         if is_leaving && catalog.layout.former.contains_key(&node) {
             return Ok(false);
         }
-        return refuse(Unmovable::NoMember(node).words());
+        return refuse(MoveError::NotMember(node).words());
     }
     if is_leaving == catalog.layout.leaving.contains(&node) {
         return Ok(false);
@@ -250,7 +250,7 @@ fn changed_moves(catalog: &Catalog, mut moves: Vec<Move>) -> Result<Vec<Move>, R
     for Move { partition, nodes } in &moves {
         let problem = match nodes {
             Some(nodes) => check_move(catalog, *partition, nodes).err(),
-            None => blocked_leaving_node(catalog, &catalog.settled(*partition)).map(Unmovable::Leaving),
+            None => blocked_leaving_node(catalog, &catalog.settled(*partition)).map(MoveError::Leaving),
         };
         if let Some(problem) = problem {
             return refuse(format!("{} is not moved: {}", catalog.name_of(*partition), problem.words()));

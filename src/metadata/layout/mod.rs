@@ -20,7 +20,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_shard::replica::moves::Mandate;
+use ringmain_shard::replica::moves::VoterChangePolicy;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{NodeId, PartitionId, TimestampMs};
 use ringmain_wire::native::layout::Recovery;
@@ -210,13 +210,13 @@ impl Catalog {
     }
 
     /// Returns which changes to the voters a partition's leader may make.
-    pub fn mandate(&self, id: PartitionId) -> Mandate {
+    pub fn mandate(&self, id: PartitionId) -> VoterChangePolicy {
         if id == PartitionId::METADATA && self.has_layout() {
             let learners = self.members().iter().copied().filter(|member| !self.votes(member.node));
-            return Mandate::Learners(learners.collect());
+            return VoterChangePolicy::Learners(learners.collect());
         }
         let settled = || self.replicas_on(self.settled(id), id);
-        self.placed(id).map_or(Mandate::SameNodes, |placed| placed.mandate(settled))
+        self.placed(id).map_or(VoterChangePolicy::SameNodes, |placed| placed.mandate(settled))
     }
 
     /// Returns a member's current disk id.

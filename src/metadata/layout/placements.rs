@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_shard::replica::moves::Mandate;
+use ringmain_shard::replica::moves::VoterChangePolicy;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};
 
@@ -12,13 +12,13 @@ use super::Step;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Places {
     /// The initial placements, each with the first partition index it applies to. Empty on a node that has never had a peer.
-    first: Vec<(u32, Rows)>,
+    first: Vec<(u32, ReplicaLists)>,
     moved: BTreeMap<PartitionIndex, Placed>,
 }
 
 /// Replica lists that are assigned to partitions round-robin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Rows {
+pub(super) struct ReplicaLists {
     width: usize,
     copies: Vec<ReplicaId>,
 }
@@ -26,10 +26,10 @@ pub(super) struct Rows {
 /// A partition that has moved, or is moving.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Placed {
-    settled: Vec<Seat>,
+    settled: Vec<ReplicaAssignment>,
     moving: Option<Moving>,
     /// The partition's sole replica when it first moved, if it had only one.
-    alone: Option<ReplicaId>,
+    sole_replica: Option<ReplicaId>,
     /// The layout edition that last set the partition's target.
     serial: u64,
     /// The layout edition that last changed anything about the partition.
@@ -42,26 +42,26 @@ pub struct Placed {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Moving {
-    target: Vec<Seat>,
+    target: Vec<ReplicaAssignment>,
     /// The targets of earlier, superseded moves. They may be voters.
-    passed: Vec<Seat>,
+    superseded: Vec<ReplicaAssignment>,
     was_permitted: bool,
 }
 
 /// A replica's assignment to a node. A replica that returns to a node is a new one, because the previous one has lost its votes and
 /// records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seat {
+struct ReplicaAssignment {
     node: NodeId,
     /// The layout edition that assigned the replica, or 0 for the initial placement.
     since: u64,
 }
 
-fn nodes_of<'a>(seats: impl IntoIterator<Item = &'a Seat>) -> Vec<NodeId> {
-    seats.into_iter().map(|slot| slot.node).collect()
+fn nodes_of<'a>(assignments: impl IntoIterator<Item = &'a ReplicaAssignment>) -> Vec<NodeId> {
+    assignments.into_iter().map(|slot| slot.node).collect()
 }
 
-impl Rows {
+impl ReplicaLists {
     /// Creates rows from replica lists of equal length.
     pub(super) fn of(rows: impl Iterator<Item = Vec<ReplicaId>>) -> Self {
         let mut all = Self::default();
@@ -92,16 +92,18 @@ impl Places {
     }
 
     /// Sets the initial placement of the partitions from index `first` on.
-    pub(super) fn begin(&mut self, first: u32, rows: Rows) {
+    pub(super) fn begin(&mut self, first: u32, rows: ReplicaLists) {
         if !rows.copies.is_empty() && self.first.last().is_none_or(|(_, last)| *last != rows) {
             self.first.push((first, rows));
         }
     }
 
     /// Returns the initial placement of the first partitions, with their nodes' current disks.
-    pub(super) fn as_first(&self, current: impl Fn(ReplicaId) -> ReplicaId) -> Rows {
-        let Some((_, Rows { width, copies })) = self.first.first() else { return Rows::default() };
-        Rows { width: *width, copies: copies.iter().copied().map(current).collect() }
+    pub(super) fn initial_placement(&self, current: impl Fn(ReplicaId) -> ReplicaId) -> ReplicaLists {
+        let Some((_, ReplicaLists { width, copies })) = self.first.first() else {
+            return ReplicaLists::default();
+        };
+        ReplicaLists { width: *width, copies: copies.iter().copied().map(current).collect() }
     }
 
     fn row(&self, index: PartitionIndex) -> &[ReplicaId] {
@@ -109,7 +111,7 @@ impl Places {
         rows.map_or(&[], |(_, rows)| rows.row(index.get()))
     }
 
-    fn first_nodes(&self, index: PartitionIndex) -> Vec<NodeId> {
+    fn initial_nodes(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.row(index).iter().map(|copy| copy.node).collect()
     }
 
@@ -123,15 +125,15 @@ impl Places {
 
     /// Returns a partition's target nodes, followed by the other nodes that have a replica.
     pub(crate) fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(placed.seats()))
+        self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(placed.assignments()))
     }
 
     pub fn target(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(placed.target()))
+        self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(placed.target()))
     }
 
     pub fn settled(&self, index: PartitionIndex) -> Vec<NodeId> {
-        self.placed(index).map_or_else(|| self.first_nodes(index), |placed| nodes_of(&placed.settled))
+        self.placed(index).map_or_else(|| self.initial_nodes(index), |placed| nodes_of(&placed.settled))
     }
 
     pub fn is_replicated(&self, index: PartitionIndex) -> bool {
@@ -139,8 +141,8 @@ impl Places {
     }
 
     pub(super) fn first_voters(&self, index: PartitionIndex) -> Vec<ReplicaId> {
-        let alone = self.placed(index).and_then(|placed| placed.alone);
-        alone.map_or_else(|| self.row(index).to_vec(), |alone| vec![alone])
+        let sole_replica = self.placed(index).and_then(|placed| placed.sole_replica);
+        sole_replica.map_or_else(|| self.row(index).to_vec(), |sole_replica| vec![sole_replica])
     }
 
     /// Sets a partition's target nodes as of layout `edition`. Returns whether the partition is then moving.
@@ -153,10 +155,10 @@ impl Places {
     ) -> bool {
         let first = self.row(index).to_vec();
         let placed = self.moved.entry(index).or_insert_with(|| Placed {
-            settled: first.iter().map(|copy| Seat { node: copy.node, since: 0 }).collect(),
+            settled: first.iter().map(|copy| ReplicaAssignment { node: copy.node, since: 0 }).collect(),
             moving: None,
             // A sole replica has started afresh with each new disk of its node.
-            alone: if let [alone] = first[..] { Some(current(alone)) } else { None },
+            sole_replica: if let [sole_replica] = first[..] { Some(current(sole_replica)) } else { None },
             serial: edition,
             edition,
             permit: None,
@@ -182,23 +184,23 @@ impl Placed {
         self.moving.is_some()
     }
 
-    fn target(&self) -> &[Seat] {
+    fn target(&self) -> &[ReplicaAssignment] {
         self.moving.as_ref().map_or(&self.settled, |moving| &moving.target)
     }
 
-    fn seats(&self) -> impl Iterator<Item = &Seat> {
-        let others = self.settled.iter().chain(self.moving.iter().flat_map(|moving| &moving.passed));
+    fn assignments(&self) -> impl Iterator<Item = &ReplicaAssignment> {
+        let others = self.settled.iter().chain(self.moving.iter().flat_map(|moving| &moving.superseded));
         self.target().iter().chain(others.filter(|slot| !self.target().contains(slot)))
     }
 
     pub(super) fn copy_on(&self, disk: ReplicaId) -> ReplicaId {
-        let since = self.seats().find(|slot| slot.node == disk.node).map_or(0, |slot| slot.since);
+        let since = self.assignments().find(|slot| slot.node == disk.node).map_or(0, |slot| slot.since);
         ReplicaId { copy: disk.copy.wrapping_add(since), ..disk }
     }
 
     /// Returns what the partition's leader may do. `settled` returns the replicas from before the move.
-    pub(super) fn mandate(&self, settled: impl FnOnce() -> Vec<ReplicaId>) -> Mandate {
-        Mandate::Permit {
+    pub(super) fn mandate(&self, settled: impl FnOnce() -> Vec<ReplicaId>) -> VoterChangePolicy {
+        VoterChangePolicy::Permit {
             serial: self.serial,
             moving_from: self.is_moving().then(settled),
             epoch: self.permit,
@@ -206,11 +208,15 @@ impl Placed {
     }
 
     fn send(&mut self, nodes: &[NodeId], edition: u64) {
-        let seats: Vec<Seat> = self.seats().copied().collect();
+        let assignments: Vec<ReplicaAssignment> = self.assignments().copied().collect();
         let slot_on = |&node: &NodeId| {
-            seats.iter().copied().find(|slot| slot.node == node).unwrap_or(Seat { node, since: edition })
+            assignments
+                .iter()
+                .copied()
+                .find(|slot| slot.node == node)
+                .unwrap_or(ReplicaAssignment { node, since: edition })
         };
-        let target: Vec<Seat> = nodes.iter().map(slot_on).collect();
+        let target: Vec<ReplicaAssignment> = nodes.iter().map(slot_on).collect();
         let was_permitted = self.moving.take().is_some_and(|moving| moving.was_permitted);
         (self.serial, self.edition, self.permit) = (edition, edition, None);
         let is_same =
@@ -220,9 +226,11 @@ impl Placed {
             self.settled = target;
             return;
         }
-        let is_passed = |slot: &Seat| was_permitted && !self.settled.contains(slot) && !target.contains(slot);
-        let passed = seats.into_iter().filter(is_passed).collect();
-        self.moving = Some(Moving { target, passed, was_permitted });
+        let is_passed = |slot: &ReplicaAssignment| {
+            was_permitted && !self.settled.contains(slot) && !target.contains(slot)
+        };
+        let superseded = assignments.into_iter().filter(is_passed).collect();
+        self.moving = Some(Moving { target, superseded, was_permitted });
     }
 
     /// Returns whether a leader's report refers to the current target and no later leader has had a permit.

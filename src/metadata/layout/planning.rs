@@ -6,7 +6,7 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 
 use super::Move;
 use super::deciding::MOVES_MAX;
-use super::spread::{Racked, sharing};
+use super::spread::{NodeRack, sharing};
 use crate::catalog::{Catalog, REPLICATION_FACTOR_DEFAULT, Topic};
 
 const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
@@ -15,18 +15,18 @@ const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 #[derive(Debug, Default)]
 struct Counts {
     copies: BTreeMap<NodeId, usize>,
-    leads: BTreeMap<NodeId, usize>,
+    leaderships: BTreeMap<NodeId, usize>,
 }
 
 impl Counts {
     fn add(&mut self, nodes: &[NodeId]) {
         nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() += 1);
-        nodes.iter().take(1).for_each(|node| *self.leads.entry(*node).or_default() += 1);
+        nodes.iter().take(1).for_each(|node| *self.leaderships.entry(*node).or_default() += 1);
     }
 
     fn remove(&mut self, nodes: &[NodeId]) {
         nodes.iter().for_each(|node| *self.copies.entry(*node).or_default() -= 1);
-        nodes.iter().take(1).for_each(|node| *self.leads.entry(*node).or_default() -= 1);
+        nodes.iter().take(1).for_each(|node| *self.leaderships.entry(*node).or_default() -= 1);
     }
 }
 
@@ -61,7 +61,7 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
         |id: &PartitionId| unplanned.get(id).is_none_or(|&wanted| wanted == catalog.target(*id).len());
     catalog.partitions().filter(counts_already).for_each(|id| counts.add(&catalog.target(id)));
     let (staying, mut moves, mut moves_left) = (catalog.racked(), Vec::new(), moves_max);
-    let free: Vec<Racked<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
+    let free: Vec<NodeRack<'_>> = staying.iter().copied().filter(|&(node, _)| is_there(node)).collect();
     for (&id, &wanted) in &unplanned {
         if moves.len() == MOVES_MAX {
             break;
@@ -88,12 +88,12 @@ pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usi
 fn choose(
     before: &[NodeId],
     wanted: usize,
-    staying: &[Racked<'_>],
-    free: &[Racked<'_>],
+    staying: &[NodeRack<'_>],
+    free: &[NodeRack<'_>],
     counts: &Counts,
 ) -> Option<Vec<NodeId>> {
     let stays = |node: &NodeId| staying.iter().copied().find(|(other, _)| other == node);
-    let mut chosen: Vec<Racked<'_>> = before.iter().filter_map(stays).collect();
+    let mut chosen: Vec<NodeRack<'_>> = before.iter().filter_map(stays).collect();
     let keeps_leader = chosen.first().map(|(node, _)| node) == before.first() && wanted == before.len();
     let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     while chosen.len() < wanted {
@@ -106,7 +106,7 @@ fn choose(
         chosen.push(best);
     }
     if !keeps_leader {
-        let least = (0..chosen.len()).min_by_key(|&index| count(&counts.leads, chosen[index].0))?;
+        let least = (0..chosen.len()).min_by_key(|&index| count(&counts.leaderships, chosen[index].0))?;
         chosen.swap(0, least);
     }
     Some(chosen.into_iter().map(|(node, _)| node).collect())

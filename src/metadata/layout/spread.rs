@@ -8,10 +8,10 @@ use std::collections::BTreeMap;
 use ringmain_wire::ids::NodeId;
 
 /// A node and its rack. A node without a rack counts as a rack of its own.
-pub type Racked<'a> = (NodeId, Option<&'a str>);
+pub type NodeRack<'a> = (NodeId, Option<&'a str>);
 
 /// Returns how many of `chosen` share a rack with a node, and so would fail together with it.
-pub fn sharing((_, rack): Racked<'_>, chosen: &[Racked<'_>]) -> usize {
+pub fn sharing((_, rack): NodeRack<'_>, chosen: &[NodeRack<'_>]) -> usize {
     chosen.iter().filter(|(_, other)| rack.is_some() && *other == rack).count()
 }
 
@@ -25,9 +25,9 @@ pub(super) struct Avoided<'a> {
 }
 
 /// Chooses `count` nodes, each from a least-used rack. Ties go to a node that is not avoided, then to the earliest one.
-fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Avoided<'_>) -> Vec<NodeId> {
+fn choose<'a>(nodes: impl Iterator<Item = NodeRack<'a>>, count: usize, avoided: Avoided<'_>) -> Vec<NodeId> {
     let (mut left, mut chosen): (Vec<_>, Vec<_>) = (nodes.collect(), Vec::new());
-    let cost = |node: Racked<'_>, chosen: &[Racked<'_>]| {
+    let cost = |node: NodeRack<'_>, chosen: &[NodeRack<'_>]| {
         let is_avoided = avoided.nodes.contains(&node.0);
         (is_avoided && chosen.len() < avoided.replicas_needed, sharing(node, chosen), is_avoided)
     };
@@ -42,7 +42,7 @@ fn choose<'a>(nodes: impl Iterator<Item = Racked<'a>>, count: usize, avoided: Av
 /// Returns a list of `width` nodes for each possible leader. Partitions use the lists by index, rotated so that partition `first` gets list
 /// number `turn`.
 pub(super) fn rows(
-    nodes: &[Racked<'_>],
+    nodes: &[NodeRack<'_>],
     width: usize,
     (first, turn): (u32, u64),
     avoided: Avoided<'_>,
@@ -72,8 +72,8 @@ pub(super) fn rows(
 /// Chooses the voters of the metadata log: five of five or more nodes, otherwise three. Of two nodes, both vote only if they did before,
 /// because each would depend on the other. Three are also chosen if five would give one rack a majority and three would not. Previous
 /// voters are kept as far as racks allow.
-pub(super) fn voters(nodes: &[Racked<'_>], before: &[NodeId]) -> Vec<NodeId> {
-    let (old, new): (Vec<Racked<'_>>, Vec<_>) = nodes.iter().partition(|(node, _)| before.contains(node));
+pub(super) fn voters(nodes: &[NodeRack<'_>], before: &[NodeId]) -> Vec<NodeId> {
+    let (old, new): (Vec<NodeRack<'_>>, Vec<_>) = nodes.iter().partition(|(node, _)| before.contains(node));
     let count = match nodes.len() {
         5.. => 5,
         3.. => 3,
@@ -81,7 +81,7 @@ pub(super) fn voters(nodes: &[Racked<'_>], before: &[NodeId]) -> Vec<NodeId> {
     };
     let chosen = |count| choose(old.iter().chain(&new).copied(), count, Avoided::default());
     let is_spread = |voters: &[NodeId]| {
-        let voters: Vec<Racked<'_>> =
+        let voters: Vec<NodeRack<'_>> =
             nodes.iter().copied().filter(|(node, _)| voters.contains(node)).collect();
         voters.iter().all(|&voter| sharing(voter, &voters) <= voters.len() / 2)
     };
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(count(&["a", "a", "a", "b", "b"]), 5, "nothing would be gained");
     }
 
-    fn racked(racks: &[&'static str]) -> Vec<Racked<'static>> {
+    fn racked(racks: &[&'static str]) -> Vec<NodeRack<'static>> {
         (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
     }
 

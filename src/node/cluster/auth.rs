@@ -24,7 +24,7 @@ use crate::host::mail::Mail;
 #[derive(Debug, Default)]
 pub(super) struct PeerModes(BTreeMap<NodeId, AuthMode>);
 
-const fn demand_of(mode: AuthMode) -> Demand {
+const fn auth_mode_of(mode: AuthMode) -> Demand {
     Demand::of_number(mode.demand)
 }
 
@@ -47,7 +47,7 @@ impl ShardHost {
         if self.access.login_manager.logins.is_bypassed && self.state.identity.shard == ShardId(0) {
             warn!(target: "ringmain::audit", "{}", bypass_warning(self.state.identity.node));
         }
-        self.enforce_logins(self.demand_of_cluster(), &mut Effects::new());
+        self.enforce_auth_mode(self.cluster_auth_mode(), &mut Effects::new());
     }
 
     /// Reports this node's setting to a peer that was just connected. It arrives ahead of any lease that this node grants.
@@ -77,7 +77,7 @@ impl ShardHost {
         if cluster.peer_modes.0.insert(from.node, mode) != Some(mode) && mode.is_bypassed {
             warn!(target: "ringmain::audit", "{}", bypass_warning(from.node));
         }
-        self.enforce_logins(self.demand_of_cluster(), effects);
+        self.enforce_auth_mode(self.cluster_auth_mode(), effects);
     }
 
     /// On shard 0: follows the cluster's authentication mode, and as the controller records the members' settings.
@@ -85,7 +85,7 @@ impl ShardHost {
         if let (Some(cluster), Some(links)) = (&mut self.state.cluster, &self.state.links) {
             cluster.peer_modes.0.retain(|node, _| links.others().any(|other| other == *node));
         }
-        self.enforce_logins(self.demand_of_cluster(), effects);
+        self.enforce_auth_mode(self.cluster_auth_mode(), effects);
         let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.is_changing) else {
             return;
         };
@@ -98,7 +98,7 @@ impl ShardHost {
             if node == self.state.identity.node {
                 return (!is_bypassed).then_some(configured);
             }
-            cluster.peer_modes.0.get(&node).filter(|mode| !mode.is_bypassed).copied().map(demand_of)
+            cluster.peer_modes.0.get(&node).filter(|mode| !mode.is_bypassed).copied().map(auth_mode_of)
         };
         let members: Vec<NodeId> = self.state.catalog.members().iter().map(|member| member.node).collect();
         let updated = self.state.catalog.auth().updated(&members, reported);
@@ -108,22 +108,22 @@ impl ShardHost {
     }
 
     /// Returns the authentication mode that this node must enforce.
-    fn demand_of_cluster(&self) -> Demand {
+    fn cluster_auth_mode(&self) -> Demand {
         let Logins { configured, is_bypassed, .. } = self.access.login_manager.logins;
         if is_bypassed {
             return Demand::Off;
         }
         let reported = self.state.cluster.iter().flat_map(|cluster| cluster.peer_modes.0.values().copied());
-        reported.map(demand_of).fold(configured.max(self.state.catalog.auth().demand()), Demand::max)
+        reported.map(auth_mode_of).fold(configured.max(self.state.catalog.auth().demand()), Demand::max)
     }
 
     /// Applies an authentication mode on this shard, and closes the connections that it would not have admitted in their current state.
-    pub(super) fn enforce_logins(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
+    pub(super) fn enforce_auth_mode(&mut self, demand: Demand, effects: &mut Effects<Mail>) {
         self.state.guard_peer_port(demand, effects);
         let logins = &mut self.access.login_manager.logins;
         let before = core::mem::replace(&mut logins.demand, demand);
         if let Some(voucher) = logins.voucher.as_ref().filter(|_| self.state.identity.shard == ShardId(0)) {
-            voucher.set_demand(demand);
+            voucher.set_auth_mode(demand);
         }
         if before == demand {
             return;
@@ -159,12 +159,14 @@ impl ShardHost {
                 .map(|(&node, _)| node)
         });
         let mut problems: Vec<String> = here.into_iter().chain(elsewhere).map(bypass_warning).collect();
-        let strictest: Vec<NodeId> = self.state.catalog.auth().strictest().collect();
-        if !strictest.is_empty() && !strictest.iter().any(|&node| self.state.catalog.is_member(node)) {
+        let strictest_nodes: Vec<NodeId> = self.state.catalog.auth().strictest_nodes().collect();
+        if !strictest_nodes.is_empty()
+            && !strictest_nodes.iter().any(|&node| self.state.catalog.is_member(node))
+        {
             let mode = self.state.catalog.auth().demand().name();
             problems.push(format!(
                 "the cluster enforces --auth {mode} only because of {}, which it no longer has: restart its nodes with --auth {mode}",
-                named(&strictest)
+                named(&strictest_nodes)
             ));
         }
         problems

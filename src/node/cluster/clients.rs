@@ -18,7 +18,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
 /// Maximum number of partitions per frame.
-const LEADS_MAX: usize = 16_384;
+const LEADERSHIPS_PER_FRAME_MAX: usize = 16_384;
 
 /// What other nodes have announced for use by clients.
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ impl ShardHost {
         for node in others.chain([self.state.identity.node]) {
             let Some((host, port)) = self.advertised_kafka_address(node) else { continue };
             // Loopback addresses differ per host. Nodes that are reached over loopback are on this host.
-            let found = if is_loopback(host) { found_at(links, node) } else { String::new() };
+            let found = if is_loopback(host) { reachable_host(links, node) } else { String::new() };
             let place = if is_loopback(&found) { String::new() } else { found };
             sharing.entry((place, host, port)).or_default().push(node);
         }
@@ -103,7 +103,7 @@ impl ShardHost {
     pub(super) fn send_announcements(&mut self, peer: Peer) {
         let [listens, listens_tls] = [Listener::Kafka, Listener::KafkaTls].map(|listener| {
             let (host, kafka_port) = self.kafka.advertised_endpoint(listener);
-            let host = host.or_else(|| self.kafka.bound_at(listener));
+            let host = host.or_else(|| self.kafka.bound_host_of(listener));
             Listens { kafka_host: host.unwrap_or_default().to_owned(), kafka_port }
         });
         let host = self.state.cluster.as_ref().map(|cluster| cluster.announcements.native_host.clone());
@@ -185,7 +185,7 @@ impl ShardState {
         };
         let news: Vec<_> = led.iter().copied().filter(|&(id, _)| is_news(id)).collect();
         let Some(links) = &mut self.links else { return };
-        for partitions in news.chunks(LEADS_MAX) {
+        for partitions in news.chunks(LEADERSHIPS_PER_FRAME_MAX) {
             let leads = Leads { partitions: partitions.to_vec() };
             // If this connection is lost, the next one resends it.
             let _ = links.send(peer, encode(Kind::Leads, &leads, []));
@@ -193,7 +193,7 @@ impl ShardState {
     }
 
     /// Handles another node's announcement of its Kafka address.
-    pub(super) fn handle_listens(&mut self, from: Peer, listener: Listener, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_kafka_address(&mut self, from: Peer, listener: Listener, frame: &PeerFrame<'_>) {
         let Ok(Listens { mut kafka_host, kafka_port }) = frame::decode(frame.body) else {
             return warn!(
                 "{from} sent the address of its Kafka listener in an unknown format; run the same release on all nodes"
@@ -201,7 +201,7 @@ impl ShardState {
         };
         let (Some(cluster), Some(links)) = (&mut self.cluster, &self.links) else { return };
         if kafka_host.is_empty() {
-            kafka_host = found_at(links, from.node);
+            kafka_host = reachable_host(links, from.node);
         }
         cluster.note_kafka_address(from.node, listener, kafka_host, kafka_port);
     }
@@ -214,7 +214,7 @@ impl ShardState {
             );
         };
         let (Some(cluster), Some(links)) = (&mut self.cluster, &self.links) else { return };
-        let found = found_at(links, from.node);
+        let found = reachable_host(links, from.node);
         let host = if host.is_empty() { found.clone() } else { host };
         if is_loopback(&host) && !is_loopback(&found) {
             // Local clients would reach whatever listens on this host's loopback port.
@@ -225,7 +225,7 @@ impl ShardState {
     }
 
     /// Handles another node's announcement of the partitions that it leads and that have no replica here.
-    pub(super) fn handle_leads(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_leaderships(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Leads { partitions }) = frame::decode(frame.body) else {
             return warn!(
                 "{from} sent the partitions that it leads in an unknown format; run the same release on all nodes"
@@ -238,7 +238,7 @@ impl ShardState {
 }
 
 /// Returns the host at which another node is reached, in the form that clients use.
-fn found_at(links: &Links, node: NodeId) -> String {
+fn reachable_host(links: &Links, node: NodeId) -> String {
     let status = links.status().find(|status| status.node == node);
     let mut host = status.map(|status| status.address.host).unwrap_or_default();
     // An address with colons is bracketed only when a port follows.

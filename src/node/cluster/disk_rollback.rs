@@ -28,7 +28,7 @@ use crate::host::components::ShardState;
 use crate::metadata::messages::MetadataMessage;
 
 /// How long a starting node waits for what others remember; a host without power never responds.
-const SAID_WITHIN: Duration = Duration::from_millis(500);
+const REPORT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The recorded history of a data directory's earlier starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl From<Vec<LogExtent>> for StartHistory {
 
 /// What one shard knows about its own disk, and which nodes have reported on it.
 #[derive(Debug)]
-pub(crate) struct Past {
+pub(crate) struct RollbackDetector {
     node: NodeId,
     disk: [u8; 16],
     generation: u32,
@@ -58,11 +58,11 @@ pub(crate) struct Past {
     /// Unreachable nodes.
     away: BTreeSet<NodeId>,
     begun: Option<Mono>,
-    has_begun: bool,
+    has_started: bool,
     pub(super) is_set_back: bool,
 }
 
-impl Past {
+impl RollbackDetector {
     /// Creates the state for the shard described by `this`, in the run with the unique ID `start`.
     pub(super) fn new(this: &Introduction, start: u64) -> Self {
         Self {
@@ -75,7 +75,7 @@ impl Past {
             heard: BTreeSet::new(),
             away: BTreeSet::new(),
             begun: None,
-            has_begun: false,
+            has_started: false,
             is_set_back: false,
         }
     }
@@ -88,24 +88,24 @@ impl Past {
     }
 
     /// Whether local replicas may send messages to a node, which must first have reported what it remembers.
-    pub(super) fn has_heard(&self, node: NodeId, links: &Links) -> bool {
+    pub(super) fn has_report_from(&self, node: NodeId, links: &Links) -> bool {
         // An older version reports nothing.
         self.heard.contains(&node) || (1..DISK_PROGRESS_VERSION).contains(&links.version(node))
     }
 
     /// Whether local replicas may send any messages yet.
     pub(super) fn may_begin(&mut self, now: Mono, links: &Links) -> bool {
-        if !self.has_begun {
+        if !self.has_started {
             let begun = *self.begun.get_or_insert(now);
-            let has_reported = |node: NodeId| self.away.contains(&node) || self.has_heard(node, links);
-            self.has_begun = now >= begun + SAID_WITHIN || links.others().all(has_reported);
+            let has_reported = |node: NodeId| self.away.contains(&node) || self.has_report_from(node, links);
+            self.has_started = now >= begun + REPORT_TIMEOUT || links.others().all(has_reported);
         }
-        self.has_begun
+        self.has_started
     }
 
     /// Handles what another node remembers of this disk, given that this shard's log is durable up to `durable`. Returns whether it
     /// remembers a newer copy.
-    fn handle_remembered(&mut self, node: NodeId, remembered: &DiskProgress, durable: u64) -> bool {
+    fn handle_remembered_progress(&mut self, node: NodeId, remembered: &DiskProgress, durable: u64) -> bool {
         self.heard.insert(node);
         remembered.disk == self.disk && remembered.generation > 0 && self.is_older_than(remembered, durable)
     }
@@ -136,22 +136,22 @@ impl Past {
 
 /// On shard 0: what this node remembers about the disks of other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct PeerDisks {
     disks: BTreeMap<NodeId, DiskProgress>,
 }
 
-impl Memory {
+impl PeerDisks {
     /// Merges what a node remembers about a third node's disk. It is ignored for a different disk, since the reporter may have missed a
     /// replacement.
     fn handle_third_party_report(&mut self, told: DiskProgress) {
         let known = self.disks.get(&told.node);
         if told.generation > 0 && known.is_none_or(|known| known.disk == told.disk) {
-            self.handle_reached(told);
+            self.handle_disk_progress(told);
         }
     }
 
     /// Records the log progress of another node's shard. A node reports none until it has received what is remembered about it.
-    fn handle_reached(&mut self, reached: DiskProgress) {
+    fn handle_disk_progress(&mut self, reached: DiskProgress) {
         let node = reached.node;
         let Some(known) = self.disks.get_mut(&node).filter(|known| known.disk == reached.disk) else {
             self.disks.insert(node, reached);
@@ -191,7 +191,7 @@ impl ShardHost {
     }
 
     /// Handles what another node remembers about this node's disk, or about a third node's.
-    pub(super) fn handle_remembered(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_remembered_progress(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(remembered) = frame::decode::<DiskProgress>(frame.body) else { return };
         let durable = self.state.store.durable_upto().0;
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -201,7 +201,7 @@ impl ShardHost {
             }
             return;
         }
-        let is_older = cluster.past.handle_remembered(from.node, &remembered, durable);
+        let is_older = cluster.past.handle_remembered_progress(from.node, &remembered, durable);
         if is_older && !cluster.past.is_set_back {
             self.note_older_copy();
         }
@@ -211,7 +211,7 @@ impl ShardHost {
     fn note_older_copy(&mut self) {
         for shard in (0..self.state.identity.shards).map(ShardId) {
             if shard != self.state.identity.shard {
-                self.peers.metadata_outbox.push(shard, MetadataMessage::SetBack);
+                self.peers.metadata_outbox.push(shard, MetadataMessage::RollbackDetected);
             }
         }
         self.refuse_older_copy();
@@ -251,11 +251,11 @@ impl ShardState {
     }
 
     /// On shard 0: handles the progress report of another node's shard.
-    pub(super) fn handle_reached(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_disk_progress(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let Ok(reached) = frame::decode::<DiskProgress>(frame.body)
             && let Some(memory) = self.cluster.as_mut().and_then(|cluster| cluster.memory.as_mut())
         {
-            memory.handle_reached(DiskProgress { node: from.node, ..reached });
+            memory.handle_disk_progress(DiskProgress { node: from.node, ..reached });
         }
     }
 
@@ -288,7 +288,7 @@ mod tests {
     const OTHER: NodeId = NodeId(2);
 
     /// Returns the history of shard 1 in the given run, on a disk with the logs of the previous run.
-    fn past(generation: u32, start: u64, former: [u64; 2]) -> Past {
+    fn past(generation: u32, start: u64, former: [u64; 2]) -> RollbackDetector {
         let this = Introduction { disk: DISK, generation, shard: ShardId(1), ..Introduction::default() };
         let ends = (0..).zip(former).map(|(log, last)| LogExtent {
             generation: Generation(generation - 1),
@@ -296,7 +296,10 @@ mod tests {
             last: Sequence(last),
         });
         let ids = vec![(Generation(generation - 1), start - 10)];
-        Past { history: StartHistory { ids, log_ends: ends.collect() }, ..Past::new(&this, start) }
+        RollbackDetector {
+            history: StartHistory { ids, log_ends: ends.collect() },
+            ..RollbackDetector::new(&this, start)
+        }
     }
 
     fn progress(generation: u32, start: u64, logs: &[(u16, u64)]) -> DiskProgress {
@@ -306,8 +309,9 @@ mod tests {
 
     #[test]
     fn older_disk_copy_is_distinguished_from_the_same_disk_after_a_crash() {
-        let is_older =
-            |remembered: &DiskProgress| past(7, 70, [20, 30]).handle_remembered(OTHER, remembered, 5);
+        let is_older = |remembered: &DiskProgress| {
+            past(7, 70, [20, 30]).handle_remembered_progress(OTHER, remembered, 5)
+        };
         let same = [
             DiskProgress::default(),
             // The disk may hold more than was reported to the peers.
@@ -352,9 +356,9 @@ mod tests {
 
     #[test]
     fn newest_reported_progress_of_a_disk_is_remembered() {
-        let mut memory = Memory::default();
+        let mut memory = PeerDisks::default();
         let mut hear = |reached: DiskProgress| {
-            memory.handle_reached(reached);
+            memory.handle_disk_progress(reached);
             memory.disks[&OTHER].clone()
         };
         hear(progress(6, 60, &[(0, 5)]));
@@ -368,7 +372,7 @@ mod tests {
         let replaced = DiskProgress { disk: [4; 16], ..progress(1, 10, &[]) };
         assert_eq!(hear(replaced.clone()), replaced);
 
-        let mut restarted = Memory::default();
+        let mut restarted = PeerDisks::default();
         restarted.handle_third_party_report(DiskProgress { node: OTHER, ..DiskProgress::default() });
         assert!(restarted.disks.is_empty(), "who tells that has heard nothing either");
         restarted.handle_third_party_report(replaced.clone());

@@ -60,7 +60,7 @@ impl ShardState {
     }
 
     /// Handles another node's report of its driver.
-    pub(super) fn handle_runs_on(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_driver_report(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         if let Ok(runs_on) = frame::decode(frame.body) {
             self.drivers.others.insert(from.node, runs_on);
         }

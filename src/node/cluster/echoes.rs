@@ -14,7 +14,7 @@ use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
 /// Interval between two checks of the peers that owe a response.
-const POLLED_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// A peer that responds to nothing for this long is considered not to receive.
 const ECHO_TIMEOUT: Duration = Duration::from_secs(1);
 /// No topic has this ID, so the response is short.
@@ -23,30 +23,30 @@ const NO_TOPIC: TopicId = TopicId([0xff; 16]);
 /// The outstanding echo requests, which only test that a peer receives.
 #[derive(Debug, Default)]
 pub(super) struct Echoes {
-    looked_at: Mono,
+    checked_at: Mono,
     /// When each peer was sent the echo request since which it has not responded.
-    asked: BTreeMap<Peer, Mono>,
+    sent_at: BTreeMap<Peer, Mono>,
 }
 
 impl Echoes {
     /// Records a response of any kind from a peer.
     pub(super) fn handle_response(&mut self, from: Peer) {
-        self.asked.remove(&from);
+        self.sent_at.remove(&from);
     }
 
     fn is_due(&self, now: Mono) -> bool {
-        now >= self.looked_at + POLLED_EVERY
+        now >= self.checked_at + POLL_INTERVAL
     }
 
     /// Returns the peers among `owing` that have not responded to an echo request in time.
-    fn look(&mut self, now: Mono, owing: &BTreeSet<Peer>) -> BTreeSet<Peer> {
-        if now.since(self.looked_at) > 2 * POLLED_EVERY {
+    fn find_unresponsive(&mut self, now: Mono, owing: &BTreeSet<Peer>) -> BTreeSet<Peer> {
+        if now.since(self.checked_at) > 2 * POLL_INTERVAL {
             // This shard was paused, so responses may be waiting unread.
-            self.asked.values_mut().for_each(|since| *since = now);
+            self.sent_at.values_mut().for_each(|since| *since = now);
         }
-        self.looked_at = now;
-        self.asked.retain(|peer, _| owing.contains(peer));
-        let unresponsive = self.asked.extract_if(.., |_, since| now.since(*since) >= ECHO_TIMEOUT);
+        self.checked_at = now;
+        self.sent_at.retain(|peer, _| owing.contains(peer));
+        let unresponsive = self.sent_at.extract_if(.., |_, since| now.since(*since) >= ECHO_TIMEOUT);
         unresponsive.map(|(peer, _)| peer).collect()
     }
 }
@@ -59,16 +59,16 @@ impl ShardHost {
         };
         cluster.forwarded.note_controller(now, cluster.leaders.of(PartitionId::METADATA).is_some());
         let owing: BTreeSet<Peer> = cluster.remote.peers().collect();
-        let unresponsive = cluster.echoes.look(now, &owing);
+        let unresponsive = cluster.echoes.find_unresponsive(now, &owing);
         for &peer in owing.difference(&unresponsive) {
             // Behind a long queue, the echo request would itself be late.
-            if !cluster.echoes.asked.contains_key(&peer)
+            if !cluster.echoes.sent_at.contains_key(&peer)
                 && let Some(links) =
                     self.state.links.as_mut().filter(|links| links.room(peer) >= QUEUE_BYTES_MAX / 2)
             {
                 let echo = AskReplicas { request: cluster.remote.next_number(), topic: NO_TOPIC };
                 if links.send(peer, encode(Kind::AskReplicas, &echo, [])).is_ok() {
-                    cluster.echoes.asked.insert(peer, now);
+                    cluster.echoes.sent_at.insert(peer, now);
                 }
             }
         }
@@ -90,13 +90,13 @@ mod tests {
     fn deaf_at(looks: &[u64], responded_at: Option<u64>) -> Vec<u64> {
         let at = |millis| Mono(1_000_000_000) + Duration::from_millis(millis);
         let owing = BTreeSet::from([PEER]);
-        let mut echoes = Echoes { looked_at: at(0), asked: BTreeMap::from([(PEER, at(0))]) };
+        let mut echoes = Echoes { checked_at: at(0), sent_at: BTreeMap::from([(PEER, at(0))]) };
         let mut unresponsive = Vec::new();
         for &millis in looks {
             if responded_at.is_some_and(|responded_at| responded_at < millis) {
                 echoes.handle_response(PEER);
             }
-            if !echoes.look(at(millis), &owing).is_empty() {
+            if !echoes.find_unresponsive(at(millis), &owing).is_empty() {
                 unresponsive.push(millis);
             }
         }
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn peer_without_outstanding_requests_need_not_respond() {
-        let mut echoes = Echoes { looked_at: Mono(0), asked: BTreeMap::from([(PEER, Mono(0))]) };
-        assert!(echoes.look(Mono(0) + ECHO_TIMEOUT, &BTreeSet::new()).is_empty());
-        assert!(echoes.asked.is_empty());
+        let mut echoes = Echoes { checked_at: Mono(0), sent_at: BTreeMap::from([(PEER, Mono(0))]) };
+        assert!(echoes.find_unresponsive(Mono(0) + ECHO_TIMEOUT, &BTreeSet::new()).is_empty());
+        assert!(echoes.sent_at.is_empty());
     }
 }

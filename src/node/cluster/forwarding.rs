@@ -34,12 +34,12 @@ use ringmain_wire::peer::{
 use super::metadata::Decided as DecidedThere;
 use super::reasons;
 use super::remote::RemoteRequest;
-use super::remote_reads::behind_is_not_leading;
+use super::remote_reads::map_remote_error;
 use crate::data::list_offsets::Listed;
 use crate::data::{Acks, OffsetFound, OffsetLookup, PartError, Position};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::lifecycle::Life;
+use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::{RequestSender, Waiting};
 
@@ -55,13 +55,13 @@ const PRODUCES_MAX: usize = 16_384;
 
 /// Commands that wait for a controller to be known.
 #[derive(Debug, Default)]
-pub(crate) struct Forwarded {
+pub(crate) struct QueuedCommands {
     waiting: VecDeque<(Mono, Origin, Command)>,
     /// Since when no controller has been known.
     leaderless_since: Option<Mono>,
 }
 
-impl Forwarded {
+impl QueuedCommands {
     pub(super) fn deadline(&self) -> Option<Mono> {
         self.waiting.front().map(|&(due, ..)| due)
     }
@@ -105,9 +105,9 @@ impl ShardHost {
         let result = match reasons::reason_of(error) {
             None => Ok(Appended { base_offset, log_start, duplicate }),
             Some(reason) if lacks_replicas => {
-                Err(PartError { message, ..reasons::of_too_few_replicas(reason).into() })
+                Err(PartError { message, ..reasons::too_few_replicas_reason(reason).into() })
             }
-            Some(reason) => Err(PartError { message, ..behind_is_not_leading(reason).into() }),
+            Some(reason) => Err(PartError { message, ..map_remote_error(reason).into() }),
         };
         self.complete(now, ticket, result, effects);
     }
@@ -147,16 +147,16 @@ impl ShardHost {
         let Some(RemoteRequest::Find(sub_request, index)) = found else { return };
         let listed = match reasons::reason_of(error) {
             None => Ok(OffsetFound { offset, timestamp, leader_epoch }),
-            Some(reason) => Err(behind_is_not_leading(reason)),
+            Some(reason) => Err(map_remote_error(reason)),
         };
-        self.handle_listed(sub_request, index, listed, effects);
+        self.handle_lookup_result(sub_request, index, listed, effects);
     }
 
     /// Forwards the queued commands to the controller if one is known, and fails those that have waited too long.
     pub(super) fn poll_forwarded(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         // Another shard may still wait for a decision when this one has nothing left to do.
         let latest = match &self.life {
-            Life::Draining(None) => Mono(u64::MAX),
+            Lifecycle::Draining(None) => Mono(u64::MAX),
             life if life.is_serving() => now,
             _ => now + SHUTDOWN_TIMEOUT_REDUCTION,
         };
@@ -168,11 +168,11 @@ impl ShardHost {
         let waiting = core::mem::take(&mut cluster.forwarded.waiting);
         let decided: Vec<_> = cluster.decided.extract_if(.., |decided| decided.due <= latest).collect();
         for decided in decided {
-            self.send_decision(decided.origin, Err(undecided(false)), effects);
+            self.send_decision(decided.origin, Err(no_decision_error(false)), effects);
         }
-        self.abandon_late_requests(now, latest, effects);
+        self.abandon_expired_requests(now, latest, effects);
         self.state.evict_expired_remote_reads(now);
-        let controller = self.state.controller_elsewhere();
+        let controller = self.state.remote_controller();
         for (due, origin, command) in waiting {
             if is_controller {
                 self.state.handle_command(origin, command);
@@ -279,7 +279,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the remote shard that leads a partition, or `None` if this node does. Returns an error if no leader is known.
-    pub(crate) fn led_elsewhere(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
+    pub(crate) fn remote_leader(&self, id: PartitionId) -> Result<Option<Peer>, Reason> {
         if self.awaits_founder() {
             return Err(Reason::NotLeader);
         }
@@ -292,7 +292,7 @@ impl ShardState {
 
     /// Forwards a batch; `ticket` completes as if this shard's log had accepted it. Returns the bytes of earlier batches that `peer` has
     /// not acknowledged yet.
-    pub(crate) fn send_on(
+    pub(crate) fn forward_batch(
         &mut self,
         peer: Peer,
         partition: PartitionId,
@@ -364,7 +364,7 @@ impl ShardState {
         };
         let request = cluster.remote.next_number();
         let OffsetLookup { partition, leader_epoch, position, .. } = wanted;
-        let body = FindOn { request, partition, leader_epoch, sought: sought_of(position) };
+        let body = FindOn { request, partition, leader_epoch, sought: lookup_target_of(position) };
         let sent = links.send(peer, encode(Kind::Find, &body, []));
         sent.map_err(|_| Reason::NotLeader)?;
         let due = cluster.now + FORWARDING_TIMEOUT;
@@ -388,7 +388,11 @@ impl ShardState {
 
     /// On shard 0: queues a command for a controller on another node, or one yet to be elected. Returns the command if this node is the
     /// controller.
-    pub(crate) fn decide_elsewhere(&mut self, origin: Origin, command: Command) -> Option<Command> {
+    pub(crate) fn queue_for_remote_controller(
+        &mut self,
+        origin: Origin,
+        command: Command,
+    ) -> Option<Command> {
         if self.is_controller() {
             return Some(command);
         }
@@ -405,7 +409,7 @@ impl ShardState {
     }
 
     /// Returns the controller if it is another node and reachable. An unreachable one is soon replaced.
-    fn controller_elsewhere(&self) -> Option<Peer> {
+    fn remote_controller(&self) -> Option<Peer> {
         let leader = self.cluster.as_ref()?.leaders.of(PartitionId::METADATA)?;
         let peer = Peer { node: leader, shard: ShardId(0) };
         let is_there = self.links.as_ref().is_some_and(|links| links.room(peer) > 0);
@@ -424,7 +428,7 @@ impl ShardState {
 }
 
 /// Returns the error for a command that got no response from a controller. It is retriable if the command is safe to repeat.
-pub(super) fn undecided(is_repeatable: bool) -> Refusal {
+pub(super) fn no_decision_error(is_repeatable: bool) -> Refusal {
     if is_repeatable { no_controller() } else { outcome_unknown() }
 }
 
@@ -436,7 +440,7 @@ fn no_controller() -> Refusal {
 }
 
 /// Converts a position for a remote lookup. `Position::Nowhere` is never forwarded.
-fn sought_of(position: Position) -> Sought {
+fn lookup_target_of(position: Position) -> Sought {
     match position {
         Position::End | Position::Nowhere => Sought::End,
         Position::KnownEnd => Sought::KnownEnd,

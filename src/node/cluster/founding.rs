@@ -34,13 +34,13 @@ pub(super) struct Founding {
 
 /// The decision that follows from the peers' reports.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum FoundingDecision {
     /// Wait for more reports, or for the founder.
     Wait,
     /// This node founds the cluster with these members.
     Found(Vec<ReplicaId>),
     /// No cluster can be founded until an operator fixes this problem.
-    Never(String),
+    Blocked(String),
 }
 
 impl Founding {
@@ -73,32 +73,32 @@ impl Founding {
         self.heard.get(&node).map(|standing| ReplicaId { node, copy: standing.copy })
     }
 
-    fn verdict(&self, has_data: bool) -> Verdict {
+    fn verdict(&self, has_data: bool) -> FoundingDecision {
         let others = || self.nodes.iter().filter(|node| **node != self.me.node);
         if self.is_admitted {
-            return Verdict::Wait;
+            return FoundingDecision::Wait;
         }
         // An existing cluster may have different nodes by now.
         let differs =
             |standing: &Standing| standing.cluster.is_none() && !standing.nodes.iter().eq(&self.nodes);
         if let Some((node, standing)) = self.heard.iter().find(|(_, standing)| differs(standing)) {
             let (theirs, ours) = (list(&standing.nodes), list(&self.nodes));
-            return Verdict::Never(format!(
+            return FoundingDecision::Blocked(format!(
                 "node {node} was started with the nodes {theirs} in --peers, this one with {ours}; give all nodes the same \
                  --peers"
             ));
         }
         let in_cluster = self.heard.iter().find(|(_, standing)| standing.cluster.is_some());
         if let Some((node, _)) = in_cluster.filter(|_| has_data) {
-            return Verdict::Never(format!(
+            return FoundingDecision::Blocked(format!(
                 "node {node} is in one already, which cannot take over what this node has from running alone; start this one with an \
                  empty data directory"
             ));
         }
         let heard: Option<Vec<&Standing>> = others().map(|node| self.heard.get(node)).collect();
-        let Some(heard) = heard else { return Verdict::Wait };
+        let Some(heard) = heard else { return FoundingDecision::Wait };
         if heard.iter().any(|standing| standing.cluster.is_some()) {
-            return Verdict::Wait;
+            return FoundingDecision::Wait;
         }
         let with_data: Vec<NodeId> = self
             .nodes
@@ -108,16 +108,16 @@ impl Founding {
             .collect();
         if with_data.len() > 1 {
             let nodes = list(&with_data);
-            return Verdict::Never(format!(
+            return FoundingDecision::Blocked(format!(
                 "the nodes {nodes} have data from running alone, and a cluster can take over that of one node only; start the \
                  others with empty data directories"
             ));
         }
         let founder = with_data.first().or(self.nodes.first()).copied();
         if founder != Some(self.me.node) {
-            return Verdict::Wait;
+            return FoundingDecision::Wait;
         }
-        Verdict::Found(self.nodes.iter().filter_map(|&node| self.copy(node)).collect())
+        FoundingDecision::Found(self.nodes.iter().filter_map(|&node| self.copy(node)).collect())
     }
 
     /// Returns the new member list if it differs from `known`: initially all nodes, later the same nodes with their current disks.
@@ -151,7 +151,7 @@ pub(super) fn named(nodes: &[NodeId]) -> String {
 impl ShardHost {
     /// Returns why this node is not in a cluster, if it is not.
     pub(super) fn founding_problem(&self) -> Option<String> {
-        if let Some(problem) = self.given_up_problem() {
+        if let Some(problem) = self.abandonment_problem() {
             return Some(problem);
         }
         let founding =
@@ -159,7 +159,8 @@ impl ShardHost {
         // A replicated log holds the cluster's data, even if that is not confirmed yet.
         let is_replica =
             self.state.store.partition(PartitionId::METADATA).is_some_and(|log| log.is_replicated());
-        if let Verdict::Never(problem) = founding.verdict(self.state.has_metadata() && !is_replica) {
+        if let FoundingDecision::Blocked(problem) = founding.verdict(self.state.has_metadata() && !is_replica)
+        {
             return Some(format!("no cluster is founded: {problem}"));
         }
         let unheard = founding.nodes.iter().filter(|node| founding.copy(**node).is_none());
@@ -192,7 +193,7 @@ impl ShardState {
     }
 
     /// Describes the nodes in `--peers` that the cluster was founded without, if any.
-    pub(super) fn further_nodes(&self) -> Option<String> {
+    pub(super) fn extra_nodes(&self) -> Option<String> {
         let founding = self.cluster.as_ref()?.founding.as_ref()?;
         let members: BTreeSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
         let former = self.catalog.layout().former();
@@ -253,14 +254,14 @@ impl ShardState {
         if log.is_none_or(|log| !log.is_replicated()) {
             let has_data = log.is_some_and(|log| log.end() > Offset::ZERO);
             match founding.verdict(has_data) {
-                Verdict::Wait => {}
-                Verdict::Never(problem) => {
+                FoundingDecision::Wait => {}
+                FoundingDecision::Blocked(problem) => {
                     if founding.reported.as_ref() != Some(&problem) {
                         warn!("no cluster is founded: {problem}");
                         founding.reported = Some(problem);
                     }
                 }
-                Verdict::Found(members) => {
+                FoundingDecision::Found(members) => {
                     let nodes: Vec<NodeId> = members.iter().map(|member| member.node).collect();
                     info!("founding a cluster of {}", named(&nodes));
                     founding.has_founded = true;
@@ -324,7 +325,7 @@ mod tests {
     }
 
     fn founds(node: u32, heard: &[(u32, bool, bool)], has_data: bool) -> bool {
-        matches!(founding(node, heard).verdict(has_data), Verdict::Found(members) if members.len() == 3)
+        matches!(founding(node, heard).verdict(has_data), FoundingDecision::Found(members) if members.len() == 3)
     }
 
     #[test]
@@ -358,26 +359,27 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let links = Links::new(this, vec![peer(2), peer(4)]);
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(links);
-        assert_eq!(host.state.further_nodes(), None, "there is no cluster yet");
+        assert_eq!(host.state.extra_nodes(), None, "there is no cluster yet");
         assert!(host.founding_problem().is_some(), "without a problem the node counts as ready");
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
         host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
-        let told = host.state.further_nodes().unwrap();
+        let told = host.state.extra_nodes().unwrap();
         assert!(told.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "), "{told}");
     }
 
     #[test]
     fn what_people_have_to_put_right_is_told() {
-        let Verdict::Never(problem) = founding(1, &[(2, false, true), (3, false, true)]).verdict(false)
+        let FoundingDecision::Blocked(problem) =
+            founding(1, &[(2, false, true), (3, false, true)]).verdict(false)
         else {
             panic!("two nodes have data")
         };
         assert!(problem.starts_with("the nodes 2, 3 have data from running alone"), "{problem}");
         let mut other = founding(1, &[(2, false, false)]);
         other.heard.get_mut(&NodeId(2)).unwrap().nodes.pop();
-        assert!(matches!(other.verdict(false), Verdict::Never(_)));
+        assert!(matches!(other.verdict(false), FoundingDecision::Blocked(_)));
         let late = founding(1, &[(2, true, false)]);
-        assert_eq!(late.verdict(false), Verdict::Wait, "it is let in");
-        assert!(matches!(late.verdict(true), Verdict::Never(_)));
+        assert_eq!(late.verdict(false), FoundingDecision::Wait, "it is let in");
+        assert!(matches!(late.verdict(true), FoundingDecision::Blocked(_)));
     }
 }

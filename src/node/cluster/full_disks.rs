@@ -13,7 +13,7 @@ use crate::host::components::ShardState;
 
 impl ShardState {
     /// Returns an error if a batch that needs replicas on other nodes would have to wait for their disks. Nothing is stored in that case.
-    pub(crate) fn refuse_where_stuck(&self, partition: PartitionId) -> Option<PartError> {
+    pub(crate) fn reject_if_replica_disks_full(&self, partition: PartitionId) -> Option<PartError> {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_stuck(partition));
         is_stuck.then(|| self.disk_full_error())
     }
@@ -25,7 +25,7 @@ impl ShardState {
     }
 
     /// Returns the error for a batch whose acknowledgement has timed out.
-    pub(crate) fn why_timed_out(&self) -> PartError {
+    pub(crate) fn ack_timeout_error(&self) -> PartError {
         let is_stuck = self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.has_stuck());
         let unless = if self.store.is_log_stalled() {
             "the broker stops"
@@ -78,7 +78,7 @@ mod tests {
         let mut say = |node| {
             let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             let peer = Peer { node: NodeId(node), shard: ShardId(0) };
-            replicas.handle_heard(Mono(1), peer);
+            replicas.handle_peer_activity(Mono(1), peer);
             replicas.handle_disk_full(Mono(1), peer);
             told(&host)
         };

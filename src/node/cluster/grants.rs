@@ -17,18 +17,18 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
 
-use super::leader_confirmation::{Released, Uncertain};
-use super::lease::{LEASE, first_shard};
+use super::leader_confirmation::{AwaitingConfirmation, Released};
+use super::lease::{LEASE_DURATION, first_shard};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 
 /// After this time every lease has expired, even on a clock that runs 10% slower.
-const EXPIRED_AFTER: Duration = LEASE.saturating_add(Duration::from_millis(300));
+const EXPIRED_AFTER: Duration = LEASE_DURATION.saturating_add(Duration::from_millis(300));
 
 /// Lease requests, and what the controller knows about lease holders.
 #[derive(Debug, Default)]
-pub(super) struct Grants {
+pub(super) struct LeaseGrants {
     /// Every revocation that this node has applied lies below this offset of the metadata log.
     pub(super) revoked: Offset,
     /// The newest request of each node in this iteration.
@@ -36,7 +36,7 @@ pub(super) struct Grants {
     /// The end offset of the last revocation by another controller, and when all earlier leases have expired.
     inherited: (Offset, Mono),
     /// Requests that wait until a majority confirms the controller.
-    unconfirmed: Uncertain<(NodeId, LeaseRequest)>,
+    unconfirmed: AwaitingConfirmation<(NodeId, LeaseRequest)>,
     /// How far each node has applied the metadata log, according to its requests to this controller.
     applied: BTreeMap<NodeId, Offset>,
     /// A node that has applied less than this holds no lease: the controller has already waited out its expiry once.
@@ -45,7 +45,7 @@ pub(super) struct Grants {
     unacknowledged: Option<(Offset, Mono)>,
 }
 
-impl Grants {
+impl LeaseGrants {
     pub(super) fn handle_request(&mut self, from: NodeId, request: LeaseRequest) {
         self.requests.insert(from, request);
     }
@@ -59,11 +59,11 @@ impl Grants {
     /// changes nothing, while one of `holders` may still hold a lease from before it.
     fn pause(&self, now: Mono, mut holders: impl Iterator<Item = NodeId>) -> Option<Mono> {
         let (end, expired_at) = self.inherited;
-        (now < expired_at && holders.any(|node| self.may_lack(node, end))).then_some(expired_at)
+        (now < expired_at && holders.any(|node| self.may_hold_stale_lease(node, end))).then_some(expired_at)
     }
 
     /// Whether a node may hold a lease although it has not applied the metadata log up to `end`.
-    fn may_lack(&self, node: NodeId, end: Offset) -> bool {
+    fn may_hold_stale_lease(&self, node: NodeId, end: Offset) -> bool {
         (self.expired..end).contains(&self.applied.get(&node).copied().unwrap_or_default())
     }
 }
@@ -101,7 +101,7 @@ impl ShardHost {
         if leads {
             self.state.grant_as_controller(now, requests);
         } else {
-            self.state.pass_lease_on(requests);
+            self.state.relay_lease(requests);
         }
         let grants = self.state.cluster.as_ref().filter(|_| leads).map(|cluster| &cluster.grants);
         let pause = grants.and_then(|grants| grants.pause(now, lease_holders(self)));
@@ -112,7 +112,7 @@ impl ShardHost {
     fn acknowledge_revocation(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(grants) = self.state.cluster.as_ref().map(|cluster| &cluster.grants) else { return };
         let Some((end, expired_at)) = grants.unacknowledged else { return };
-        if now < expired_at && lease_holders(self).any(|node| grants.may_lack(node, end)) {
+        if now < expired_at && lease_holders(self).any(|node| grants.may_hold_stale_lease(node, end)) {
             return;
         }
         let Some(grants) = self.state.cluster.as_mut().map(|cluster| &mut cluster.grants) else { return };
@@ -165,12 +165,12 @@ impl ShardState {
         let (inherited, _) = cluster.grants.inherited;
         for Released { answer: (node, request), holds } in released {
             if holds && request.applied >= inherited {
-                self.grant(node, request, LEASE, true);
+                self.grant(node, request, LEASE_DURATION, true);
             }
         }
     }
 
-    fn pass_lease_on(&mut self, requests: BTreeMap<NodeId, LeaseRequest>) {
+    fn relay_lease(&mut self, requests: BTreeMap<NodeId, LeaseRequest>) {
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.is_given_up) else { return };
         let (Some(remaining), revoked) = (cluster.lease.remaining(), cluster.grants.revoked) else { return };
         for (node, request) in requests {
@@ -181,7 +181,7 @@ impl ShardState {
     }
 
     fn grant(&mut self, node: NodeId, request: LeaseRequest, valid: Duration, is_from_controller: bool) {
-        let valid_ms = u32::try_from(valid.min(LEASE).as_millis()).expect("a lease lasts seconds");
+        let valid_ms = u32::try_from(valid.min(LEASE_DURATION).as_millis()).expect("a lease lasts seconds");
         let grant = LeaseGrant { request, valid_ms, is_from_controller };
         if node == self.identity.node {
             self.accept_grant(grant);
@@ -198,11 +198,11 @@ mod tests {
 
     #[test]
     fn a_new_controller_waits_for_the_leases_from_before_an_inherited_revocation() {
-        let (mut grants, applied_at) = (Grants::default(), Mono(7));
-        let pause = |grants: &Grants, now| grants.pause(now, [NodeId(2)].into_iter());
+        let (mut grants, applied_at) = (LeaseGrants::default(), Mono(7));
+        let pause = |grants: &LeaseGrants, now| grants.pause(now, [NodeId(2)].into_iter());
         assert_eq!(pause(&grants, applied_at), None);
         grants.inherit(Offset(5), applied_at);
-        assert_eq!(pause(&grants, applied_at + LEASE), Some(applied_at + EXPIRED_AFTER));
+        assert_eq!(pause(&grants, applied_at + LEASE_DURATION), Some(applied_at + EXPIRED_AFTER));
         assert_eq!(pause(&grants, applied_at + EXPIRED_AFTER), None);
         grants.applied.insert(NodeId(2), Offset(5));
         assert_eq!(pause(&grants, applied_at), None, "node 2 has applied it");
@@ -210,9 +210,11 @@ mod tests {
 
     #[test]
     fn a_node_that_has_missed_a_revocation_is_waited_for_once() {
-        let mut grants = Grants::default();
+        let mut grants = LeaseGrants::default();
         grants.applied.extend([(NodeId(2), Offset(5)), (NodeId(3), Offset(4))]);
-        let lacking = |grants: &Grants, end| [2, 3, 4].map(|node| grants.may_lack(NodeId(node), Offset(end)));
+        let lacking = |grants: &LeaseGrants, end| {
+            [2, 3, 4].map(|node| grants.may_hold_stale_lease(NodeId(node), Offset(end)))
+        };
         assert_eq!(
             lacking(&grants, 5),
             [false, true, true],

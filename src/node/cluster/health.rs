@@ -22,23 +22,23 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 
 /// Interval between two checks.
-const POLLED_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Problems that resolve within this time, such as node starts and elections, are not logged.
 const REPORT_AFTER: Duration = Duration::from_secs(4);
 /// Minimum interval between two log lines about the same problem.
-const REPEATED_EVERY: Duration = Duration::from_secs(60);
+const REPEAT_INTERVAL: Duration = Duration::from_secs(60);
 /// Interval between two messages with this node's wall clock time.
-const CLOCK_SENT_EVERY: Duration = Duration::from_secs(5);
+const CLOCK_SEND_INTERVAL: Duration = Duration::from_secs(5);
 /// The largest tolerated clock offset. Clocks synchronized by NTP differ by far less.
-const CLOCK_OFF_MS_MAX: u64 = 10_000;
+const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
 
 /// The observed cluster problems, and when each was logged.
 #[derive(Debug, Default)]
 pub(crate) struct Watch {
-    looked_at: Option<Mono>,
+    checked_at: Option<Mono>,
     clock_sent: Option<Mono>,
     clocks: BTreeMap<NodeId, PeerClock>,
-    standing: BTreeMap<Condition, Standing>,
+    standing: BTreeMap<Condition, ConditionState>,
     pub(super) reports: SyncReports,
 }
 
@@ -55,7 +55,7 @@ impl PeerClock {
     /// arrive at once: together they count as the least delayed one.
     fn hear(before: Option<Self>, now: Mono, ahead: i64) -> Self {
         match before {
-            Some(Self { heard, ahead: [last, before] }) if now.since(heard) < CLOCK_SENT_EVERY / 2 => {
+            Some(Self { heard, ahead: [last, before] }) if now.since(heard) < CLOCK_SEND_INTERVAL / 2 => {
                 Self { heard, ahead: [last.max(ahead), before] }
             }
             before => Self { heard: now, ahead: [ahead, before.map_or(0, |before| before.ahead[0])] },
@@ -69,7 +69,7 @@ enum Condition {
     NoQuorum,
     Leaderless,
     UnderReplicated,
-    FurtherNodes,
+    ExtraNodes,
     InSyncMin,
     EndlessMoves,
     Clock(NodeId),
@@ -78,14 +78,14 @@ enum Condition {
 
 /// When a problem began, and when it was last logged.
 #[derive(Debug)]
-struct Standing {
+struct ConditionState {
     since: Mono,
     reported: Option<Mono>,
 }
 
 impl Watch {
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.looked_at.map(|looked_at| looked_at + POLLED_EVERY)
+        self.checked_at.map(|checked_at| checked_at + POLL_INTERVAL)
     }
 
     /// Forgets a node that has left the cluster.
@@ -99,8 +99,8 @@ impl Watch {
     }
 
     /// Returns how far a node's clock is ahead if the offset exceeds the limit.
-    fn clock_off(&self, node: NodeId) -> Option<i64> {
-        self.clock_ahead(node).filter(|ahead| ahead.unsigned_abs() > CLOCK_OFF_MS_MAX)
+    fn excessive_clock_offset(&self, node: NodeId) -> Option<i64> {
+        self.clock_ahead(node).filter(|ahead| ahead.unsigned_abs() > CLOCK_OFFSET_MS_MAX)
     }
 
     /// Returns the largest absolute clock offset of any node.
@@ -115,10 +115,11 @@ impl Watch {
         let over = self.standing.extract_if(.., |condition, _| !is_wrong(condition));
         let over = over.filter(|(_, standing)| standing.reported.is_some()).count();
         let due = wrong.into_iter().filter(|&(condition, _)| {
-            let standing = self.standing.entry(condition).or_insert(Standing { since: now, reported: None });
+            let standing =
+                self.standing.entry(condition).or_insert(ConditionState { since: now, reported: None });
             let is_due = match standing.reported {
                 None => now.since(standing.since) >= REPORT_AFTER,
-                Some(reported) => now.since(reported) >= REPEATED_EVERY,
+                Some(reported) => now.since(reported) >= REPEAT_INTERVAL,
             };
             if is_due {
                 standing.reported = Some(now);
@@ -141,12 +142,12 @@ fn min_in_sync_message(catalog: &Catalog) -> Option<String> {
 
 impl ShardHost {
     /// Checks for problems once a second, and logs those that have persisted.
-    pub(crate) fn watch_cluster(&mut self, now: Now) {
+    pub(crate) fn check_cluster_health(&mut self, now: Now) {
         let Some(cluster) = &mut self.state.cluster else { return };
-        if cluster.watch.looked_at.is_some_and(|looked_at| now.mono < looked_at + POLLED_EVERY) {
+        if cluster.watch.checked_at.is_some_and(|checked_at| now.mono < checked_at + POLL_INTERVAL) {
             return;
         }
-        cluster.watch.looked_at = Some(now.mono);
+        cluster.watch.checked_at = Some(now.mono);
         self.state.send_clock(now);
         rollout::send_report(self);
         let mut wrong = self.conditions();
@@ -174,11 +175,11 @@ impl ShardHost {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| is_concerned) else {
             return Vec::new();
         };
-        let quorum = self.state.lacks_quorum().map(|words| (Condition::NoQuorum, words));
-        let further = self.state.further_nodes().map(|words| (Condition::FurtherNodes, words));
+        let quorum = self.state.quorum_problem().map(|words| (Condition::NoQuorum, words));
+        let further = self.state.extra_nodes().map(|words| (Condition::ExtraNodes, words));
         let in_sync = min_in_sync_message(&self.state.catalog).map(|words| (Condition::InSyncMin, words));
         let clocks = cluster.watch.clocks.keys().filter_map(|&node| {
-            let off = cluster.watch.clock_off(node)?;
+            let off = cluster.watch.excessive_clock_offset(node)?;
             let (span, side) = (span(off.unsigned_abs()), if off > 0 { "ahead of" } else { "behind" });
             let words = format!(
                 "the clock of node {node} is {span} {side} this one's: records are dated and expire by it; keep the clocks of \
@@ -207,7 +208,7 @@ impl ShardHost {
         problems.extend(self.state.lease_problem().into_iter().chain(self.auth_problems()));
         problems.extend(self.conditions().into_iter().map(|(_, words)| words));
         for status in self.state.links.iter().flat_map(|links| links.status()) {
-            let reachable = self.state.is_there(&status);
+            let reachable = self.state.is_reachable(&status);
             problems.extend(problem_of(&status, reachable));
             nodes.push(NodeDescription {
                 node: status.node,
@@ -261,7 +262,7 @@ impl ShardState {
 
     /// Whether this shard hears from too few nodes for a quorum.
     pub(crate) fn is_without_quorum(&self) -> bool {
-        self.lacks_quorum().is_some()
+        self.quorum_problem().is_some()
     }
 
     /// Returns the largest offset of another node's clock from this one's. Only shard 0 receives the clocks.
@@ -270,28 +271,28 @@ impl ShardState {
     }
 
     /// Whether another node is connected and has been heard from.
-    pub(super) fn is_there(&self, status: &PeerStatus) -> bool {
+    pub(super) fn is_reachable(&self, status: &PeerStatus) -> bool {
         let is_heard = |cluster: &Cluster| cluster.replicas.is_heard(status.node);
         status.connected > 0 && self.cluster.as_ref().is_some_and(is_heard)
     }
 
     /// Returns a description of the problem if too few nodes are available for a quorum.
-    fn lacks_quorum(&self) -> Option<String> {
+    fn quorum_problem(&self) -> Option<String> {
         let (links, cluster) = self.links.as_ref().zip(self.cluster.as_ref())?;
         if self.catalog.has_layout() && cluster.leaders.of(PartitionId::METADATA).is_some() {
             // The designated voters may not all be voting yet.
             return None;
         }
         let members: Vec<_> = self.catalog.voters().collect();
-        let reached = links.status().filter(|status| self.is_there(status));
+        let reached = links.status().filter(|status| self.is_reachable(status));
         let replaced = self.replaced_members();
         let reached = reached.map(|status| status.node).filter(|node| !replaced.contains(node));
         let reached: Vec<NodeId> = reached.collect();
-        let is_there = |node: NodeId| node == self.identity.node || reached.contains(&node);
-        let there = members.iter().filter(|member| is_there(member.node)).count();
+        let is_reachable = |node: NodeId| node == self.identity.node || reached.contains(&node);
+        let there = members.iter().filter(|member| is_reachable(member.node)).count();
         let needed = members.len() / 2 + 1;
         let gone: Vec<NodeId> =
-            members.iter().map(|member| member.node).filter(|&node| !is_there(node)).collect();
+            members.iter().map(|member| member.node).filter(|&node| !is_reachable(node)).collect();
         // A cluster that is not founded yet needs no quorum.
         (!members.is_empty() && there < needed).then(|| {
             if !replaced.is_empty() {
@@ -317,7 +318,7 @@ impl ShardState {
     /// Sends this node's wall clock time to its peers, if that is due.
     fn send_clock(&mut self, now: Now) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
-        let is_early = cluster.watch.clock_sent.is_some_and(|sent| now.mono < sent + CLOCK_SENT_EVERY);
+        let is_early = cluster.watch.clock_sent.is_some_and(|sent| now.mono < sent + CLOCK_SEND_INTERVAL);
         if is_early || self.identity.shard != ShardId(0) {
             return;
         }
@@ -345,12 +346,12 @@ impl ShardState {
 }
 
 /// Describes in one sentence why a node is not available, if it is not.
-fn problem_of(status: &PeerStatus, is_there: bool) -> Option<String> {
+fn problem_of(status: &PeerStatus, is_reachable: bool) -> Option<String> {
     let PeerStatus { node, address, connected, problem, .. } = status;
     let words = match problem {
         Some(problem) => problem.as_str(),
         None if *connected == 0 => "cannot be reached",
-        None if !is_there => "does not answer: it hangs, or the network drops its packets",
+        None if !is_reachable => "does not answer: it hangs, or the network drops its packets",
         None => return None,
     };
     Some(format!("node {node} ({address}) {words}"))
@@ -392,8 +393,8 @@ mod tests {
         assert_eq!(watch.handle(START, wrong()), (Vec::new(), 0));
         assert_eq!(watch.handle(START + REPORT_AFTER, wrong()), (vec!["no quorum".to_owned()], 0));
         assert_eq!(watch.handle(START + REPORT_AFTER * 2, wrong()), (Vec::new(), 0));
-        assert_eq!(watch.handle(START + REPORT_AFTER + REPEATED_EVERY, wrong()).0.len(), 1);
-        assert_eq!(watch.handle(START + REPEATED_EVERY * 2, Vec::new()), (Vec::new(), 1));
+        assert_eq!(watch.handle(START + REPORT_AFTER + REPEAT_INTERVAL, wrong()).0.len(), 1);
+        assert_eq!(watch.handle(START + REPEAT_INTERVAL * 2, Vec::new()), (Vec::new(), 1));
     }
 
     #[test]
@@ -443,11 +444,11 @@ mod tests {
         let mut watch = Watch::default();
         let heard = |ahead| PeerClock { heard: Mono(0), ahead };
         watch.clocks.insert(NodeId(2), heard([-3_600_000, 3]));
-        assert_eq!(watch.clock_off(NodeId(2)), None, "it may have stood still");
+        assert_eq!(watch.excessive_clock_offset(NodeId(2)), None, "it may have stood still");
         assert_eq!(watch.clock_difference_ms(), 3);
         watch.clocks.insert(NodeId(2), heard([-3_600_100, -3_600_000]));
         watch.clocks.insert(NodeId(3), heard([20_000, 20_000]));
-        assert_eq!(watch.clock_off(NodeId(2)), Some(-3_600_000));
+        assert_eq!(watch.excessive_clock_offset(NodeId(2)), Some(-3_600_000));
         assert_eq!(watch.clock_difference_ms(), 3_600_000, "that of node 3 is nearer");
         let spans = [12_345, 600_000, 3_600_000, 7_200_000, 200_000_000].map(span);
         assert_eq!(spans, ["12 s", "10 min", "60 min", "2 h", "2 days"]);

@@ -17,7 +17,7 @@ use crate::host::mail::{RequestNumber, ShardReport};
 use crate::hot::local_heat;
 
 /// How long to wait for a node. Health checks use this query too, and must respond quickly.
-const ANSWERED_WITHIN: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl ShardHost {
     /// Queries all shards of the other nodes that support it. Returns the number of responses to expect.
@@ -29,7 +29,7 @@ impl ShardHost {
         let supporting = links.others().filter(|&node| links.version(node) >= HEAT_VERSION);
         let peers = supporting.flat_map(shards_of).collect();
         let encode_query = |request| encode(Kind::AskHeat, &AskHeat { request }, []);
-        self.ask_each(peers, ANSWERED_WITHIN, encode_query, || RemoteRequest::Heat(number))
+        self.query_peers(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Heat(number))
     }
 
     /// Handles another node's query.
@@ -61,7 +61,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the other nodes that have shards missing from the reports in `heard`.
-    pub(crate) fn unheard_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
+    pub(crate) fn unreported_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
         let Some(links) = &self.links else { return Vec::new() };
         let count = |node| heard.iter().filter(|heat| heat.node == node).count();
         links.others().filter(|&node| count(node) < usize::from(links.shards(node).unwrap_or(1))).collect()

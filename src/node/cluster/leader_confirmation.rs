@@ -12,7 +12,7 @@ use ringmain_wire::ids::PartitionId;
 use super::Cluster;
 
 /// How long a response waits for confirmation before its client is told to retry.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A response that is no longer held back.
 #[derive(Debug)]
@@ -24,15 +24,15 @@ pub(crate) struct Released<T> {
 
 /// Responses that wait for leadership confirmation, oldest first for each partition.
 #[derive(Debug)]
-pub(crate) struct Uncertain<T>(BTreeMap<PartitionId, VecDeque<(LeadershipCheck, Mono, T)>>);
+pub(crate) struct AwaitingConfirmation<T>(BTreeMap<PartitionId, VecDeque<(LeadershipCheck, Mono, T)>>);
 
-impl<T> Default for Uncertain<T> {
+impl<T> Default for AwaitingConfirmation<T> {
     fn default() -> Self {
         Self(BTreeMap::new())
     }
 }
 
-impl<T> Uncertain<T> {
+impl<T> AwaitingConfirmation<T> {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -58,10 +58,10 @@ impl<T> Uncertain<T> {
         let Some(call) = replicas.start_leadership_check(id) else {
             return Some(Released { answer, holds: false });
         };
-        if replicas.attendance(call, store) == Attendance::Leads {
+        if replicas.confirmation_status(call, store) == Attendance::Leads {
             return Some(Released { answer, holds: true });
         }
-        self.0.entry(id).or_default().push_back((call, now + PATIENCE, answer));
+        self.0.entry(id).or_default().push_back((call, now + CONFIRMATION_TIMEOUT, answer));
         None
     }
 
@@ -77,11 +77,11 @@ impl<T> Uncertain<T> {
         let Some(Cluster { replicas, .. }) = cluster else { return released };
         self.0.retain(|_, queue| {
             while let Some(&(call, until, _)) = queue.front() {
-                let attendance = replicas.attendance(call, store);
-                if attendance == Attendance::Open && now < until && !is_closing {
+                let confirmation_status = replicas.confirmation_status(call, store);
+                if confirmation_status == Attendance::Open && now < until && !is_closing {
                     break;
                 }
-                let holds = attendance == Attendance::Leads;
+                let holds = confirmation_status == Attendance::Leads;
                 released.extend(queue.pop_front().map(|(.., answer)| Released { answer, holds }));
             }
             !queue.is_empty()

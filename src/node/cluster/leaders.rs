@@ -166,12 +166,13 @@ impl ShardState {
     /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was
     /// just paused.
     pub(crate) fn may_lack_topics(&self) -> bool {
-        let is_behind = |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.has_just_woken();
+        let is_behind =
+            |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.was_recently_paused();
         self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind) || !self.has_lease()
     }
 
     /// Returns the error for an unknown topic.
-    pub(crate) fn why_unknown(&self) -> Reason {
+    pub(crate) fn unknown_topic_error(&self) -> Reason {
         if self.may_lack_topics() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
@@ -323,7 +324,7 @@ mod tests {
         };
         // Whether this shard accepts writes, and whether it serves reads.
         let serves = |host: &ShardHost| {
-            (host.state.led_elsewhere(partition), host.state.readable(&part).map(Partition::id))
+            (host.state.remote_leader(partition), host.state.readable(&part).map(Partition::id))
         };
         assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it runs alone, as far as it knows");
         let controller =

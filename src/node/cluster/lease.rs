@@ -26,9 +26,9 @@ use crate::host::mail::Mail;
 use crate::metadata::messages::MetadataMessage;
 
 /// How long a lease lasts, from the moment at which it was requested.
-pub(super) const LEASE: Duration = Duration::from_secs(2);
+pub(super) const LEASE_DURATION: Duration = Duration::from_secs(2);
 /// Time between two requests. The rest of the lease covers the detection of a lost controller and the election of the next.
-const RENEW_EVERY: Duration = Duration::from_millis(400);
+const RENEW_INTERVAL: Duration = Duration::from_millis(400);
 /// How long a majority has to be down before a node without a lease serves what it has: nodes that start together get this much time.
 const ALONE_AFTER: Duration = Duration::from_secs(10);
 
@@ -117,7 +117,7 @@ impl ShardHost {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.lease.handle_time(now);
         if is_implied {
-            cluster.lease.extend(now + LEASE);
+            cluster.lease.extend(now + LEASE_DURATION);
         }
         if self.state.identity.shard != ShardId(0) {
             return;
@@ -126,17 +126,17 @@ impl ShardHost {
         let basis = (controller, cluster.grants.revoked, cluster.leaders.are_current());
         let renewal = &cluster.lease.renewal;
         if now >= renewal.due || basis != renewal.basis {
-            let pause = if cluster.lease.remaining().is_some() { RENEW_EVERY } else { HEARTBEAT_EVERY };
+            let pause = if cluster.lease.remaining().is_some() { RENEW_INTERVAL } else { HEARTBEAT_EVERY };
             (cluster.lease.renewal.due, cluster.lease.renewal.basis) = (now + pause, basis);
             self.poll_auth(effects);
             self.state.renew_lease(now, controller);
-            self.note_whether_alone(now, controller);
+            self.update_is_alone(now, controller);
         }
         self.poll_grants(now, effects);
         self.publish_lease();
     }
 
-    fn note_whether_alone(&mut self, now: Mono, controller: Option<NodeId>) {
+    fn update_is_alone(&mut self, now: Mono, controller: Option<NodeId>) {
         // An operator who bypasses authentication has taken charge of this node, and may need to get records out of it.
         let is_down = controller.is_none()
             && (self.access.login_manager.logins.is_bypassed || self.state.is_majority_down());
@@ -161,7 +161,7 @@ impl ShardHost {
 
     /// Applies the lease status that shard 0 has published.
     pub(crate) fn handle_lease_status(&mut self, status: LeaseStatus, effects: &mut Effects<Mail>) {
-        self.enforce_logins(status.demand, effects);
+        self.enforce_auth_mode(status.demand, effects);
         if let Some(Lease { status: own, .. }) = self.state.cluster.as_mut().map(|cluster| &mut cluster.lease)
         {
             *own = LeaseStatus { until: own.until.max(status.until), ..status };
@@ -191,7 +191,7 @@ impl ShardState {
         let is_self_sufficient = controller.is_none() && self.has_all_metadata();
         let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up) else { return };
         if is_self_sufficient {
-            return cluster.lease.extend(now + LEASE);
+            return cluster.lease.extend(now + LEASE_DURATION);
         }
         // Offsets are comparable only once this log is known to be a prefix of the controller's.
         if !cluster.lease.was_held() && !cluster.leaders.have_caught_up() {

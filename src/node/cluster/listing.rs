@@ -19,11 +19,11 @@ impl ShardHost {
     pub(crate) fn poll_listings(&mut self, now: Mono) {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.replicas.forget_pause(now);
-        self.state.note_age(now);
-        let is_behind = self.state.caught_up_by(now, TOPIC_WAIT_MAX).is_some();
+        self.state.update_freshness(now);
+        let is_behind = self.state.catch_up_deadline(now, TOPIC_WAIT_MAX).is_some();
         let Some(cluster) = &mut self.state.cluster else { return };
         if !is_behind {
-            self.clients.resumed.extend(core::mem::take(&mut cluster.namings).into_keys());
+            self.clients.resumed.extend(core::mem::take(&mut cluster.topic_waiters).into_keys());
         }
         if cluster.listings.is_empty() {
             return;
@@ -55,7 +55,7 @@ impl ShardState {
         let knows_all = if self.is_outside_cluster() {
             !self.awaits_founder() && self.catalog.topics().next().is_some()
         } else {
-            cluster.leaders.have_caught_up() && !cluster.replicas.has_just_woken()
+            cluster.leaders.have_caught_up() && !cluster.replicas.was_recently_paused()
         };
         self.refuse_if_metadata_stale().filter(|_| !knows_all || self.knowledge().is_stale())
     }
@@ -65,7 +65,7 @@ impl ShardState {
     pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
         // If this node is cut off, its client should switch to another node immediately.
-        let due = if self.knowledge() == MetadataFreshness::CutOff { now } else { now + TOPIC_WAIT_MAX };
+        let due = if self.knowledge() == MetadataFreshness::Isolated { now } else { now + TOPIC_WAIT_MAX };
         if let Some(cluster) = self.cluster.as_mut().filter(|_| must_wait) {
             cluster.listings.entry(connection).or_insert(due);
         }
@@ -75,9 +75,9 @@ impl ShardState {
     /// Whether a Kafka request that names topics must wait for fresher metadata. If the node does not catch up in time, it responds anyway,
     /// since it may be the only one left.
     pub(crate) fn must_wait_for_names(&mut self, now: Mono, connection: ConnectionId) -> bool {
-        let due = self.caught_up_by(now, TOPIC_WAIT_MAX);
+        let due = self.catch_up_deadline(now, TOPIC_WAIT_MAX);
         if let Some((cluster, due)) = self.cluster.as_mut().zip(due) {
-            cluster.namings.insert(connection, due);
+            cluster.topic_waiters.insert(connection, due);
         }
         due.is_some()
     }

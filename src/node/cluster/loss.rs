@@ -50,7 +50,7 @@ impl Acceptance {
 
 impl Founding {
     /// Whether only this node has data of its cluster: all other members report that they are in no cluster, on unknown disks.
-    fn is_last(&self, members: &[ReplicaId]) -> bool {
+    fn is_sole_survivor(&self, members: &[ReplicaId]) -> bool {
         let is_new = |member: &ReplicaId| {
             self.heard.get(&member.node).is_some_and(|standing| {
                 standing.copy != member.copy && standing.cluster.is_none() && !standing.has_data
@@ -62,15 +62,15 @@ impl Founding {
     }
 
     /// Returns all surviving replicas of the metadata log, or `None` while a member has not reported its status.
-    fn heirs(&self, members: &[ReplicaId]) -> Option<Voters> {
-        let mut heirs = vec![self.me];
+    fn surviving_replicas(&self, members: &[ReplicaId]) -> Option<Voters> {
+        let mut surviving_replicas = vec![self.me];
         for member in members.iter().filter(|member| member.node != self.me.node) {
             let standing = self.heard.get(&member.node)?;
             if standing.cluster.is_some() || standing.has_data {
-                heirs.push(ReplicaId { node: member.node, copy: standing.copy });
+                surviving_replicas.push(ReplicaId { node: member.node, copy: standing.copy });
             }
         }
-        Some(Voters(heirs))
+        Some(Voters(surviving_replicas))
     }
 }
 
@@ -94,15 +94,20 @@ impl ShardHost {
             return self.poll_lost_partitions(accepted);
         }
         // A node's report from before it stopped says nothing about the disk that it restarts with.
-        let is_there =
+        let is_reachable =
             |member: &ReplicaId| member.node == cluster.me.node || cluster.replicas.is_heard(member.node);
         let members = self.state.catalog.members();
-        if members.is_empty() || !members.iter().all(is_there) {
+        if members.is_empty() || !members.iter().all(is_reachable) {
             return;
         }
-        if !founding.is_last(members) {
-            let Some(heirs) = founding.heirs(members) else { return };
-            if cluster.replicas.inherit(cluster.now, PartitionId::METADATA, heirs, &self.state.store) {
+        if !founding.is_sole_survivor(members) {
+            let Some(surviving_replicas) = founding.surviving_replicas(members) else { return };
+            if cluster.replicas.inherit(
+                cluster.now,
+                PartitionId::METADATA,
+                surviving_replicas,
+                &self.state.store,
+            ) {
                 warn!(
                     "most disks with the metadata of the cluster are lost, and {given}: this node goes on with what it has, unless \
                      another one has more, which this log names then; if there is still no controller after a minute, run \
@@ -116,7 +121,7 @@ impl ShardHost {
         warn!("all other nodes have new disks, and {given}: this one goes on with what it has{remedy}");
         self.state.note_recovery();
         for shard in 1..self.state.identity.shards {
-            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Forgo);
+            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::AcceptPeerDataLoss);
         }
         self.state.abandon_lost_replicas();
     }
@@ -149,9 +154,9 @@ impl ShardHost {
         warn!("{}, and partitions of this node have no leader{}", accepted.words(), accepted.remedy());
         self.state.note_recovery();
         for shard in 1..self.state.identity.shards {
-            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::Inherit);
+            self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::AcceptMajorityLoss);
         }
-        self.state.inherit_partitions();
+        self.state.recover_partitions();
     }
 }
 
@@ -169,7 +174,7 @@ impl ShardState {
 
     /// Lets this shard's leaderless partitions continue with their surviving replicas, if most of their disks are lost. Logs the outcome
     /// for each.
-    pub(crate) fn inherit_partitions(&mut self) {
+    pub(crate) fn recover_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut outcomes: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
         let here: Vec<PartitionId> =
@@ -178,9 +183,14 @@ impl ShardState {
             let Some(topic) = self.catalog.topic_of(id).filter(|_| cluster.leaders.of(id).is_none()) else {
                 continue;
             };
-            let heirs = self.catalog.present_copies(id);
-            cluster.replicas.resign_without(cluster.now, id, |voter| !heirs.contains(voter), &mut self.store);
-            let nodes = heirs.iter().map(|heir| &heir.node);
+            let surviving_replicas = self.catalog.present_copies(id);
+            cluster.replicas.resign_without(
+                cluster.now,
+                id,
+                |voter| !surviving_replicas.contains(voter),
+                &mut self.store,
+            );
+            let nodes = surviving_replicas.iter().map(|heir| &heir.node);
             let away = nodes.filter(|node| **node != cluster.me.node && !cluster.replicas.is_heard(**node));
             let away: Vec<NodeId> = away.copied().collect();
             let outcome = if let [node] = away[..] {
@@ -194,7 +204,7 @@ impl ShardState {
                      empty data directories, and then run `cluster recover`",
                     named(&away)
                 )
-            } else if cluster.replicas.inherit(cluster.now, id, Voters(heirs), &self.store) {
+            } else if cluster.replicas.inherit(cluster.now, id, Voters(surviving_replicas), &self.store) {
                 "most disks with a replica are lost; the replica here goes on, unless another node has more, which this log names then; if \
                  there is still no leader after a minute, run `cluster recover`"
                     .to_owned()
@@ -235,7 +245,7 @@ impl ShardState {
             self.store.partitions().filter_map(|partition| cluster.replicas.local_replica_id(partition.id()));
         let own: BTreeSet<ReplicaId> = own.chain([me]).collect();
         let lost = known.filter(|copy| !own.contains(copy)).collect();
-        cluster.replicas.forgo(cluster.now, lost, &mut self.store);
+        cluster.replicas.remove_lost_voters(cluster.now, lost, &mut self.store);
     }
 }
 
@@ -302,7 +312,7 @@ mod tests {
         if are_there {
             let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             for node in [2, 3].map(NodeId) {
-                replicas.handle_heard(now, Peer { node, shard: ShardId(0) });
+                replicas.handle_peer_activity(now, Peer { node, shard: ShardId(0) });
             }
         }
         node.pass(Duration::from_secs(10));
@@ -319,7 +329,7 @@ mod tests {
 
     /// Returns whether node 1 ends up leading a partition with replicas on nodes 1 and 2, while the metadata has a leader. Node 2's disk
     /// may have been replaced; the new replica would vote for node 1.
-    fn partition_goes_on(accepts_loss: bool, is_replaced: bool, is_there: bool) -> bool {
+    fn partition_goes_on(accepts_loss: bool, is_replaced: bool, is_reachable: bool) -> bool {
         let mut node = TestNode::new(1, |host| {
             let cluster = Cluster::new(&this(), [NodeId(2)].into_iter(), 1);
             let host = host.linked(Links::new(this(), Vec::new()));
@@ -350,8 +360,8 @@ mod tests {
             let (now, host) = (node.now.mono, node.shard_mut(0));
             let replicas = &mut host.state.cluster.as_mut().unwrap().replicas;
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-            if is_there {
-                replicas.handle_heard(now, peer);
+            if is_reachable {
+                replicas.handle_peer_activity(now, peer);
             }
             let known = replicas.epoch(id).unwrap();
             for (epoch, is_real) in [(LeaderEpoch(known.get() + 1), false), (known, true)] {

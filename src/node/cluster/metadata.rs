@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::Cluster;
 use super::grants::is_revocation;
-use super::lease::LEASE;
+use super::lease::LEASE_DURATION;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
@@ -39,7 +39,7 @@ impl ShardHost {
         let is_first = self.state.identity.shard == ShardId(0);
         let log = self.state.store.partition(PartitionId::METADATA);
         if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| cluster.lease.starts_valid) {
-            cluster.lease.extend(cluster.now + LEASE);
+            cluster.lease.extend(cluster.now + LEASE_DURATION);
         }
         if let Some(cluster) = &mut self.state.cluster
             && is_first
@@ -64,7 +64,7 @@ impl ShardHost {
             partitions.collect::<Vec<_>>().into_iter().for_each(|id| self.set_up_partition(id));
             self.state.set_limits(topic);
         }
-        self.state.want_members();
+        self.state.update_desired_replicas();
         self.state.require_catalog_level();
         // No peer is connected yet, so there is nothing to close.
         self.state.guard_peer_port(self.access.login_manager.logins.demand, &mut Effects::new());
@@ -146,7 +146,7 @@ impl ShardHost {
 
     /// On shard 0: notifies all shards once the decisions from before the controller was heard are applied. They receive the notice after
     /// those changes.
-    pub(super) fn poll_current(&mut self) {
+    pub(super) fn poll_caught_up(&mut self) {
         let Some(cluster) = self.state.cluster.as_ref().filter(|cluster| !cluster.leaders.are_current())
         else {
             return;
@@ -179,7 +179,7 @@ impl ShardHost {
 impl ShardState {
     /// Removes the local partitions of topics that predate the cluster, whose only replica is on the founder. A node that learned of such a
     /// topic before the founder has opened empty partitions, which would prevent reading them remotely.
-    pub(crate) fn leave_to_founder(&mut self, effects: &mut Effects<Mail>) {
+    pub(crate) fn remove_founder_partitions(&mut self, effects: &mut Effects<Mail>) {
         let ids = self.store.partitions().map(Partition::id);
         let ids = ids.filter(|&id| {
             !self.catalog.has_copy(self.identity.node, id) && self.catalog.placed(id).is_none()
@@ -190,7 +190,7 @@ impl ShardState {
     }
 
     /// Updates each partition's desired replicas from the members: a member whose disk was replaced has a new replica.
-    pub(crate) fn want_members(&mut self) {
+    pub(crate) fn update_desired_replicas(&mut self) {
         let here = self.store.partitions().filter(|partition| partition.is_replicated()).map(Partition::id);
         here.collect::<Vec<_>>().into_iter().for_each(|id| self.set_desired_replicas(id));
         if let (Some(links), Some(id)) = (&mut self.links, self.catalog.cluster()) {
@@ -202,7 +202,7 @@ impl ShardState {
     pub(super) fn set_desired_replicas(&mut self, id: PartitionId) {
         if let Some(cluster) = &mut self.cluster {
             let (wanted, mandate) = (Voters(self.catalog.wanted_copies(id)), self.catalog.mandate(id));
-            cluster.replicas.want_by(cluster.now, id, wanted, mandate, &self.store);
+            cluster.replicas.set_desired_voters(cluster.now, id, wanted, mandate, &self.store);
         }
     }
 
@@ -264,7 +264,7 @@ mod tests {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
                 let controller = host.state.cluster.as_ref().unwrap().leaders.of(PartitionId::METADATA);
-                (controller, host.catalog().by_name("orders").is_some(), host.state.why_unknown())
+                (controller, host.catalog().by_name("orders").is_some(), host.state.unknown_topic_error())
             })
         };
         // All nodes lost power, and the new controller does not know yet that the topic was committed.
@@ -332,7 +332,10 @@ mod tests {
                 configs: Vec::new(),
             });
             let partition = node.shard(0).store().partition(PartitionId::new(id, PartitionIndex(0)));
-            assert!(partition.is_some_and(|partition| partition.state_place().is_some()), "{copies} copies");
+            assert!(
+                partition.is_some_and(|partition| partition.state_position().is_some()),
+                "{copies} copies"
+            );
         }
     }
 }

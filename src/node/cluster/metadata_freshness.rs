@@ -17,7 +17,7 @@ pub(crate) enum MetadataFreshness {
     /// The node has a [lease](super::lease), so it has no topic whose deletion was acknowledged.
     Recent,
     /// The node has lost its lease and its controller, while a majority may still be making changes. Clients should use another node.
-    CutOff,
+    Isolated,
     /// The node has just started, was paused, or hears from a controller again. It is likely to have a lease shortly.
     Behind,
     /// The node has no lease, and too few other nodes are running to change anything. Its metadata is the best available.
@@ -27,7 +27,7 @@ pub(crate) enum MetadataFreshness {
 impl MetadataFreshness {
     /// Whether other nodes may know that one of this node's topics was deleted.
     pub(crate) const fn is_stale(self) -> bool {
-        matches!(self, Self::CutOff | Self::Behind)
+        matches!(self, Self::Isolated | Self::Behind)
     }
 }
 
@@ -46,21 +46,21 @@ impl ShardState {
     /// Returns how far the local topic metadata can be trusted.
     pub(crate) fn knowledge(&self) -> MetadataFreshness {
         let Some(cluster) = &self.cluster else { return MetadataFreshness::Recent };
-        if cluster.replicas.has_just_woken() && self.catalog.members().len() > 1 {
+        if cluster.replicas.was_recently_paused() && self.catalog.members().len() > 1 {
             MetadataFreshness::Behind
         } else if self.has_lease() {
             MetadataFreshness::Recent
         } else if cluster.lease.is_alone() {
             MetadataFreshness::Alone
         } else if cluster.lease.was_held() && cluster.leaders.of(PartitionId::METADATA).is_none() {
-            MetadataFreshness::CutOff
+            MetadataFreshness::Isolated
         } else {
             MetadataFreshness::Behind
         }
     }
 
     /// Updates the freshness of the metadata for the current time.
-    pub(super) fn note_age(&mut self, now: Mono) {
+    pub(super) fn update_freshness(&mut self, now: Mono) {
         self.note_request_time(now);
         let is_behind = self.knowledge() == MetadataFreshness::Behind;
         if let Some(cluster) = &mut self.cluster {
@@ -69,7 +69,7 @@ impl ShardState {
     }
 
     /// Returns until when requests wait for the metadata, while this node is behind.
-    pub(super) fn caught_up_by(&self, now: Mono, span: Duration) -> Option<Mono> {
+    pub(super) fn catch_up_deadline(&self, now: Mono, span: Duration) -> Option<Mono> {
         let cluster = self.cluster.as_ref().filter(|_| self.knowledge() == MetadataFreshness::Behind)?;
         Some(cluster.behind_since.unwrap_or(now) + span).filter(|&due| now < due)
     }

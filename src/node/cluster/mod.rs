@@ -65,9 +65,9 @@ use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::hot::handle_peer_throttle_rate;
 use clients::Announcements;
-use disk_rollback::{Memory, Past};
+use disk_rollback::{PeerDisks, RollbackDetector};
 use echoes::Echoes;
-use forwarding::Forwarded;
+use forwarding::QueuedCommands;
 use founding::Founding;
 use health::Watch;
 pub(crate) use leaders::Leaders;
@@ -87,29 +87,29 @@ pub(crate) struct Cluster {
     pub(crate) leaders: Leaders,
     /// Outstanding requests to other nodes.
     pub(crate) remote: RemoteRequests,
-    forwarded: Forwarded,
+    forwarded: QueuedCommands,
     echoes: Echoes,
-    pub(crate) distant: RemoteReads,
+    pub(crate) remote_read_cache: RemoteReads,
     watermarks: Watermarks,
     watch: Watch,
     announcements: Announcements,
     pub(crate) lease: lease::Lease,
-    grants: grants::Grants,
+    grants: grants::LeaseGrants,
     peer_modes: auth::PeerModes,
     /// Since when this shard has been expecting current metadata shortly.
     behind_since: Option<Mono>,
     /// Kafka clients that wait until all topics are known here, with their deadlines.
     listings: BTreeMap<ConnectionId, Mono>,
     /// Kafka clients that wait for topics that they requested by name, with their deadlines.
-    namings: BTreeMap<ConnectionId, Mono>,
+    topic_waiters: BTreeMap<ConnectionId, Mono>,
     /// When to next check the progress of the replicas of compacted partitions.
-    held_due: Mono,
+    compaction_check_due: Mono,
     /// On shard 0: what it knows about the other nodes for forming the cluster.
     founding: Option<Founding>,
     /// On shard 0: the progress of the other nodes' disks.
-    memory: Option<Memory>,
+    memory: Option<PeerDisks>,
     /// The progress of this node's disk, and which nodes remember a later state.
-    pub(crate) past: Past,
+    pub(crate) past: RollbackDetector,
     /// Set if an operator has accepted the permanent loss of the disks that are missing now.
     pub(crate) accepts_loss: Option<Acceptance>,
     /// The cluster has continued without this node's data.
@@ -128,8 +128,8 @@ pub(crate) struct Cluster {
     /// Decisions of another node's controller that wait for their metadata to arrive.
     decided: Vec<metadata::Decided>,
     now: Mono,
-    has_begun: bool,
-    beaten: Option<Mono>,
+    has_started: bool,
+    last_heartbeat: Option<Mono>,
 }
 
 impl Cluster {
@@ -145,22 +145,22 @@ impl Cluster {
             backlog: BTreeMap::new(),
             leaders: Leaders::default(),
             remote: RemoteRequests::new(seed, this.shard),
-            forwarded: Forwarded::default(),
+            forwarded: QueuedCommands::default(),
             echoes: Echoes::default(),
-            distant: RemoteReads::default(),
+            remote_read_cache: RemoteReads::default(),
             watermarks: Watermarks::default(),
             watch: Watch::default(),
             announcements: Announcements::default(),
             lease: lease::Lease::default(),
-            grants: grants::Grants::default(),
+            grants: grants::LeaseGrants::default(),
             peer_modes: auth::PeerModes::default(),
             behind_since: None,
             listings: BTreeMap::new(),
-            namings: BTreeMap::new(),
-            held_due: Mono::default(),
+            topic_waiters: BTreeMap::new(),
+            compaction_check_due: Mono::default(),
             founding,
-            memory: (this.shard == ShardId(0)).then(Memory::default),
-            past: Past::new(this, seed),
+            memory: (this.shard == ShardId(0)).then(PeerDisks::default),
+            past: RollbackDetector::new(this, seed),
             accepts_loss: None,
             is_given_up: false,
             held_back: Some(BTreeMap::new()),
@@ -170,19 +170,20 @@ impl Cluster {
             is_changing: false,
             decided: Vec::new(),
             now: Mono::default(),
-            has_begun: false,
-            beaten: None,
+            has_started: false,
+            last_heartbeat: None,
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let beat = self.beaten.map_or(Mono::default(), |beaten| beaten + HEARTBEAT_EVERY);
+        let send_heartbeat =
+            self.last_heartbeat.map_or(Mono::default(), |last_heartbeat| last_heartbeat + HEARTBEAT_EVERY);
         let deadlines = [
-            Some(beat),
+            Some(send_heartbeat),
             self.replicas.deadline(),
             self.remote.deadline(),
             self.forwarded.deadline(),
-            self.distant.deadline(),
+            self.remote_read_cache.deadline(),
             self.watch.deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -193,7 +194,7 @@ impl Cluster {
         self.remote.deadline().is_none_or(|due| due > latest)
             && self.forwarded.deadline().is_none()
             && self.decided.is_empty()
-            && self.distant.deadline().is_none_or(|due| due > now)
+            && self.remote_read_cache.deadline().is_none_or(|due| due > now)
     }
 }
 
@@ -203,7 +204,7 @@ impl ShardHost {
         let from = frame.from.peer;
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now.mono;
-        cluster.replicas.handle_heard(now.mono, from);
+        cluster.replicas.handle_peer_activity(now.mono, from);
         if frame.kind.is_answer() {
             cluster.echoes.handle_response(from);
         }
@@ -216,8 +217,8 @@ impl ShardHost {
             Kind::Decided => self.handle_remote_decision(frame, effects),
             Kind::Find => self.handle_forwarded_lookup(from, frame, effects),
             Kind::Found => self.handle_forwarded_lookup_response(frame, effects),
-            Kind::Read => self.handle_read_on(now, from, frame, effects),
-            Kind::Records => self.handle_records_on(frame, effects),
+            Kind::Read => self.handle_remote_read_request(now, from, frame, effects),
+            Kind::Records => self.handle_remote_read_response(frame, effects),
             Kind::AskReplicas => self.state.handle_replicas_query(from, frame),
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_query(from, frame),
@@ -225,27 +226,27 @@ impl ShardHost {
             Kind::PaceTold => handle_peer_throttle_rate(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
             Kind::Clock => self.state.handle_clock(now, from, frame),
-            Kind::Listens => self.state.handle_listens(from, Listener::Kafka, frame),
-            Kind::ListensTls => self.state.handle_listens(from, Listener::KafkaTls, frame),
-            Kind::Leads => self.state.handle_leads(from, frame),
-            Kind::Held => self.state.handle_held(from, frame),
+            Kind::Listens => self.state.handle_kafka_address(from, Listener::Kafka, frame),
+            Kind::ListensTls => self.state.handle_kafka_address(from, Listener::KafkaTls, frame),
+            Kind::Leads => self.state.handle_leaderships(from, frame),
+            Kind::Held => self.state.handle_replicated_offsets(from, frame),
             Kind::ShardPorts => self.state.handle_shard_ports(from, frame),
             Kind::AskGroup => self.handle_forwarded_group_request(now, from, frame, effects),
             Kind::GroupAnswered => self.handle_group_response_frame(frame),
             Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
             Kind::TransactionAnswered => self.handle_peer_transaction_response(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
-            Kind::GivenUp => cluster.replicas.handle_given_up(now.mono, from),
-            Kind::Reached => self.state.handle_reached(from, frame),
-            Kind::Remembered => self.handle_remembered(from, frame),
-            Kind::RunsOn => self.state.handle_runs_on(from, frame),
+            Kind::GivenUp => cluster.replicas.handle_abandoned(now.mono, from),
+            Kind::Reached => self.state.handle_disk_progress(from, frame),
+            Kind::Remembered => self.handle_remembered_progress(from, frame),
+            Kind::RunsOn => self.state.handle_driver_report(from, frame),
             Kind::DecideUser => self.handle_decide_user(from, frame),
             Kind::DecideAcls => self.handle_decide_acls(from, frame),
             Kind::DecideQuota => self.handle_decide_quota(from, frame),
             Kind::DecideLayout => self.handle_decide_layout(from, frame),
             Kind::Site => self.state.handle_site(from, frame),
             Kind::Moves => self.state.handle_moves(now.mono, frame),
-            Kind::GiveWay => self.state.handle_give_way(frame),
+            Kind::GiveWay => self.state.handle_elect_preferred(frame),
             Kind::LeaseRequest => self.state.handle_lease_request(from, frame),
             Kind::LeaseGrant => self.state.handle_lease_grant(frame),
             Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
@@ -271,7 +272,7 @@ impl ShardHost {
         cluster.lease.handle_link_event(&event);
         match event {
             LinkEvent::Up { peer, .. } => {
-                cluster.replicas.handle_heard(now, peer);
+                cluster.replicas.handle_peer_activity(now, peer);
                 cluster.replicas.handle_connected(peer);
                 cluster.watch.reports.handle_connected();
                 self.state.send_cluster_status(peer);
@@ -294,9 +295,9 @@ impl ShardHost {
 
     /// Initializes this node's existing replicas, once. There may be very many, so this runs before the first iteration that serves
     /// clients.
-    pub(crate) fn begin_in_cluster(&mut self, now: Mono) {
-        if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.has_begun) {
-            (cluster.now, cluster.has_begun) = (now, true);
+    pub(crate) fn init_replicas(&mut self, now: Mono) {
+        if let Some(cluster) = self.state.cluster.as_mut().filter(|cluster| !cluster.has_started) {
+            (cluster.now, cluster.has_started) = (now, true);
             self.initialize_replicas();
         }
     }
@@ -305,7 +306,7 @@ impl ShardHost {
     pub(crate) fn poll_cluster(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.now = now;
-        self.begin_in_cluster(now);
+        self.init_replicas(now);
         self.state.poll_founding();
         self.poll_loss();
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -325,7 +326,7 @@ impl ShardHost {
         // A request that waits for a change of this node's controller applies that change itself.
         self.handle_store(now, effects);
         self.apply_metadata(Offset(i64::MAX), effects);
-        self.poll_current();
+        self.poll_caught_up();
         self.poll_lease(now, effects);
         if self.state.links.as_ref().is_some_and(|links| links.has_older_than(GROUP_SETTINGS_VERSION)) {
             self.state.log_group_settings();
@@ -337,7 +338,7 @@ impl ShardHost {
         }
         self.poll_echoes(now, effects);
         self.poll_forwarded(now, effects);
-        self.state.poll_held(now);
+        self.state.poll_replicated_offsets(now);
     }
 }
 
@@ -346,11 +347,11 @@ impl ShardState {
     /// initialized.
     pub(crate) fn poll_replica_progress(&mut self, now: Mono) -> bool {
         let Some(cluster) = &mut self.cluster else { return true };
-        if cluster.has_begun {
+        if cluster.has_started {
             cluster.now = now;
             cluster.replicas.handle_store(now, &mut self.store);
         }
-        cluster.has_begun
+        cluster.has_started
     }
 
     /// Sends what remote replicas wait for, ahead of the rest of an iteration: batches, if any were submitted to the log, and responses.
@@ -361,7 +362,7 @@ impl ShardState {
         effects: &mut Effects<Mail>,
     ) {
         if let Some(cluster) = self.cluster.as_mut().filter(|_| has_batches) {
-            cluster.replicas.feed_followers(now, &mut self.store, effects);
+            cluster.replicas.send_to_followers(now, &mut self.store, effects);
         }
         self.send_replication_messages();
     }
@@ -369,18 +370,18 @@ impl ShardState {
     /// Runs the cluster work after batches were submitted to the log: sends them to followers while they are written locally.
     pub(crate) fn feed_replicas(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let Some(cluster) = &mut self.cluster else { return };
-        cluster.replicas.feed_followers(now, &mut self.store, effects);
+        cluster.replicas.send_to_followers(now, &mut self.store, effects);
         self.send_replication_messages();
-        self.beat(now);
+        self.send_heartbeat(now);
     }
 
     /// Sends a heartbeat, along with any condition that holds this node's replicas back.
-    fn beat(&mut self, now: Mono) {
+    fn send_heartbeat(&mut self, now: Mono) {
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
-        if cluster.beaten.is_some_and(|beaten| now < beaten + HEARTBEAT_EVERY) {
+        if cluster.last_heartbeat.is_some_and(|last_heartbeat| now < last_heartbeat + HEARTBEAT_EVERY) {
             return;
         }
-        cluster.beaten = Some(now);
+        cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
         for peer in links.connected() {
             // A link whose queue is full has enough other traffic to act as a heartbeat.

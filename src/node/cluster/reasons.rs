@@ -7,12 +7,12 @@ use ringmain_wire::native::errors::ErrorCode;
 use crate::host::error_codes::code_of;
 
 /// Reasons without a native error code. Nodes that do not know them never send the requests that cause them.
-const OWN: [(Reason, u16); 3] =
+const NON_NATIVE_REASONS: [(Reason, u16); 3] =
     [(Reason::UserExists, 1_024), (Reason::UnknownUser, 1_025), (Reason::NotPermitted, 1_026)];
 
 /// Returns the code sent to another node.
 pub(super) fn number_of(reason: Reason) -> u16 {
-    let own = OWN.iter().find(|(own, _)| *own == reason);
+    let own = NON_NATIVE_REASONS.iter().find(|(own, _)| *own == reason);
     own.map_or_else(|| code_of(reason).number(), |(_, number)| *number)
 }
 
@@ -22,7 +22,7 @@ pub(super) const fn lacks_replicas(reason: Reason) -> bool {
 }
 
 /// Returns the reason for a code that was received with the flag for too few replicas.
-pub(super) const fn of_too_few_replicas(reason: Reason) -> Reason {
+pub(super) const fn too_few_replicas_reason(reason: Reason) -> Reason {
     match reason {
         Reason::TimedOut => Reason::StoredOnTooFewReplicas,
         Reason::InvalidConfig => Reason::MinIsrUnsatisfiable,
@@ -32,7 +32,7 @@ pub(super) const fn of_too_few_replicas(reason: Reason) -> Reason {
 
 /// Decodes a code from another node; `None` for success.
 pub(super) fn reason_of(number: u16) -> Option<Reason> {
-    if let Some((reason, _)) = OWN.iter().find(|(_, own)| *own == number) {
+    if let Some((reason, _)) = NON_NATIVE_REASONS.iter().find(|(_, own)| *own == number) {
         return Some(*reason);
     }
     Some(match ErrorCode::from_number(number).unwrap_or(ErrorCode::Internal) {
@@ -79,12 +79,12 @@ mod tests {
             };
             assert_eq!(reason_of(number_of(reason)), Some(reason), "{code}");
         }
-        for (reason, _) in OWN {
+        for (reason, _) in NON_NATIVE_REASONS {
             assert_eq!(reason_of(number_of(reason)), Some(reason));
         }
         for reason in [Reason::MinIsrUnsatisfiable, Reason::TooFewReplicas, Reason::StoredOnTooFewReplicas] {
             let told = reason_of(number_of(reason)).filter(|_| lacks_replicas(reason));
-            assert_eq!(told.map(of_too_few_replicas), Some(reason));
+            assert_eq!(told.map(too_few_replicas_reason), Some(reason));
         }
         assert_eq!(reason_of(1_000), Some(Reason::Internal), "a newer node's");
     }

@@ -28,7 +28,7 @@ pub enum RelayMail {
         frame: Vec<Bytes>,
     },
     /// The result of the request with this number.
-    Back(u64, Relayed),
+    Response(u64, Relayed),
 }
 
 /// The result of a relayed request.
@@ -62,7 +62,7 @@ impl ShardHost {
     }
 
     /// Sends each peer the frame that `question` builds from a new request number, and tracks it as `awaited`. Returns how many were sent.
-    pub(super) fn ask_each(
+    pub(super) fn query_peers(
         &mut self,
         peers: Vec<Peer>,
         within: Duration,
@@ -93,7 +93,7 @@ impl ShardHost {
             .and_then(|cluster| cluster.remote.answer(request, is_carried))
             .is_some()
         {
-            return self.carry_back(request, relayed);
+            return self.return_to_requester(request, relayed);
         }
         match relayed {
             Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
@@ -109,10 +109,11 @@ impl ShardHost {
     }
 
     /// Passes a result to the shard that made the request.
-    pub(super) fn carry_back(&mut self, request: u64, relayed: Relayed) {
-        self.peers
-            .metadata_outbox
-            .push(requesting_shard_of(request), MetadataMessage::Relay(RelayMail::Back(request, relayed)));
+    pub(super) fn return_to_requester(&mut self, request: u64, relayed: Relayed) {
+        self.peers.metadata_outbox.push(
+            requesting_shard_of(request),
+            MetadataMessage::Relay(RelayMail::Response(request, relayed)),
+        );
     }
 
     /// Handles a relay message from another shard of this node.
@@ -126,14 +127,14 @@ impl ShardHost {
             RelayMail::Carry { to, request: Some((request, due)), frame } => {
                 // Do not send a late request: its client may have continued through another node, and a stale commit would rewind its
                 // group.
-                let is_late = due <= now || cluster.replicas.reads_late(now);
+                let is_late = due <= now || cluster.replicas.may_be_delayed(now);
                 if !is_late && links.send(to, frame).is_ok() {
                     cluster.remote.insert(request, to, due, RemoteRequest::Carried);
                 } else {
-                    self.carry_back(request, Relayed::Unanswered);
+                    self.return_to_requester(request, Relayed::Unanswered);
                 }
             }
-            RelayMail::Back(request, relayed) => self.handle_relayed(request, relayed),
+            RelayMail::Response(request, relayed) => self.handle_relayed(request, relayed),
         }
     }
 }

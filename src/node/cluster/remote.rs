@@ -11,10 +11,10 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
-use super::forwarding::undecided;
+use super::forwarding::no_decision_error;
 use super::relay::Relayed;
 use super::remote_reads::Place;
-use crate::groups::WaitingForGroup;
+use crate::groups::ForwardedGroupRequest;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber, ShardReport};
 use crate::transactions::Origin as TransactionOrigin;
@@ -42,7 +42,7 @@ pub(crate) enum RemoteRequest {
     /// A query for a partition's high watermark. Nothing waits for it; it is tracked only to avoid duplicates.
     Watermark(PartitionId),
     /// A client's group request.
-    Group(WaitingForGroup),
+    Group(ForwardedGroupRequest),
     /// A transaction request.
     Transaction(TransactionOrigin),
     /// A request relayed for another local shard, which has no connection to the destination.
@@ -118,7 +118,7 @@ impl RemoteRequests {
     }
 
     /// Removes and returns the requests that are due by `latest`.
-    fn take_late(&mut self, latest: Mono) -> Vec<(u64, RemoteRequest)> {
+    fn take_expired(&mut self, latest: Mono) -> Vec<(u64, RemoteRequest)> {
         let mut late = Vec::new();
         while let Some(&(_, number)) = self.due.first().filter(|(due, _)| *due <= latest) {
             late.extend(self.remove(number).map(|request| (number, request)));
@@ -193,8 +193,8 @@ impl ShardHost {
     }
 
     /// Abandons the requests that are due by `latest`.
-    pub(super) fn abandon_late_requests(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
-        let late = self.state.cluster.as_mut().map(|cluster| cluster.remote.take_late(latest));
+    pub(super) fn abandon_expired_requests(&mut self, now: Mono, latest: Mono, effects: &mut Effects<Mail>) {
+        let late = self.state.cluster.as_mut().map(|cluster| cluster.remote.take_expired(latest));
         for (number, request) in late.into_iter().flatten() {
             self.abandon_remote_request(now, number, request, effects);
         }
@@ -213,16 +213,16 @@ impl ShardHost {
                 self.complete(now, ticket, Err(Reason::NotLeader.into()), effects);
             }
             RemoteRequest::Find(sub_request, place) => {
-                self.handle_listed(sub_request, place, Err(Reason::NotLeader), effects);
+                self.handle_lookup_result(sub_request, place, Err(Reason::NotLeader), effects);
             }
             RemoteRequest::Decide { origin, is_repeatable } => {
-                self.send_decision(origin, Err(undecided(is_repeatable)), effects);
+                self.send_decision(origin, Err(no_decision_error(is_repeatable)), effects);
             }
             RemoteRequest::Replicas(request) => {
                 self.handle_report(request, ShardReport::Replicas(Vec::new()));
             }
             RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
-            RemoteRequest::Read(place) => self.handle_unread(number, place, effects),
+            RemoteRequest::Read(place) => self.fail_remote_read(number, place, effects),
             RemoteRequest::Watermark(partition) => {
                 if let Some(cluster) = &mut self.state.cluster {
                     cluster.watermarks.forget(partition, number);
@@ -232,7 +232,7 @@ impl ShardHost {
                 self.transactions.answer(origin, TransactionErrorCode::NotLeader);
             }
             RemoteRequest::Group(waiting) => self.handle_group_no_response(waiting),
-            RemoteRequest::Carried => self.carry_back(number, Relayed::Unanswered),
+            RemoteRequest::Carried => self.return_to_requester(number, Relayed::Unanswered),
         }
     }
 }
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn requests_end_on_timeout_or_when_their_node_is_lost() {
         let mut requests = asked();
-        let late = requests.take_late(Mono(20));
+        let late = requests.take_expired(Mono(20));
         assert_eq!(late.iter().map(|(number, _)| *number >> SHARD_BITS).collect::<Vec<_>>(), [4, 3]);
         assert_eq!(requests.take(|to, _| to == PEERS[0]).len(), 1);
         assert_eq!((requests.open.len(), requests.deadline()), (1, Some(Mono(30))));
@@ -281,7 +281,7 @@ mod tests {
             requests.insert(number, PEERS[to], Mono(number), RemoteRequest::Produce(Ticket(number), bytes));
         }
         assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [123, 7]);
-        requests.take_late(Mono(1));
+        requests.take_expired(Mono(1));
         requests.answer(2, |_| true);
         requests.take(|to, _| to == PEERS[1]);
         assert_eq!(PEERS.map(|peer| requests.unacknowledged_forwarded_bytes(peer)), [3, 0]);

@@ -29,7 +29,7 @@ use crate::host::requests::{LocalFetch, RequestSender};
 /// Maximum bytes per remote read, though one batch is always returned.
 const READ_BYTES_MAX: usize = 1 << 20;
 /// The cache size beyond which the oldest records are evicted.
-const KEPT_BYTES_MAX: usize = 32 << 20;
+const CACHED_BYTES_MAX: usize = 32 << 20;
 /// Bounds on how long the other node waits for records.
 const WAIT_MIN: Duration = Duration::from_millis(50);
 const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -42,24 +42,24 @@ pub(crate) type Place = (PartitionId, Offset);
 /// This shard's reads on other nodes, by position.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteReads {
-    readings: BTreeMap<Place, Reading>,
-    kept_bytes: usize,
+    reads: BTreeMap<Place, RemoteRead>,
+    cached_bytes: usize,
     /// Nothing expires before this time.
     due: Option<Mono>,
 }
 
 /// The remote read at one position.
 #[derive(Debug)]
-struct Reading {
+struct RemoteRead {
     /// The other node's last response.
     told: FetchedPart,
     batches: Bytes,
     /// The number of the request in flight.
-    asked: Option<u64>,
+    in_flight: Option<u64>,
     /// The sub-fetches that wait for its response.
     waiting: Vec<RequestNumber>,
     /// How many of them have not taken the records yet.
-    takers: usize,
+    pending_readers: usize,
     /// The deadline for the response, or the expiry of the cached records.
     until: Mono,
 }
@@ -75,13 +75,17 @@ impl RemoteReads {
 
     /// Returns the memory of the cached records.
     pub(crate) fn memory(&self) -> MemoryOwner {
-        MemoryOwner { name: "other nodes' records", bytes: self.kept_bytes, bytes_max: Some(KEPT_BYTES_MAX) }
+        MemoryOwner {
+            name: "other nodes' records",
+            bytes: self.cached_bytes,
+            bytes_max: Some(CACHED_BYTES_MAX),
+        }
     }
 
     /// Returns the cached bytes at a position, or the error to report.
     fn readable(&self, place: Place) -> Result<usize, Reason> {
-        match self.readings.get(&place) {
-            Some(Reading { told: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
+        match self.reads.get(&place) {
+            Some(RemoteRead { told: FetchedPart { error: Some(code), .. }, .. }) => Err(*code),
             Some(reading) => Ok(reading.batches.len()),
             None => Ok(0),
         }
@@ -89,20 +93,20 @@ impl RemoteReads {
 
     /// Whether the records at a position have to be requested from the other node.
     fn lacks(&self, place: Place) -> bool {
-        let is_settled = |reading: &Reading| {
-            reading.asked.is_some() || reading.told.error.is_some() || !reading.batches.is_empty()
+        let is_settled = |reading: &RemoteRead| {
+            reading.in_flight.is_some() || reading.told.error.is_some() || !reading.batches.is_empty()
         };
-        !self.readings.get(&place).is_some_and(is_settled)
+        !self.reads.get(&place).is_some_and(is_settled)
     }
 
     fn ask(&mut self, place: Place, request: u64, until: Mono) {
         self.expect(until);
-        let reading = self.readings.entry(place).or_insert_with(|| Reading::new(until));
-        (reading.asked, reading.until) = (Some(request), until);
+        let reading = self.reads.entry(place).or_insert_with(|| RemoteRead::new(until));
+        (reading.in_flight, reading.until) = (Some(request), until);
     }
 
     fn wait(&mut self, place: Place, number: RequestNumber) {
-        if let Some(reading) = self.readings.get_mut(&place)
+        if let Some(reading) = self.reads.get_mut(&place)
             && !reading.waiting.contains(&number)
         {
             reading.waiting.push(number);
@@ -118,15 +122,14 @@ impl RemoteReads {
         until: Mono,
     ) -> Vec<RequestNumber> {
         // The entry may have been evicted and requested again.
-        let reading = self.readings.get_mut(&place).filter(|reading| reading.asked == Some(request));
+        let reading = self.reads.get_mut(&place).filter(|reading| reading.in_flight == Some(request));
         let Some(reading) = reading else { return Vec::new() };
-        self.kept_bytes += batches.len();
-        (reading.told, reading.batches, reading.asked, reading.until) = (told, batches, None, until);
+        self.cached_bytes += batches.len();
+        (reading.told, reading.batches, reading.in_flight, reading.until) = (told, batches, None, until);
         let waiting = core::mem::take(&mut reading.waiting);
-        reading.takers = waiting.len();
-        while self.kept_bytes > KEPT_BYTES_MAX {
-            let kept =
-                self.readings.iter().filter(|(other, kept)| **other != place && !kept.batches.is_empty());
+        reading.pending_readers = waiting.len();
+        while self.cached_bytes > CACHED_BYTES_MAX {
+            let kept = self.reads.iter().filter(|(other, kept)| **other != place && !kept.batches.is_empty());
             let Some((&oldest, _)) = kept.min_by_key(|(_, kept)| kept.until) else { break };
             self.forget(oldest);
         }
@@ -135,8 +138,8 @@ impl RemoteReads {
 
     /// Takes whole batches that fit in `room`, always including the first if `one_at_least`.
     fn take(&mut self, place: Place, room: usize, one_at_least: bool) -> (FetchedPart, Bytes) {
-        let Some(reading) = self.readings.get_mut(&place) else {
-            return (FetchedPart::UNHEARD, Bytes::new());
+        let Some(reading) = self.reads.get_mut(&place) else {
+            return (FetchedPart::PENDING, Bytes::new());
         };
         let (mut bytes, mut next) = (0, place.1);
         for (header, batch) in Batches::new(&reading.batches).map_while(Result::ok) {
@@ -153,53 +156,56 @@ impl RemoteReads {
             return (told, Bytes::new());
         }
         let taken = reading.batches.slice(..bytes);
-        reading.takers = reading.takers.saturating_sub(1);
-        if reading.takers == 0 {
+        reading.pending_readers = reading.pending_readers.saturating_sub(1);
+        if reading.pending_readers == 0 {
             let (rest, until) = (reading.batches.slice(bytes..), reading.until);
             self.forget(place);
             let behind = (place.0, next);
-            if !rest.is_empty() && !self.readings.contains_key(&behind) {
-                self.kept_bytes += rest.len();
-                self.readings
-                    .insert(behind, Reading { told: told.clone(), batches: rest, ..Reading::new(until) });
+            if !rest.is_empty() && !self.reads.contains_key(&behind) {
+                self.cached_bytes += rest.len();
+                self.reads.insert(
+                    behind,
+                    RemoteRead { told: told.clone(), batches: rest, ..RemoteRead::new(until) },
+                );
             }
         }
         (FetchedPart { bytes, ..told }, taken)
     }
 
     fn forget(&mut self, place: Place) {
-        if let Some(reading) = self.readings.remove(&place) {
-            self.kept_bytes -= reading.batches.len();
+        if let Some(reading) = self.reads.remove(&place) {
+            self.cached_bytes -= reading.batches.len();
         }
     }
 }
 
-impl Reading {
+impl RemoteRead {
     fn new(until: Mono) -> Self {
-        let told = FetchedPart::UNHEARD;
-        Self { told, batches: Bytes::new(), asked: None, waiting: Vec::new(), takers: 0, until }
+        let told = FetchedPart::PENDING;
+        Self { told, batches: Bytes::new(), in_flight: None, waiting: Vec::new(), pending_readers: 0, until }
     }
 }
 
 impl ShardHost {
     /// Starts a sub-fetch for a client of this node.
     pub(crate) fn start_sub_fetch(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
-        self.adjust_first(here.places().map(|(partition, _)| partition));
-        self.read_elsewhere(&here);
+        self.create_queued_partitions(here.places().map(|(partition, _)| partition));
+        self.request_remote_records(&here);
         self.fetch_local(now, here, effects);
     }
 
     /// Requests from other nodes the remote records that a sub-fetch lacks.
-    pub(crate) fn read_elsewhere(&mut self, here: &LocalFetch) {
+    pub(crate) fn request_remote_records(&mut self, here: &LocalFetch) {
         let Some(now) = self.state.cluster.as_ref().map(|cluster| cluster.now) else { return };
         for (_, part) in &here.parts {
             let place = (part.partition, part.offset);
-            let is_known =
-                |host: &Self| host.state.cluster.as_ref().is_none_or(|cluster| !cluster.distant.lacks(place));
-            if !self.state.is_read_elsewhere(here, part.partition) || is_known(self) {
+            let is_known = |host: &Self| {
+                host.state.cluster.as_ref().is_none_or(|cluster| !cluster.remote_read_cache.lacks(place))
+            };
+            if !self.state.is_remote_part(here, part.partition) || is_known(self) {
                 continue;
             }
-            let peer = self.state.led_elsewhere(part.partition).ok().flatten();
+            let peer = self.state.remote_leader(part.partition).ok().flatten();
             let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else {
                 return;
             };
@@ -216,18 +222,18 @@ impl ShardHost {
             };
             let sent = peer.filter(|&peer| links.send(peer, encode(Kind::Read, &body, [])).is_ok());
             let due = now + wait + TIMEOUT;
-            cluster.distant.ask(place, request, due);
+            cluster.remote_read_cache.ask(place, request, due);
             if let Some(peer) = sent {
                 cluster.remote.insert(request, peer, due, RemoteRequest::Read(place));
             } else {
                 let failed = FetchedPart::failed(Reason::NotLeader);
-                cluster.distant.answer((request, place), failed, Bytes::new(), now + TIMEOUT);
+                cluster.remote_read_cache.answer((request, place), failed, Bytes::new(), now + TIMEOUT);
             }
         }
     }
 
     /// Handles another node's request to read a local partition.
-    pub(super) fn handle_read_on(
+    pub(super) fn handle_remote_read_request(
         &mut self,
         now: Now,
         from: Peer,
@@ -256,42 +262,43 @@ impl ShardHost {
     }
 
     /// Handles the response to a remote read.
-    pub(super) fn handle_records_on(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_remote_read_response(&mut self, frame: &PeerFrame<'_>, effects: &mut Effects<Mail>) {
         let Ok(RecordsOn { request, error, high_watermark, log_start }) = frame::decode(frame.body) else {
             return;
         };
         let told = FetchedPart {
-            error: reasons::reason_of(error).map(behind_is_not_leading),
+            error: reasons::reason_of(error).map(map_remote_error),
             high_watermark,
             log_start,
-            ..FetchedPart::UNHEARD
+            ..FetchedPart::PENDING
         };
         if self.state.handle_watermark(request, &told) {
             return;
         }
         let is_read = |request: &RemoteRequest| matches!(request, RemoteRequest::Read(_));
-        let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
-        if let Some(RemoteRequest::Read(place)) = asked {
+        let in_flight =
+            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_read));
+        if let Some(RemoteRequest::Read(place)) = in_flight {
             self.complete_remote_read((request, place), told, frame.keep(frame.payload), effects);
         }
     }
 
     /// Fails a remote read that timed out or whose node is gone.
-    pub(super) fn handle_unread(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
+    pub(super) fn fail_remote_read(&mut self, request: u64, place: Place, effects: &mut Effects<Mail>) {
         let failed = FetchedPart::failed(Reason::NotLeader);
         self.complete_remote_read((request, place), failed, Bytes::new(), effects);
     }
 
     fn complete_remote_read(
         &mut self,
-        asked: (u64, Place),
+        in_flight: (u64, Place),
         told: FetchedPart,
         batches: Bytes,
         effects: &mut Effects<Mail>,
     ) {
         let Some(cluster) = &mut self.state.cluster else { return };
         let until = cluster.now + TIMEOUT;
-        for number in cluster.distant.answer(asked, told, batches, until) {
+        for number in cluster.remote_read_cache.answer(in_flight, told, batches, until) {
             self.retry_local_fetch(number, effects);
         }
     }
@@ -308,25 +315,26 @@ impl ShardState {
     }
 
     /// Returns the error for a partition that the store does not have.
-    pub(crate) fn why_absent(&self, id: PartitionId) -> Reason {
+    pub(crate) fn missing_partition_error(&self, id: PartitionId) -> Reason {
         if self.catalog.placed(id).is_some() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
     /// Whether a sub-fetch reads a partition remotely. Only local clients' fetches do; other nodes request only what should be here.
-    pub(crate) fn is_read_elsewhere(&self, here: &LocalFetch, id: PartitionId) -> bool {
+    pub(crate) fn is_remote_part(&self, here: &LocalFetch, id: PartitionId) -> bool {
         matches!(here.asker, RequestSender::Shard(..)) && self.is_read_remotely(id)
     }
 
     /// Returns the cached bytes of a remote partition.
     pub(crate) fn remote_cached_bytes(&self, part: &FetchPart) -> Result<usize, Reason> {
-        let distant = self.cluster.as_ref().map(|cluster| &cluster.distant);
-        distant.map_or(Ok(0), |distant| distant.readable((part.partition, part.offset)))
+        let remote_read_cache = self.cluster.as_ref().map(|cluster| &cluster.remote_read_cache);
+        remote_read_cache
+            .map_or(Ok(0), |remote_read_cache| remote_read_cache.readable((part.partition, part.offset)))
     }
 
     /// Registers a sub-fetch as waiting for remote reads.
     pub(crate) fn wait_for_remote_reads(&mut self, parts: &[Place], number: RequestNumber) {
         if let Some(cluster) = &mut self.cluster {
-            parts.iter().for_each(|&place| cluster.distant.wait(place, number));
+            parts.iter().for_each(|&place| cluster.remote_read_cache.wait(place, number));
         }
     }
 
@@ -339,8 +347,8 @@ impl ShardState {
     ) -> (FetchedPart, Bytes) {
         let place = (part.partition, part.offset);
         let (mut told, batches) =
-            self.cluster.as_mut().map_or((FetchedPart::UNHEARD, Bytes::new()), |cluster| {
-                cluster.distant.take(place, room, one_at_least)
+            self.cluster.as_mut().map_or((FetchedPart::PENDING, Bytes::new()), |cluster| {
+                cluster.remote_read_cache.take(place, room, one_at_least)
             });
         if told.error.is_none() {
             // A reader at this offset has already been served all earlier records.
@@ -372,21 +380,22 @@ impl ShardState {
     /// Evicts the cached records that were not taken in time.
     pub(super) fn evict_expired_remote_reads(&mut self, now: Mono) {
         let Some(cluster) = &mut self.cluster else { return };
-        let distant = &mut cluster.distant;
-        if distant.due.is_none_or(|due| due > now) {
+        let remote_read_cache = &mut cluster.remote_read_cache;
+        if remote_read_cache.due.is_none_or(|due| due > now) {
             return;
         }
-        let is_old = |reading: &Reading| reading.until <= now && reading.asked.is_none();
-        let old = distant.readings.iter().filter(|(_, reading)| is_old(reading)).map(|(&place, _)| place);
+        let is_old = |reading: &RemoteRead| reading.until <= now && reading.in_flight.is_none();
+        let old =
+            remote_read_cache.reads.iter().filter(|(_, reading)| is_old(reading)).map(|(&place, _)| place);
         for place in old.collect::<Vec<_>>() {
-            distant.forget(place);
+            remote_read_cache.forget(place);
         }
-        distant.due = distant.readings.values().map(|reading| reading.until).min();
+        remote_read_cache.due = remote_read_cache.reads.values().map(|reading| reading.until).min();
     }
 }
 
 /// Maps another node's error for an existing partition: if that node does not know the partition, its metadata is stale.
-pub(super) fn behind_is_not_leading(reason: Reason) -> Reason {
+pub(super) fn map_remote_error(reason: Reason) -> Reason {
     if reason == Reason::UnknownTopicOrPartition { Reason::NotLeader } else { reason }
 }
 
@@ -416,62 +425,62 @@ mod tests {
     }
 
     fn told() -> FetchedPart {
-        FetchedPart { high_watermark: Offset(7), log_start: Offset(0), ..FetchedPart::UNHEARD }
+        FetchedPart { high_watermark: Offset(7), log_start: Offset(0), ..FetchedPart::PENDING }
     }
 
     #[test]
     fn records_that_do_not_fit_are_kept_for_the_next_read() {
-        let mut distant = RemoteReads::default();
-        assert!(distant.lacks(place(3)));
-        distant.ask(place(3), 1, LATER);
-        distant.wait(place(3), 70);
-        assert!(!distant.lacks(place(3)), "it is asked once");
+        let mut remote_read_cache = RemoteReads::default();
+        assert!(remote_read_cache.lacks(place(3)));
+        remote_read_cache.ask(place(3), 1, LATER);
+        remote_read_cache.wait(place(3), 70);
+        assert!(!remote_read_cache.lacks(place(3)), "it is asked once");
         let three = batches(3, 3);
         let length = three.len() / 3;
-        assert_eq!(distant.answer((1, place(3)), told(), three.clone(), LATER), [70]);
-        assert_eq!(distant.readable(place(3)), Ok(3 * length));
-        assert_eq!(distant.take(place(3), 0, false).1, Bytes::new());
-        let (part, taken) = distant.take(place(3), 0, true);
+        assert_eq!(remote_read_cache.answer((1, place(3)), told(), three.clone(), LATER), [70]);
+        assert_eq!(remote_read_cache.readable(place(3)), Ok(3 * length));
+        assert_eq!(remote_read_cache.take(place(3), 0, false).1, Bytes::new());
+        let (part, taken) = remote_read_cache.take(place(3), 0, true);
         assert_eq!((part.bytes, taken), (length, three.slice(..length)));
-        let (part, taken) = distant.take(place(4), usize::MAX, false);
+        let (part, taken) = remote_read_cache.take(place(4), usize::MAX, false);
         assert_eq!((part.high_watermark, taken), (Offset(7), three.slice(length..)));
-        assert_eq!((distant.kept_bytes, distant.readings.len()), (0, 0));
+        assert_eq!((remote_read_cache.cached_bytes, remote_read_cache.reads.len()), (0, 0));
     }
 
     #[test]
     fn all_waiters_for_the_same_records_get_them() {
-        let mut distant = RemoteReads::default();
-        distant.ask(place(0), 1, LATER);
-        distant.wait(place(0), 70);
-        distant.wait(place(0), 71);
+        let mut remote_read_cache = RemoteReads::default();
+        remote_read_cache.ask(place(0), 1, LATER);
+        remote_read_cache.wait(place(0), 70);
+        remote_read_cache.wait(place(0), 71);
         let one = batches(0, 1);
-        assert_eq!(distant.answer((1, place(0)), told(), one.clone(), LATER), [70, 71]);
-        assert_eq!(distant.take(place(0), 9, true).1, one);
-        assert_eq!(distant.take(place(0), 9, true).1, one);
-        assert!(distant.lacks(place(0)) && distant.kept_bytes == 0);
+        assert_eq!(remote_read_cache.answer((1, place(0)), told(), one.clone(), LATER), [70, 71]);
+        assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
+        assert_eq!(remote_read_cache.take(place(0), 9, true).1, one);
+        assert!(remote_read_cache.lacks(place(0)) && remote_read_cache.cached_bytes == 0);
     }
 
     #[test]
     fn errors_are_reported_once() {
-        let mut distant = RemoteReads::default();
-        distant.ask(place(3), 1, LATER);
-        distant.wait(place(3), 70);
+        let mut remote_read_cache = RemoteReads::default();
+        remote_read_cache.ask(place(3), 1, LATER);
+        remote_read_cache.wait(place(3), 70);
         assert!(
-            distant.answer((2, place(3)), told(), Bytes::new(), LATER).is_empty(),
+            remote_read_cache.answer((2, place(3)), told(), Bytes::new(), LATER).is_empty(),
             "it answers an older one"
         );
-        distant.answer((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
-        assert_eq!(distant.readable(place(3)), Err(Reason::NotLeader));
-        assert_eq!(distant.take(place(3), 9, true).0.error, Some(Reason::NotLeader));
-        assert!(distant.lacks(place(3)), "the next one asks again");
+        remote_read_cache.answer((1, place(3)), FetchedPart::failed(Reason::NotLeader), Bytes::new(), LATER);
+        assert_eq!(remote_read_cache.readable(place(3)), Err(Reason::NotLeader));
+        assert_eq!(remote_read_cache.take(place(3), 9, true).0.error, Some(Reason::NotLeader));
+        assert!(remote_read_cache.lacks(place(3)), "the next one asks again");
     }
 
     #[test]
     fn empty_response_is_requested_again_and_its_watermarks_are_kept() {
-        let mut distant = RemoteReads::default();
-        distant.ask(place(7), 1, LATER);
-        distant.answer((1, place(7)), told(), Bytes::new(), LATER);
-        assert!(distant.lacks(place(7)));
-        assert_eq!(distant.take(place(7), 9, true).0.high_watermark, Offset(7));
+        let mut remote_read_cache = RemoteReads::default();
+        remote_read_cache.ask(place(7), 1, LATER);
+        remote_read_cache.answer((1, place(7)), told(), Bytes::new(), LATER);
+        assert!(remote_read_cache.lacks(place(7)));
+        assert_eq!(remote_read_cache.take(place(7), 9, true).0.high_watermark, Offset(7));
     }
 }

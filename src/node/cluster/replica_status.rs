@@ -31,7 +31,7 @@ impl ShardHost {
         };
         let peers = links.others().flat_map(shards_of).collect();
         let encode_query = |request| encode(Kind::AskReplicas, &AskReplicas { request, topic }, []);
-        self.ask_each(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Replicas(number))
+        self.query_peers(peers, QUERY_TIMEOUT, encode_query, || RemoteRequest::Replicas(number))
     }
 
     /// Handles a response frame from another node.
@@ -78,7 +78,7 @@ impl ShardState {
         Some(PartitionReplicas {
             index: id.index,
             leader: node,
-            leader_epoch: self.leader_among(id, &self.nodes_with(id)).1,
+            leader_epoch: self.leader_among(id, &self.replica_nodes(id)).1,
             replicas: copies.into_iter().map(status).collect(),
         })
     }
@@ -108,19 +108,22 @@ impl ShardState {
                 index: id.index,
                 leader: NO_NODE,
                 leader_epoch: LeaderEpoch(-1),
-                replicas: self.wanted_replicas(id),
+                replicas: self.assigned_replicas(id),
             })
         });
         TopicReplicas { id: topic.id, partitions: partitions.collect() }
     }
 
     /// Returns a partition's assigned replicas, with unknown state.
-    fn wanted_replicas(&self, id: PartitionId) -> Vec<ReplicaStatus> {
-        self.nodes_with(id).into_iter().map(|node| ReplicaStatus { node, in_sync: false, lag: -1 }).collect()
+    fn assigned_replicas(&self, id: PartitionId) -> Vec<ReplicaStatus> {
+        self.replica_nodes(id)
+            .into_iter()
+            .map(|node| ReplicaStatus { node, in_sync: false, lag: -1 })
+            .collect()
     }
 
     /// Returns the nodes with a replica of a partition. All members have the metadata log.
-    pub(crate) fn nodes_with(&self, id: PartitionId) -> Vec<NodeId> {
+    pub(crate) fn replica_nodes(&self, id: PartitionId) -> Vec<NodeId> {
         if id == PartitionId::METADATA {
             return self.catalog.members().iter().map(|member| member.node).collect();
         }

@@ -21,11 +21,11 @@ use crate::host::mail::Mail;
 /// Maximum bytes of batches per frame, though one message always fits.
 const FRAME_BYTES: usize = 2 << 20;
 /// Maximum number of messages per frame.
-const FRAME_PARTS: usize = 4_096;
+const FRAME_MESSAGES_MAX: usize = 4_096;
 /// Send queue bytes reserved for responses and other small frames, since a lost response may not be sent again.
 const RESERVED_QUEUE_BYTES: usize = 64 << 10;
 /// Maximum number of messages queued for a node that has not been heard from yet, which never happens if it cannot reach this node.
-const UNHEARD_PARTS: usize = 4 * FRAME_PARTS;
+const UNCONTACTED_MESSAGES_MAX: usize = 4 * FRAME_MESSAGES_MAX;
 
 const _: () = assert!(
     FRAME_BYTES_MAX_DEFAULT as usize + RESERVED_QUEUE_BYTES < QUEUE_BYTES_MAX,
@@ -72,7 +72,7 @@ impl ShardHost {
         if message.partition == PartitionId::METADATA && matches!(message.body, Body::Append(_)) {
             self.state.join();
         }
-        if self.abandons_data_for(&message) || self.state.holds_back(&message) {
+        if self.abandons_data_for(&message) || self.state.ignores_leader_message(&message) {
             return;
         }
         let Some(cluster) = &mut self.state.cluster else { return };
@@ -112,10 +112,10 @@ impl ShardState {
         }
         let may_begin = cluster.past.may_begin(cluster.now, links);
         for (&peer, messages) in &mut cluster.backlog {
-            let may_send = may_begin && cluster.past.has_heard(peer.node, links);
+            let may_send = may_begin && cluster.past.has_report_from(peer.node, links);
             if !may_send {
                 // The oldest messages have been repeated since.
-                messages.drain(..messages.len().saturating_sub(UNHEARD_PARTS));
+                messages.drain(..messages.len().saturating_sub(UNCONTACTED_MESSAGES_MAX));
             }
             while may_send && !messages.is_empty() {
                 let (parts, payload) =
@@ -141,7 +141,7 @@ fn take_frame(messages: &mut VecDeque<Message>, room: usize) -> (Vec<Replication
         // The message headers take space too.
         let fits = bytes + more + 200 * (parts.len() + 1) <= room.min(FRAME_BYTES);
         let is_alone = parts.is_empty() && more + 200 <= room;
-        if parts.len() == FRAME_PARTS || !fits && !is_alone {
+        if parts.len() == FRAME_MESSAGES_MAX || !fits && !is_alone {
             break;
         }
         bytes += more;
@@ -318,10 +318,10 @@ mod tests {
             body: Body::TimeoutNow,
         };
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-        let last = i32::try_from(UNHEARD_PARTS).unwrap() + 5;
+        let last = i32::try_from(UNCONTACTED_MESSAGES_MAX).unwrap() + 5;
         host.state.cluster.as_mut().unwrap().backlog.insert(peer, (0..=last).map(message).collect());
         host.state.send_replication_messages();
         let left = &host.state.cluster.as_ref().unwrap().backlog[&peer];
-        assert_eq!((left.len(), left.back()), (UNHEARD_PARTS, Some(&message(last))));
+        assert_eq!((left.len(), left.back()), (UNCONTACTED_MESSAGES_MAX, Some(&message(last))));
     }
 }

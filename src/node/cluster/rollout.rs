@@ -74,7 +74,7 @@ pub(crate) fn counters(host: &ShardHost) -> Vec<Counter> {
             || cluster.watch.reports.is_in_sync(cluster.now, status.node, status.shards);
         host.state.identity.shard == ShardId(0)
             && host.state.catalog.is_member(status.node)
-            && !(host.state.is_there(status) && has_reported)
+            && !(host.state.is_reachable(status) && has_reported)
     });
     let nodes =
         others.map(|status| status.node).chain((!is_in_sync(host)).then_some(host.state.identity.node));

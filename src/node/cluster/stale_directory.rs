@@ -16,30 +16,29 @@ use crate::host::components::ShardState;
 use crate::metadata::messages::MetadataMessage;
 
 /// The message for operators.
-const GIVEN_UP: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
+const ABANDONED_MESSAGE: &str = "the cluster has gone on without the data directory of this node, as after `cluster recover`, so nothing \
                         of it is served; stop this node, move that directory away, and start the node with an empty one";
 
 impl ShardHost {
     /// Describes for operators why the cluster has continued without this node's data, if it has.
-    pub(super) fn given_up_problem(&self) -> Option<String> {
+    pub(super) fn abandonment_problem(&self) -> Option<String> {
         self.rollback_problem()
             .or_else(|| self.state.dismissed_problem())
-            .or_else(|| self.state.is_given_up().then(|| GIVEN_UP.to_owned()))
+            .or_else(|| self.state.is_given_up().then(|| ABANDONED_MESSAGE.to_owned()))
     }
 
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
     /// whether it did.
     pub(super) fn abandons_data_for(&mut self, message: &Message) -> bool {
-        let has_diverged = message.partition == PartitionId::METADATA
-            && self
-                .state
-                .cluster
-                .as_ref()
-                .is_some_and(|cluster| cluster.replicas.would_cut_committed(message, &self.state.store));
+        let has_diverged =
+            message.partition == PartitionId::METADATA
+                && self.state.cluster.as_ref().is_some_and(|cluster| {
+                    cluster.replicas.would_truncate_committed(message, &self.state.store)
+                });
         if has_diverged {
-            error!("{GIVEN_UP}");
+            error!("{ABANDONED_MESSAGE}");
             for shard in 1..self.state.identity.shards {
-                self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::GiveUp);
+                self.peers.metadata_outbox.push(ShardId(shard), MetadataMessage::AbandonData);
             }
             self.abandon_local_replicas();
         }
@@ -72,7 +71,7 @@ impl ShardState {
 
     /// Whether a data replica ignores a leader's message because it would lose records, and this node does not know yet whether its cluster
     /// has continued without it. Once that is known, the leader is asked to resend.
-    pub(super) fn holds_back(&mut self, message: &Message) -> bool {
+    pub(super) fn ignores_leader_message(&mut self, message: &Message) -> bool {
         let Some(Cluster { held_back: Some(held_back), replicas, .. }) = &mut self.cluster else {
             return false;
         };
@@ -178,12 +177,12 @@ mod tests {
         let told = |node: &TestNode| {
             [0, 1].map(|shard| {
                 let host = node.shard(shard);
-                (host.catalog().by_name("orders").is_some(), host.state.why_unknown())
+                (host.catalog().by_name("orders").is_some(), host.state.unknown_topic_error())
             })
         };
         let is_reported = |node: &TestNode| {
             let problems = node.shard(0).describe_cluster().problems;
-            problems.iter().any(|problem| problem == GIVEN_UP)
+            problems.iter().any(|problem| problem == ABANDONED_MESSAGE)
         };
         hear(&mut node, 4, Position::default(), vec![begun(4), orders_entry()], Offset::ZERO);
         hear(&mut node, 4, at(4, 1), Vec::new(), Offset(1));

@@ -17,15 +17,18 @@ use ringmain_wire::peer::Held;
 use crate::host::components::ShardState;
 
 /// Interval between two checks; tombstones are retained far longer.
-const POLLED_EVERY: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of partitions per frame.
-const HELD_MAX: usize = 16_384;
+const PARTITIONS_PER_FRAME_MAX: usize = 16_384;
 
 impl ShardState {
     /// Checks the progress of the replicas of the compacted partitions that this shard leads, and notifies them.
-    pub(super) fn poll_held(&mut self, now: Mono) {
-        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.held_due <= now) else { return };
-        cluster.held_due = now + POLLED_EVERY;
+    pub(super) fn poll_replicated_offsets(&mut self, now: Mono) {
+        let Some(cluster) = self.cluster.as_mut().filter(|cluster| cluster.compaction_check_due <= now)
+        else {
+            return;
+        };
+        cluster.compaction_check_due = now + POLL_INTERVAL;
         let Some(cluster) = &self.cluster else { return };
         let is_compacted = |id: PartitionId| {
             let topic = self.catalog.topic_of(id);
@@ -34,7 +37,7 @@ impl ShardState {
         let led = self.store.partitions().filter(|partition| cluster.replicas.leads(partition.id()));
         let held = led.filter(|partition| is_compacted(partition.id())).map(|partition| {
             let copies = cluster.replicas.copies_of(partition);
-            (partition.id(), held_by_all(partition.end(), &copies))
+            (partition.id(), min_replica_end(partition.end(), &copies))
         });
         let held: Vec<(PartitionId, Offset)> = held.collect();
         let mut news: BTreeMap<Peer, Vec<(PartitionId, Offset)>> = BTreeMap::new();
@@ -45,10 +48,10 @@ impl ShardState {
                 peer.into_iter().for_each(|peer| news.entry(peer).or_default().push((id, offset)));
             }
         }
-        held.into_iter().for_each(|(id, offset)| self.store.note_held_by_all(id, offset));
+        held.into_iter().for_each(|(id, offset)| self.store.note_fully_replicated(id, offset));
         let Some(links) = &mut self.links else { return };
         for (peer, partitions) in news {
-            for partitions in partitions.chunks(HELD_MAX) {
+            for partitions in partitions.chunks(PARTITIONS_PER_FRAME_MAX) {
                 // If the link is down, the next check resends it.
                 let _ = links.send(peer, encode(Kind::Held, &Held { partitions: partitions.to_vec() }, []));
             }
@@ -56,18 +59,18 @@ impl ShardState {
     }
 
     /// Handles a leader's report of the offsets that all replicas hold.
-    pub(super) fn handle_held(&mut self, from: Peer, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_replicated_offsets(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Held { partitions }) = frame::decode(frame.body) else { return };
         for (id, offset) in partitions {
             if self.leader(id).0 == Some(from.node) {
-                self.store.note_held_by_all(id, offset);
+                self.store.note_fully_replicated(id, offset);
             }
         }
     }
 }
 
 /// Returns the end offset of the replica that lags most, or zero while any replica's position is unknown.
-fn held_by_all(end: Offset, copies: &[ReplicaSyncStatus]) -> Offset {
+fn min_replica_end(end: Offset, copies: &[ReplicaSyncStatus]) -> Offset {
     let lags = copies.iter().map(|copy| copy.lag);
     let most = lags.collect::<Option<Vec<u64>>>().and_then(|lags| lags.into_iter().max());
     most.map_or(Offset::ZERO, |most| Offset((end.get() - most.cast_signed()).max(0)))
@@ -86,8 +89,8 @@ mod tests {
                 |(node, &lag)| ReplicaSyncStatus { node: NodeId(node), is_in_sync: true, lag, lacks: lag };
             (1..).zip(lags).map(copy).collect()
         };
-        assert_eq!(held_by_all(Offset(90), &copies(&[Some(0), Some(2), Some(40)])), Offset(50));
-        assert_eq!(held_by_all(Offset(90), &copies(&[Some(0), None, Some(40)])), Offset::ZERO);
-        assert_eq!(held_by_all(Offset(90), &[]), Offset::ZERO);
+        assert_eq!(min_replica_end(Offset(90), &copies(&[Some(0), Some(2), Some(40)])), Offset(50));
+        assert_eq!(min_replica_end(Offset(90), &copies(&[Some(0), None, Some(40)])), Offset::ZERO);
+        assert_eq!(min_replica_end(Offset(90), &[]), Offset::ZERO);
     }
 }

@@ -24,12 +24,12 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// has arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
-    asked: BTreeMap<PartitionId, (u64, Question)>,
+    queries: BTreeMap<PartitionId, (u64, WatermarkQuery)>,
 }
 
 /// A query for whether more of a partition is committed than this replica knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Question {
+struct WatermarkQuery {
     /// The leader's epoch.
     epoch: LeaderEpoch,
     /// Records below this offset are known to be committed.
@@ -40,8 +40,8 @@ struct Question {
 impl Watermarks {
     /// Whether the same query was sent recently. If it already has a response, this replica lacks the records, and repeating it would not
     /// help.
-    fn has_requested(&self, partition: PartitionId, question: &Question) -> bool {
-        self.asked.get(&partition).is_some_and(|(_, last)| {
+    fn has_requested(&self, partition: PartitionId, question: &WatermarkQuery) -> bool {
+        self.queries.get(&partition).is_some_and(|(_, last)| {
             (last.epoch, last.offset) == (question.epoch, question.offset)
                 && question.requested_at < last.requested_at + RENEWED_AFTER
         })
@@ -49,8 +49,8 @@ impl Watermarks {
 
     /// Forgets a query that has ended.
     pub(super) fn forget(&mut self, partition: PartitionId, request: u64) {
-        if self.asked.get(&partition).is_some_and(|(last, _)| *last == request) {
-            self.asked.remove(&partition);
+        if self.queries.get(&partition).is_some_and(|(last, _)| *last == request) {
+            self.queries.remove(&partition);
         }
     }
 }
@@ -63,18 +63,18 @@ impl ShardState {
             let copy = self.store.partition(partition).filter(|copy| !copy.is_led_here());
             let Some((copy, epoch)) = copy.zip(cluster.replicas.epoch(partition)) else { continue };
             let offset = copy.high_watermark();
-            let question = Question { epoch, offset, requested_at: cluster.now };
+            let question = WatermarkQuery { epoch, offset, requested_at: cluster.now };
             if cluster.watermarks.has_requested(partition, &question) {
                 continue;
             }
-            let Ok(Some(leader)) = self.led_elsewhere(partition) else { continue };
+            let Ok(Some(leader)) = self.remote_leader(partition) else { continue };
             let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
             let request = cluster.remote.next_number();
             let (bytes_max, leader_epoch, wait_ms) = (0, epoch, WAIT_MS);
             let body = ReadOn { request, partition, offset, bytes_max, leader_epoch, wait_ms };
             // A leader that cannot be queried now still notifies its followers later.
             if links.send(leader, encode(Kind::Read, &body, [])).is_ok() {
-                if let Some((last, _)) = cluster.watermarks.asked.insert(partition, (request, question)) {
+                if let Some((last, _)) = cluster.watermarks.queries.insert(partition, (request, question)) {
                     cluster.remote.answer(last, |_| true);
                 }
                 let due = cluster.now + QUERY_TIMEOUT;
@@ -87,8 +87,8 @@ impl ShardState {
     pub(super) fn handle_watermark(&mut self, request: u64, fetched: &FetchedPart) -> bool {
         let Some(cluster) = &mut self.cluster else { return false };
         let Some(&RemoteRequest::Watermark(partition)) = cluster.remote.get(request) else { return false };
-        let Some(&(_, question)) = cluster.watermarks.asked.get(&partition) else { return false };
-        let Question { epoch, offset, requested_at } = question;
+        let Some(&(_, question)) = cluster.watermarks.queries.get(&partition) else { return false };
+        let WatermarkQuery { epoch, offset, requested_at } = question;
         if fetched.error.is_none() && fetched.high_watermark > offset {
             cluster.replicas.handle_committed(partition, epoch, fetched.high_watermark, &mut self.store);
         } else if cluster.now >= requested_at + RENEWED_AFTER && self.store.is_watched(partition) {
@@ -187,7 +187,7 @@ mod tests {
 
     /// Delivers node 2's response to a request.
     fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
-        let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::UNHEARD };
+        let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::PENDING };
         assert!(node.shard_mut(0).state.handle_watermark(question.request, &fetched));
         // Triggers another iteration without advancing time.
         node.greet(0);
@@ -198,12 +198,12 @@ mod tests {
         let mut node = follower_of_a_record();
         let client = fetch(&mut node, 0, 1);
         assert!(node.take_sent(client).is_empty(), "its record may not be committed");
-        let asked = questions(&mut node);
+        let queries = questions(&mut node);
         let wanted =
-            asked.iter().map(|read| (read.partition, read.offset, read.bytes_max, read.leader_epoch));
+            queries.iter().map(|read| (read.partition, read.offset, read.bytes_max, read.leader_epoch));
         assert_eq!(wanted.collect::<Vec<_>>(), [(ID, Offset::ZERO, 0, LeaderEpoch(4))]);
 
-        answer(&mut node, &asked[0], 1);
+        answer(&mut node, &queries[0], 1);
         assert!(!node.take_sent(client).is_empty());
     }
 
@@ -211,14 +211,14 @@ mod tests {
     fn leader_is_not_queried_again_for_records_the_replica_lacks_or_for_each_record() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1_000);
-        let asked = questions(&mut node);
-        answer(&mut node, &asked[0], 1);
+        let queries = questions(&mut node);
+        answer(&mut node, &queries[0], 1);
         assert!(questions(&mut node).is_empty(), "one record is not enough for who waits");
 
         fetch(&mut node, 1, 1);
-        let asked = questions(&mut node);
-        assert_eq!(asked.len(), 1);
-        answer(&mut node, &asked[0], 9);
+        let queries = questions(&mut node);
+        assert_eq!(queries.len(), 1);
+        answer(&mut node, &queries[0], 9);
         fetch(&mut node, 1, 1);
         assert!(questions(&mut node).is_empty(), "the copy is behind");
     }
@@ -227,35 +227,35 @@ mod tests {
     fn leader_is_queried_again_when_a_reader_waits_longer_than_the_leader() {
         let mut node = follower_of_a_record();
         fetch(&mut node, 0, 1);
-        let asked = questions(&mut node);
-        answer(&mut node, &asked[0], 0);
+        let queries = questions(&mut node);
+        answer(&mut node, &queries[0], 0);
         assert!(questions(&mut node).is_empty(), "it answers at once while it stops");
         let cluster = node.shard_mut(0).state.cluster.as_mut().unwrap();
         cluster.now = cluster.now + RENEWED_AFTER;
-        answer(&mut node, &asked[0], 0);
+        answer(&mut node, &queries[0], 0);
         assert_eq!(questions(&mut node).len(), 1);
     }
 
     #[test]
     fn leader_is_queried_once_until_something_changes_or_the_request_is_stale() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let question = Question { epoch: LeaderEpoch(4), offset: Offset(7), requested_at: at(1) };
+        let question = WatermarkQuery { epoch: LeaderEpoch(4), offset: Offset(7), requested_at: at(1) };
         let mut watermarks = Watermarks::default();
         assert!(!watermarks.has_requested(ID, &question));
-        watermarks.asked.insert(ID, (1, question));
-        assert!(watermarks.has_requested(ID, &Question { requested_at: at(4), ..question }));
+        watermarks.queries.insert(ID, (1, question));
+        assert!(watermarks.has_requested(ID, &WatermarkQuery { requested_at: at(4), ..question }));
         let others = [
-            Question { epoch: LeaderEpoch(5), ..question },
+            WatermarkQuery { epoch: LeaderEpoch(5), ..question },
             // The response may already be in flight and cover only the earlier offset.
-            Question { offset: Offset(8), ..question },
-            Question { requested_at: at(5), ..question },
+            WatermarkQuery { offset: Offset(8), ..question },
+            WatermarkQuery { requested_at: at(5), ..question },
         ];
         assert!(others.iter().all(|other| !watermarks.has_requested(ID, other)));
 
-        watermarks.asked.insert(ID, (2, others[1]));
+        watermarks.queries.insert(ID, (2, others[1]));
         watermarks.forget(ID, 1);
         assert!(watermarks.has_requested(ID, &others[1]), "what was asked before matters no more");
         watermarks.forget(ID, 2);
-        assert!(watermarks.asked.is_empty());
+        assert!(watermarks.queries.is_empty());
     }
 }

@@ -44,7 +44,7 @@ pub(crate) trait StateMachine {
 pub(crate) struct Slots<S> {
     pub(crate) open: BTreeMap<PartitionIndex, Slot<S>>,
     /// Partitions may have been created or may have changed leaders.
-    pub(crate) has_moved: bool,
+    pub(crate) has_leadership_changed: bool,
     /// A client needs the topic.
     pub(crate) is_topic_wanted: bool,
     /// The controller has not responded to the create command yet.
@@ -56,7 +56,7 @@ impl<S: StateMachine> Slots<S> {
     pub(crate) fn new() -> Self {
         Self {
             open: BTreeMap::new(),
-            has_moved: true,
+            has_leadership_changed: true,
             is_topic_wanted: false,
             is_creating_topic: false,
             opened: 0,
@@ -97,7 +97,7 @@ impl<S: StateMachine> Slots<S> {
     ) -> BTreeMap<PartitionIndex, Slot<S>> {
         let mut closed: BTreeMap<_, _> = self.open.extract_if(.., |_, slot| is_stale(slot)).collect();
         for &partition in owned {
-            let epoch = (shard.led_elsewhere(partition) == Ok(None)).then(|| shard.leader(partition).1);
+            let epoch = (shard.remote_leader(partition) == Ok(None)).then(|| shard.leader(partition).1);
             if self.open.get(&partition.index).map(|slot| slot.epoch) == epoch {
                 continue;
             }

@@ -18,7 +18,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, ShardId};
 
 use super::fetch_messages::FetchMail;
-use super::gathering::{Tally, TallyAction, Telling};
+use super::gathering::{FetchProgress, ProgressAction, ProgressReporter};
 use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};
 use crate::data::permissions::refuse_records;
@@ -44,7 +44,7 @@ const SUB_FETCH_BYTES_MIN: usize = 32 * 1024;
 
 impl ShardHost {
     /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
-    /// that [may fetch](Clients::may_fetch).
+    /// that [may fetch](Clients::can_fetch).
     pub(crate) fn fetch(
         &mut self,
         now: Mono,
@@ -54,7 +54,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let mut sub_fetches: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
-        let mut parts = vec![(FetchedPart::UNHEARD, Vec::new()); request.parts.len()];
+        let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
         let (api, mut has_refused) = (form.native_api(), false);
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         connection.fetch_order.begin(&request.parts);
@@ -84,14 +84,14 @@ impl ShardHost {
         let bytes_min = request.bytes_min.min(bytes_max.max(1));
         let shards = sub_fetches.len();
         // No tally is needed if a single byte on any shard is enough.
-        let tally = (shards > 1 && bytes_min > 1).then(|| Tally::new(bytes_min, shards));
-        let step_bytes = tally.as_ref().map(Tally::step_bytes);
+        let progress = (shards > 1 && bytes_min > 1).then(|| FetchProgress::new(bytes_min, shards));
+        let step_bytes = progress.as_ref().map(FetchProgress::step_bytes);
         let number = self.requests.insert(Waiting::Fetch(FetchGather {
             reply,
             parts,
             shards: sub_fetches.keys().copied().collect(),
             cancelled: false,
-            tally,
+            progress,
             giving: 0,
             // The client's own limit: a sub-fetch may return a large batch even if the connection's limit is small.
             bytes_max: request.bytes_max,
@@ -102,9 +102,9 @@ impl ShardHost {
         let bytes_max = (bytes_max / giving).max(bytes_min).max(SUB_FETCH_BYTES_MIN).min(bytes_max);
         let own = sub_fetches.remove(&self.state.identity.shard);
         for (shard, parts) in sub_fetches {
-            self.peers.handle_asked(shard, RequestKind::Fetch);
+            self.peers.handle_request_sent(shard, RequestKind::Fetch);
             let ask = FetchMail::Ask { request: number, parts, bytes_min, bytes_max, step_bytes, deadline };
-            self.peers.fetch_post.push(shard, ask);
+            self.peers.fetch_outbox.push(shard, ask);
         }
         // Run the local sub-fetch last: if served immediately it may cancel the others, and a cancellation must not overtake its request.
         if let Some(parts) = own {
@@ -113,7 +113,7 @@ impl ShardHost {
                 parts,
                 bytes_min,
                 bytes_max,
-                telling: step_bytes.map(Telling::in_steps),
+                telling: step_bytes.map(ProgressReporter::with_step),
                 deadline,
             };
             self.start_sub_fetch(now, here, effects);
@@ -145,7 +145,7 @@ impl ShardHost {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let places: Vec<_> = here.places().collect();
         let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else { return };
-        self.read_elsewhere(&here);
+        self.request_remote_records(&here);
         let bytes = self.state.sub_fetch_bytes_available(&here);
         if bytes >= here.bytes_min {
             self.end_wait(number, &here);
@@ -177,7 +177,7 @@ impl ShardHost {
         if shard == self.state.identity.shard {
             self.handle_sub_fetch_progress(shard, request, bytes, effects);
         } else {
-            self.peers.fetch_post.push(shard, FetchMail::Bytes { request, bytes });
+            self.peers.fetch_outbox.push(shard, FetchMail::Bytes { request, bytes });
         }
     }
 
@@ -190,14 +190,17 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else { return };
-        let tallied = gather.tally.as_mut().map_or(TallyAction::Wait, |tally| tally.handle_told(from, bytes));
+        let tallied = gather
+            .progress
+            .as_mut()
+            .map_or(ProgressAction::Wait, |progress| progress.handle_told(from, bytes));
         match tallied {
-            TallyAction::Wait => {}
-            TallyAction::Enough => self.hurry_fetch(number, effects),
-            TallyAction::Finer(step_bytes) => {
+            ProgressAction::Wait => {}
+            ProgressAction::Enough => self.expedite_fetch(number, effects),
+            ProgressAction::ReduceStep(step_bytes) => {
                 let here = self.state.identity.shard;
                 for &shard in gather.shards.iter().filter(|&&shard| shard != here) {
-                    self.peers.fetch_post.push(shard, FetchMail::Step { request: number, step_bytes });
+                    self.peers.fetch_outbox.push(shard, FetchMail::Step { request: number, step_bytes });
                 }
                 // Update the local sub-fetch last: its report may reduce the step again.
                 self.set_fetch_step(here, number, step_bytes, effects);
@@ -251,7 +254,7 @@ impl ShardHost {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
             Allowance::Wait => {
                 here.parts.iter_mut().for_each(|(_, part)| part.bytes_max = 0);
-                self.hand_over(&here, &BTreeMap::new(), effects);
+                self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
             }
         }
     }
@@ -279,7 +282,7 @@ impl ShardHost {
         let foreign = from != self.state.identity.shard;
         if foreign && fetched.iter().all(|(.., batches)| batches.is_empty()) {
             // No memory has to be returned, so the request is complete now.
-            self.peers.handle_over(from, RequestKind::Fetch);
+            self.peers.handle_request_completed(from, RequestKind::Fetch);
         }
         let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number) else {
             // The client is gone.
@@ -297,13 +300,13 @@ impl ShardHost {
         gather.shards.remove(&from);
         if gather.shards.is_empty() {
             self.finish_gathered_fetch(number);
-        } else if gather.has_something() {
-            self.hurry_fetch(number, effects);
+        } else if gather.has_records_or_error() {
+            self.expedite_fetch(number, effects);
         }
     }
 
     /// Tells the outstanding sub-fetches to respond with what they have.
-    pub(crate) fn hurry_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
+    pub(crate) fn expedite_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         if let Some(Waiting::Fetch(gather)) = self.requests.get_mut(number)
             && !gather.cancelled
         {
@@ -334,7 +337,7 @@ impl ShardHost {
             if shard == self.state.identity.shard {
                 self.cancel_local_fetch(shard, number, effects);
             } else {
-                self.peers.fetch_post.push(shard, FetchMail::Cancel { request: number });
+                self.peers.fetch_outbox.push(shard, FetchMail::Cancel { request: number });
             }
         }
     }
@@ -342,7 +345,7 @@ impl ShardHost {
     fn finish_gathered_fetch(&mut self, number: RequestNumber) {
         let Some(Waiting::Fetch(gather)) = self.requests.remove(number) else { return };
         let FetchGather { reply, mut parts, giving, bytes_max, .. } = gather;
-        self.fit(reply.key.connection, &mut parts, bytes_max);
+        self.trim_to_limit(reply.key.connection, &mut parts, bytes_max);
         if let Some(connection) = self.clients.connections.get_mut(&reply.key.connection) {
             connection.set_fetch(None);
             let order = &mut connection.fetch_order;
@@ -377,7 +380,7 @@ impl ShardHost {
     }
 
     /// Serves the sub-fetches that were waiting for memory, as far as it has been returned. Returns whether any was served.
-    pub(crate) fn poll_lending(&mut self, effects: &mut Effects<Mail>) -> bool {
+    pub(crate) fn poll_memory_waiters(&mut self, effects: &mut Effects<Mail>) -> bool {
         let mut has_served = false;
         while let Some((number, bytes)) = self.data.lending.poll_admitted() {
             let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else {
@@ -401,7 +404,7 @@ impl ShardHost {
             .take(SEGMENT_READS_MAX)
             .collect();
         let Some(&first_in_segment) = in_segments.first() else {
-            self.hand_over(&here, &BTreeMap::new(), effects);
+            self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
             return;
         };
         // The first part with records always gets one batch. The parts before `first_in_segment` have their records in memory.
@@ -417,7 +420,7 @@ impl ShardHost {
         let budget = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
         if budget == 0 && first_batch.is_some() {
             // A segment read returns at least one batch, for which no budget is left.
-            self.hand_over(&here, &BTreeMap::new(), effects);
+            self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
         } else {
             in_segments.truncate((budget / SEGMENT_READ_BYTES).max(1));
             self.read_segments(here, &in_segments, budget, effects);
@@ -425,7 +428,7 @@ impl ShardHost {
     }
 
     /// Combines what was `found` in segments, by index in the sub-fetch, with the records in memory, and passes the result to the gatherer.
-    pub(crate) fn hand_over(
+    pub(crate) fn deliver_sub_fetch(
         &mut self,
         here: &LocalFetch,
         found: &BTreeMap<usize, Result<Bytes, Reason>>,
@@ -436,12 +439,12 @@ impl ShardHost {
         let mut has_given = false;
         for (index, (place, part)) in here.parts.iter().enumerate() {
             let budget = here.bytes_max.saturating_sub(total).min(part.bytes_max as usize);
-            if self.state.is_read_elsewhere(here, part.partition) {
+            if self.state.is_remote_part(here, part.partition) {
                 let one_at_least = !has_given && part.bytes_max > 0;
                 let (fetched_part, bytes) = self.state.take_remote_records(part, budget, one_at_least);
                 has_given |= !bytes.is_empty();
                 total += bytes.len();
-                self.data.lending.lend(bytes.len());
+                self.data.lending.acquire(bytes.len());
                 let batches = Some(bytes).filter(|bytes| !bytes.is_empty()).into_iter().collect();
                 fetched.push((*place, fetched_part, batches));
                 continue;
@@ -474,7 +477,7 @@ impl ShardHost {
                 self.state.respond_to_remote_read(peer, request, &fetched_part, batches);
                 continue;
             }
-            self.data.lending.lend(batches.iter().map(Bytes::len).sum());
+            self.data.lending.acquire(batches.iter().map(Bytes::len).sum());
             fetched.push((*place, fetched_part, batches));
         }
         match here.asker {
@@ -482,7 +485,7 @@ impl ShardHost {
                 self.handle_fetched(shard, request, fetched, effects);
             }
             RequestSender::Shard(shard, request) => {
-                self.peers.fetch_post.push(shard, FetchMail::Answer { request, parts: fetched });
+                self.peers.fetch_outbox.push(shard, FetchMail::Answer { request, parts: fetched });
             }
             RequestSender::Peer(..) => {}
         }
@@ -491,7 +494,7 @@ impl ShardHost {
 
 impl Clients {
     /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
-    pub(crate) fn may_fetch(&self, id: ConnectionId) -> bool {
+    pub(crate) fn can_fetch(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_none_or(Connection::is_idle)
     }
 }
@@ -502,7 +505,7 @@ impl ShardState {
     fn sub_fetch_bytes_available(&self, here: &LocalFetch) -> usize {
         let mut readable = 0;
         for (_, part) in &here.parts {
-            if self.is_read_elsewhere(here, part.partition) {
+            if self.is_remote_part(here, part.partition) {
                 match self.remote_cached_bytes(part) {
                     Ok(bytes) => readable += bytes,
                     Err(_) => return here.bytes_min,
@@ -559,18 +562,18 @@ impl ShardState {
     /// Returns the partition if the client may read it at the requested offset (KIP-320).
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
-        self.catalog.topic_of(id).ok_or_else(|| self.why_unknown())?;
+        self.catalog.topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
         if self.awaits_founder() {
             return Err(Reason::NotLeader);
         }
-        let partition = self.store.partition(id).ok_or_else(|| self.why_absent(id))?;
+        let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;
         // A client that specifies an epoch wants to read from its leader.
         let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
         if is_for_leader && !partition.is_led_here() {
             return Err(Reason::NotLeader);
         }
         let is_behind = partition.is_replicated() && part.offset > partition.high_watermark();
-        if is_behind && !is_beyond(part, partition) {
+        if is_behind && !is_beyond_log_end(part, partition) {
             // Another replica served these records before this one learned that they are committed.
             return Ok(partition);
         }
@@ -584,7 +587,7 @@ impl ShardState {
 
 /// Whether no replica can have served records up to the requested offset, because this replica is the leader and has all that was ever
 /// committed. A client that also reads from followers may come from one that follows a newer leader.
-fn is_beyond(part: &FetchPart, partition: &Partition) -> bool {
+fn is_beyond_log_end(part: &FetchPart, partition: &Partition) -> bool {
     let names_none = part.leader_epoch < LeaderEpoch(0);
     let is_of_epoch = part.leader_epoch == partition.leader_epoch() || names_none;
     partition.is_leading() && part.from_leader && is_of_epoch && part.offset > partition.end()
@@ -592,7 +595,7 @@ fn is_beyond(part: &FetchPart, partition: &Partition) -> bool {
 
 impl FetchGather {
     /// Whether a sub-fetch returned records or an error. It then had its part of the minimum, and the others are not waited for.
-    fn has_something(&self) -> bool {
+    fn has_records_or_error(&self) -> bool {
         self.parts.iter().any(|(part, _)| part.error.is_some() || part.bytes > 0)
     }
 }

@@ -5,7 +5,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
-use super::gathering::Telling;
+use super::gathering::ProgressReporter;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
@@ -66,7 +66,7 @@ pub enum FetchMail {
 impl ShardHost {
     /// Sends the queued fetch messages. Runs late in an iteration, because the earlier steps may add to them.
     pub(crate) fn poll_fetch_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.peers.fetch_post.poll_envelopes() {
+        for (to, letter) in self.peers.fetch_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
         }
     }
@@ -79,11 +79,11 @@ impl ShardHost {
         letter: MailEnvelope<FetchMail>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.peers.fetch_post.open(from, letter) {
+        for message in self.peers.fetch_outbox.open(from, letter) {
             match message {
                 FetchMail::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
                     let asker = RequestSender::Shard(from, request);
-                    let telling = step_bytes.map(Telling::in_steps);
+                    let telling = step_bytes.map(ProgressReporter::with_step);
                     let here = LocalFetch { asker, parts, bytes_min, bytes_max, telling, deadline };
                     self.start_sub_fetch(now, here, effects);
                 }

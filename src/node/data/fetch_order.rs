@@ -14,8 +14,8 @@ use super::FetchPart;
 #[derive(Debug, Default)]
 pub(crate) struct FetchOrder {
     /// The sequence number at which each partition was last served. A partition that is missing goes before all others.
-    last_turns: BTreeMap<PartitionId, u64>,
-    turns: u64,
+    last_served: BTreeMap<PartitionId, u64>,
+    sequence: u64,
     /// The largest number of partitions in one fetch so far. At most twice as many are remembered.
     partitions_max: usize,
     /// The fetch under way, in serving order: each partition with its index in the request.
@@ -30,7 +30,7 @@ impl FetchOrder {
         self.partitions_max = self.partitions_max.max(parts.len());
         self.serving.clear();
         self.serving.extend((0..).zip(parts.iter().map(|part| part.partition)));
-        self.serving.sort_by_cached_key(|(_, partition)| self.last_turns.get(partition).copied());
+        self.serving.sort_by_cached_key(|(_, partition)| self.last_served.get(partition).copied());
     }
 
     /// The indexes of the request's parts, in serving order.
@@ -47,20 +47,20 @@ impl FetchOrder {
         let largest = self.indexes().map(&bytes_at).max().unwrap_or(0);
         if largest > 0 && self.indexes().all(|index| 2 * bytes_at(index) >= largest) {
             // All partitions were served, so the client's own order applies next time.
-            self.serving.iter().for_each(|(_, partition)| _ = self.last_turns.remove(partition));
+            self.serving.iter().for_each(|(_, partition)| _ = self.last_served.remove(partition));
             return;
         }
         let mut served = self.serving.iter().filter(|&&(index, _)| bytes_at(index) > 0);
         let Some(first) = served.next().filter(|_| self.partitions_max > 1) else { return };
         for &(_, partition) in served.filter(|&&(index, _)| 2 * bytes_at(index) >= largest).chain([first]) {
-            self.turns += 1;
-            self.last_turns.insert(partition, self.turns);
+            self.sequence += 1;
+            self.last_served.insert(partition, self.sequence);
         }
-        if self.last_turns.len() > 2 * self.partitions_max {
-            let mut turns: Vec<u64> = self.last_turns.values().copied().collect();
-            let forgotten = turns.len() - self.partitions_max;
-            let oldest_kept = *turns.select_nth_unstable(forgotten).1;
-            self.last_turns.retain(|_, turn| *turn >= oldest_kept);
+        if self.last_served.len() > 2 * self.partitions_max {
+            let mut sequence: Vec<u64> = self.last_served.values().copied().collect();
+            let forgotten = sequence.len() - self.partitions_max;
+            let oldest_kept = *sequence.select_nth_unstable(forgotten).1;
+            self.last_served.retain(|_, turn| *turn >= oldest_kept);
         }
     }
 }
@@ -113,7 +113,7 @@ mod tests {
         for first in 0..100 {
             order.begin(&parts(3 * first..3 * first + 3));
             order.finish(|index| usize::from(index > 0));
-            assert!((2..=6).contains(&order.last_turns.len()), "{order:?}");
+            assert!((2..=6).contains(&order.last_served.len()), "{order:?}");
         }
     }
 }

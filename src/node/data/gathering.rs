@@ -16,36 +16,36 @@ use crate::host::connection::Segment;
 /// A sub-fetch reports each time it has one more step of bytes. The step shrinks as less is missing, so that the last byte is noticed
 /// immediately, while a sub-fetch reports at most a few times per halving of the missing bytes.
 #[derive(Debug)]
-pub(crate) struct Tally {
+pub(crate) struct FetchProgress {
     wanted_bytes: usize,
     reported_bytes: BTreeMap<ShardId, usize>,
-    shares: usize,
+    sub_fetches: usize,
     step_bytes: usize,
 }
 
 /// The action that follows from a sub-fetch's progress report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TallyAction {
+pub(crate) enum ProgressAction {
     /// The minimum may not have been reached yet.
     Wait,
     /// Keep waiting, and have all sub-fetches report in steps of this size from now on.
-    Finer(usize),
+    ReduceStep(usize),
     /// The client's minimum has been reached.
     Enough,
 }
 
 /// Tracks the progress that a waiting sub-fetch has reported.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Telling {
+pub(crate) struct ProgressReporter {
     reported_bytes: usize,
     step_bytes: usize,
 }
 
-impl Tally {
-    /// Creates a tally for `shares` sub-fetches, of which there are at least two.
-    pub(crate) fn new(wanted_bytes: usize, shares: usize) -> Self {
-        let step_bytes = step(wanted_bytes, shares);
-        Self { wanted_bytes, reported_bytes: BTreeMap::new(), shares, step_bytes }
+impl FetchProgress {
+    /// Creates a tally for `sub_fetches` sub-fetches, of which there are at least two.
+    pub(crate) fn new(wanted_bytes: usize, sub_fetches: usize) -> Self {
+        let step_bytes = step(wanted_bytes, sub_fetches);
+        Self { wanted_bytes, reported_bytes: BTreeMap::new(), sub_fetches, step_bytes }
     }
 
     /// Returns the step in which sub-fetches are to report.
@@ -54,29 +54,29 @@ impl Tally {
     }
 
     /// Records that a sub-fetch has `bytes` available in total.
-    pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> TallyAction {
+    pub(crate) fn handle_told(&mut self, shard: ShardId, bytes: usize) -> ProgressAction {
         self.reported_bytes.insert(shard, bytes);
         let reported: usize = self.reported_bytes.values().sum();
         if reported >= self.wanted_bytes {
-            return TallyAction::Enough;
+            return ProgressAction::Enough;
         }
-        let unreported_max = self.shares * (self.step_bytes - 1);
+        let unreported_max = self.sub_fetches * (self.step_bytes - 1);
         if reported + unreported_max < self.wanted_bytes {
-            return TallyAction::Wait;
+            return ProgressAction::Wait;
         }
-        self.step_bytes = step(self.wanted_bytes - reported, self.shares);
-        TallyAction::Finer(self.step_bytes)
+        self.step_bytes = step(self.wanted_bytes - reported, self.sub_fetches);
+        ProgressAction::ReduceStep(self.step_bytes)
     }
 }
 
 /// Returns a step so small that the unreported bytes of all sub-fetches add up to less than the missing bytes.
-fn step(missing_bytes: usize, shares: usize) -> usize {
-    (missing_bytes / (2 * shares)).max(1)
+fn step(missing_bytes: usize, sub_fetches: usize) -> usize {
+    (missing_bytes / (2 * sub_fetches)).max(1)
 }
 
-impl Telling {
+impl ProgressReporter {
     /// Creates a tracker that reports in steps of `step_bytes`.
-    pub(crate) fn in_steps(step_bytes: usize) -> Self {
+    pub(crate) fn with_step(step_bytes: usize) -> Self {
         Self { reported_bytes: 0, step_bytes }
     }
 
@@ -97,7 +97,7 @@ impl Telling {
 
 impl ShardHost {
     /// Trims the gathered sub-fetches to `bytes_max` and releases the excess.
-    pub(super) fn fit(
+    pub(super) fn trim_to_limit(
         &mut self,
         id: ConnectionId,
         parts: &mut [(FetchedPart, Vec<Segment>)],
@@ -105,7 +105,7 @@ impl ShardHost {
     ) {
         let order =
             self.clients.connections.get(&id).into_iter().flat_map(|client| client.fetch_order.indexes());
-        let left_out = leave_out(parts, order, bytes_max);
+        let left_out = drop_excess(parts, order, bytes_max);
         if left_out.is_empty() {
             return;
         }
@@ -117,7 +117,7 @@ impl ShardHost {
                 Some(owner) if owner == self.state.identity.shard => self.data.lending.give_back(bytes.len()),
                 // The sub-fetch on that shard completes only when the response has been sent.
                 Some(owner) => {
-                    self.peers.fetch_post.push(owner, FetchMail::Release { segments: vec![bytes] });
+                    self.peers.fetch_outbox.push(owner, FetchMail::Release { segments: vec![bytes] });
                 }
                 None => over.push((owner, bytes)),
             }
@@ -127,7 +127,7 @@ impl ShardHost {
 }
 
 /// Removes the batches beyond `bytes_max`. Parts that come first in `order` keep theirs, and the first batch always stays (KIP-74).
-fn leave_out(
+fn drop_excess(
     parts: &mut [(FetchedPart, Vec<Segment>)],
     order: impl Iterator<Item = u32>,
     bytes_max: usize,
@@ -184,12 +184,12 @@ mod tests {
 
     #[test]
     fn the_last_byte_is_noticed_at_once_and_few_are_told() {
-        let (shares, wanted) = (32, 4 << 20);
+        let (sub_fetches, wanted) = (32, 4 << 20);
         for grown in [1_usize, 100, 7_919, 1 << 20] {
-            let mut tally = Tally::new(wanted, shares);
-            let mut tellings = vec![Telling::in_steps(tally.step_bytes()); shares];
-            let (mut there, mut reported) = (vec![0; shares], 0);
-            'growing: for place in (0..).map(|turn: usize| turn * turn % shares) {
+            let mut tally = FetchProgress::new(wanted, sub_fetches);
+            let mut tellings = vec![ProgressReporter::with_step(tally.step_bytes()); sub_fetches];
+            let (mut there, mut reported) = (vec![0; sub_fetches], 0);
+            'growing: for place in (0..).map(|turn: usize| turn * turn % sub_fetches) {
                 let before: usize = there.iter().sum();
                 assert!(before < wanted, "by {grown}: it was all there before");
                 there[place] += grown;
@@ -200,19 +200,19 @@ mod tests {
                     }
                     reported += 1;
                     match tally.handle_told(ShardId(u16::try_from(place).unwrap()), there[place]) {
-                        TallyAction::Wait => {}
-                        TallyAction::Enough => {
+                        ProgressAction::Wait => {}
+                        ProgressAction::Enough => {
                             assert!(there.iter().sum::<usize>() >= wanted, "by {grown}: too early");
                             break 'growing;
                         }
-                        TallyAction::Finer(step_bytes) => {
+                        ProgressAction::ReduceStep(step_bytes) => {
                             tellings.iter_mut().for_each(|telling| telling.set_step(step_bytes));
-                            due = (0..shares).collect();
+                            due = (0..sub_fetches).collect();
                         }
                     }
                 }
             }
-            assert!(reported <= 4 * shares * 22, "by {grown}: {reported} times");
+            assert!(reported <= 4 * sub_fetches * 22, "by {grown}: {reported} times");
         }
     }
 
@@ -228,12 +228,12 @@ mod tests {
         let size = one.len();
         let part = |shard, batches: usize| {
             let bytes = Bytes::from(one.repeat(batches));
-            let part = FetchedPart { bytes: bytes.len(), ..FetchedPart::UNHEARD };
+            let part = FetchedPart { bytes: bytes.len(), ..FetchedPart::PENDING };
             (part, vec![Segment { bytes, owner: Some(ShardId(shard)), times: None }])
         };
         let kept = |bytes_max| {
-            let mut parts = [part(0, 2), (FetchedPart::UNHEARD, Vec::new()), part(1, 3), part(0, 1)];
-            let left_out = leave_out(&mut parts, 0..4, bytes_max);
+            let mut parts = [part(0, 2), (FetchedPart::PENDING, Vec::new()), part(1, 3), part(0, 1)];
+            let left_out = drop_excess(&mut parts, 0..4, bytes_max);
             let left_out: usize = left_out.iter().map(|segment| segment.bytes.len()).sum();
             for (part, segments) in &parts {
                 assert_eq!(part.bytes, segments.iter().map(|segment| segment.bytes.len()).sum::<usize>());

@@ -27,14 +27,14 @@ use crate::host::requests::{RequestSender, Waiting, ticket};
 /// Memory limit for decompressing one batch during a search by timestamp.
 const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The cost in steps of a search by timestamp; looking up the start or end costs one.
-const TIME_STEPS: usize = 250;
+const TIME_SEARCH_STEPS: usize = 250;
 
 /// The result of an offset lookup in one partition.
 pub(crate) type Listed = Result<OffsetFound, Reason>;
 
 /// An offset lookup for a client of this shard.
 #[derive(Debug)]
-pub(crate) struct ListingOffsets {
+pub(crate) struct ListOffsetsGather {
     reply: Reply,
     /// Results so far.
     parts: Vec<Listed>,
@@ -53,7 +53,7 @@ pub(crate) struct LocalListOffsets {
 
 /// A sub-request with partitions that have yet to be looked up.
 #[derive(Debug)]
-struct Looking {
+struct PendingLookup {
     asker: RequestSender,
     share: RequestNumber,
     /// The remaining lookups, each with its index in the sub-request.
@@ -62,7 +62,7 @@ struct Looking {
 
 /// The sub-requests that did not fit into their iteration's budget, in order.
 #[derive(Debug, Default)]
-pub(crate) struct PendingOffsetLookups(VecDeque<Looking>);
+pub(crate) struct PendingOffsetLookups(VecDeque<PendingLookup>);
 
 impl PendingOffsetLookups {
     /// Returns an immediate deadline if any lookup is pending.
@@ -117,12 +117,12 @@ impl ShardHost {
             self.clients.respond_offsets(reply, parts);
             return Flow::Next;
         }
-        let number = self.requests.insert(Waiting::ListOffsets(ListingOffsets { reply, parts, missing }));
+        let number = self.requests.insert(Waiting::ListOffsets(ListOffsetsGather { reply, parts, missing }));
         for (shard, parts) in sub_requests {
             if shard == here {
                 self.list_local_offsets(RequestSender::Shard(here, number), parts, effects);
             } else {
-                self.peers.handle_asked(shard, RequestKind::Request);
+                self.peers.handle_request_sent(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::ListOffsets { request: number, parts } });
             }
         }
@@ -140,19 +140,19 @@ impl ShardHost {
         let listing = LocalListOffsets { asker, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetLookup> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
-        let mut lookup = Looking { asker, share, left: wanted.into_iter().enumerate() };
+        let mut lookup = PendingLookup { asker, share, left: wanted.into_iter().enumerate() };
         let mut left = self.clients.turns.left();
-        if !self.look_on(&mut lookup, &mut left, effects) {
+        if !self.continue_lookups(&mut lookup, &mut left, effects) {
             self.data.offset_lookups.0.push_back(lookup);
         }
-        self.clients.turns.set_left(left);
+        self.clients.turns.set_budget(left);
     }
 
     /// Continues the pending lookups within this iteration's budget.
     pub(crate) fn poll_offset_lookups(&mut self, effects: &mut Effects<Mail>) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while let Some(mut lookup) = self.data.offset_lookups.0.pop_front() {
-            if !self.look_on(&mut lookup, &mut left, effects) {
+            if !self.continue_lookups(&mut lookup, &mut left, effects) {
                 self.data.offset_lookups.0.push_front(lookup);
                 return;
             }
@@ -160,14 +160,19 @@ impl ShardHost {
     }
 
     /// Starts lookups while there is budget. Returns whether all lookups of the sub-request have been started.
-    fn look_on(&mut self, lookup: &mut Looking, left: &mut Allowance, effects: &mut Effects<Mail>) -> bool {
-        let Looking { asker, share, left: wanted } = lookup;
+    fn continue_lookups(
+        &mut self,
+        lookup: &mut PendingLookup,
+        left: &mut Allowance,
+        effects: &mut Effects<Mail>,
+    ) -> bool {
+        let PendingLookup { asker, share, left: wanted } = lookup;
         while left.is_left() {
             let Some((place, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
-            left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_STEPS } else { 1 });
+            left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_SEARCH_STEPS } else { 1 });
             if let Some(listed) = self.list_local_offset(*asker, *share, place, wanted, effects) {
-                self.handle_listed(*share, place, listed, effects);
+                self.handle_lookup_result(*share, place, listed, effects);
             }
         }
         wanted.len() == 0
@@ -183,15 +188,15 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Option<Listed> {
         let OffsetLookup { partition, leader_epoch, position, isolation } = wanted;
-        self.adjust_first([partition]);
+        self.create_queued_partitions([partition]);
         if self.state.catalog.topic_of(partition).is_none() {
-            return Some(Err(self.state.why_unknown()));
+            return Some(Err(self.state.unknown_topic_error()));
         }
         // A lagging replica could miss records with that timestamp.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
         if is_for_leader || position != Position::Nowhere && self.state.is_read_remotely(partition) {
-            match self.state.led_elsewhere(partition) {
+            match self.state.remote_leader(partition) {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
                 Err(_) if is_of_time && !self.state.is_read_remotely(partition) => {}
@@ -209,7 +214,7 @@ impl ShardHost {
             return Some(Err(if self.state.may_lack_topics() {
                 Reason::NotLeader
             } else {
-                self.state.why_absent(partition)
+                self.state.missing_partition_error(partition)
             }));
         };
         if let Err(code) = check_epoch(here, leader_epoch) {
@@ -265,7 +270,7 @@ impl ShardHost {
             Err(code) => Err(code),
         };
         self.requests.remove(number);
-        self.handle_listed(share, place, listed, effects);
+        self.handle_lookup_result(share, place, listed, effects);
     }
 
     /// Handles the result of searching one segment by timestamp.
@@ -282,17 +287,17 @@ impl ShardHost {
             Ok(Found::Time(None)) => self.search_time(search, Some(base), effects),
             Ok(Found::Time(found)) => {
                 let listed = self.state.found_time(search, found);
-                self.handle_listed(share, place, listed, effects);
+                self.handle_lookup_result(share, place, listed, effects);
             }
             // Retention or a truncation removed the segment: search the remaining records again.
             Ok(Found::Moved) => self.search_time(search, None, effects),
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
-            Err(code) => self.handle_listed(share, place, Err(code), effects),
+            Err(code) => self.handle_lookup_result(share, place, Err(code), effects),
         }
     }
 
     /// Records the result for one partition of a sub-request, and sends all results to the gatherer if it was the last.
-    pub(crate) fn handle_listed(
+    pub(crate) fn handle_lookup_result(
         &mut self,
         number: RequestNumber,
         place: usize,
@@ -334,7 +339,7 @@ impl ShardHost {
             listing.parts[place as usize] = listed;
         }
         if listing.missing == 0
-            && let Some(Waiting::ListOffsets(ListingOffsets { reply, parts, .. })) =
+            && let Some(Waiting::ListOffsets(ListOffsetsGather { reply, parts, .. })) =
                 self.requests.remove(number)
         {
             self.clients.respond_offsets(reply, parts);
@@ -428,7 +433,7 @@ mod tests {
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         host.state.store.create_replica(partition);
         host.note_leaders(&[LeaderChange { partition, epoch: LeaderEpoch(2), leader: Some(NodeId(1)) }]);
-        assert_eq!(host.state.led_elsewhere(partition), Ok(None), "that is what was known before");
+        assert_eq!(host.state.remote_leader(partition), Ok(None), "that is what was known before");
         let mut ask = |position| {
             let wanted = OffsetLookup {
                 partition,

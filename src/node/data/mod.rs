@@ -152,7 +152,7 @@ pub struct ProducedPart {
 
 impl ProducedPart {
     /// The placeholder before a result is known.
-    pub(crate) const UNHEARD: Self = Self {
+    pub(crate) const PENDING: Self = Self {
         result: Err(PartError { reason: Reason::TimedOut, message: None, records: Vec::new() }),
         append_time: None,
         log_start: Offset(-1),
@@ -233,7 +233,7 @@ pub struct FetchedPart {
 
 impl FetchedPart {
     /// The placeholder before the owning shard has read anything.
-    pub(crate) const UNHEARD: Self = Self {
+    pub(crate) const PENDING: Self = Self {
         error: None,
         high_watermark: Offset(-1),
         stable_end: Offset(-1),
@@ -244,7 +244,7 @@ impl FetchedPart {
 
     /// Returns an error result without any information about the partition.
     pub(crate) fn failed(reason: Reason) -> Self {
-        Self { error: Some(reason), ..Self::UNHEARD }
+        Self { error: Some(reason), ..Self::PENDING }
     }
 }
 

@@ -56,14 +56,14 @@ impl Order {
 #[derive(Debug, Default)]
 pub(crate) struct Refusals {
     /// Rejected by the shard that owns the partition.
-    of_partitions: Noted<PartitionId>,
+    by_partition: RefusalTable<PartitionId>,
     /// Rejected before the partition was resolved, or because another node leads it. Keyed by the client's name for the partition.
-    of_connections: Noted<(ConnectionId, String, i32)>,
+    by_connection: RefusalTable<(ConnectionId, String, i32)>,
 }
 
 /// The first rejected batch of each producer for each key `P`.
 #[derive(Debug)]
-struct Noted<P> {
+struct RefusalTable<P> {
     newer: BTreeMap<(P, ProducerId), FirstRefused>,
     older: BTreeMap<(P, ProducerId), FirstRefused>,
     /// When `newer` is rotated into `older`.
@@ -76,13 +76,13 @@ struct FirstRefused {
     sequence: ProducerSequence,
 }
 
-impl<P> Default for Noted<P> {
+impl<P> Default for RefusalTable<P> {
     fn default() -> Self {
         Self { newer: BTreeMap::new(), older: BTreeMap::new(), due: Mono(0) }
     }
 }
 
-impl<P: Ord> Noted<P> {
+impl<P: Ord> RefusalTable<P> {
     fn is_empty(&self) -> bool {
         self.newer.is_empty() && self.older.is_empty()
     }
@@ -139,16 +139,16 @@ impl Refusals {
     ) {
         // A topic with such a name cannot exist, so no later batch can be stored, and the name may be as long as a request.
         if topic.len() <= NAME_BYTES_MAX
-            && let Some(header) = idempotent(batch)
+            && let Some(header) = idempotent_header(batch)
         {
-            self.of_connections.note(now, (client, topic.to_owned(), index), &header);
+            self.by_connection.note(now, (client, topic.to_owned(), index), &header);
         }
     }
 
     /// Records a batch that is rejected on its partition's shard before it reaches the partition.
-    pub(crate) fn note_at_partition(&mut self, now: Mono, partition: PartitionId, batch: &[u8]) {
-        if let Some(header) = idempotent(batch) {
-            self.of_partitions.note(now, partition, &header);
+    pub(crate) fn record_partition_refusal(&mut self, now: Mono, partition: PartitionId, batch: &[u8]) {
+        if let Some(header) = idempotent_header(batch) {
+            self.by_partition.note(now, partition, &header);
         }
     }
 
@@ -161,9 +161,9 @@ impl Refusals {
         batch: &[u8],
     ) -> bool {
         // Copy the topic name only if some batch was rejected.
-        !self.of_connections.is_empty()
-            && idempotent(batch).is_some_and(|header| {
-                self.of_connections.is_behind(now, (client, topic.to_owned(), index), &header)
+        !self.by_connection.is_empty()
+            && idempotent_header(batch).is_some_and(|header| {
+                self.by_connection.is_behind(now, (client, topic.to_owned(), index), &header)
             })
     }
 }
@@ -179,13 +179,13 @@ impl ShardHost {
         ticket: Ticket,
     ) -> Begun {
         let numbered = match order {
-            Order::ByBroker { is_behind } => idempotent(batch).map(|header| (header, is_behind)),
+            Order::ByBroker { is_behind } => idempotent_header(batch).map(|header| (header, is_behind)),
             Order::ByClient => None,
         };
         let Some((header, is_behind)) = numbered else {
             return self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         };
-        let is_behind = self.data.refusals.of_partitions.is_behind(now.mono, partition, &header) || is_behind;
+        let is_behind = self.data.refusals.by_partition.is_behind(now.mono, partition, &header) || is_behind;
         let order = Order::ByBroker { is_behind };
         let mut begun = self.produce_traced(now, partition, (acks, order, within), batch, ticket);
         if let Some(Err(error)) = &mut begun.result {
@@ -198,7 +198,7 @@ impl ShardHost {
                 | Reason::UnknownProducer
                 | Reason::ProducerFenced
                 | Reason::DuplicateSequence => {}
-                _ => self.data.refusals.of_partitions.note(now.mono, partition, &header),
+                _ => self.data.refusals.by_partition.note(now.mono, partition, &header),
             }
         }
         begun
@@ -208,7 +208,7 @@ impl ShardHost {
 impl ShardState {
     /// Returns the error for a batch that would be rejected with `error` for lack of replicas. An already stored batch does not get that
     /// error; `None` means that the store reports it as a duplicate.
-    pub(super) fn unless_stored(
+    pub(super) fn error_unless_stored(
         &self,
         partition: PartitionId,
         header: &BatchHeader,
@@ -217,14 +217,14 @@ impl ShardState {
         let Some(found) = self.store.partition(partition) else { return Some(error) };
         match found.admit(header, NewProducerPolicy::AtZero) {
             Admission::Duplicate(batch) if batch.next_offset <= found.high_watermark() => None,
-            Admission::Duplicate(_) => Some(self.why_timed_out()),
+            Admission::Duplicate(_) => Some(self.ack_timeout_error()),
             _ => Some(error),
         }
     }
 }
 
 /// Returns the header of a batch if its producer is idempotent.
-fn idempotent(batch: &[u8]) -> Option<BatchHeader> {
+fn idempotent_header(batch: &[u8]) -> Option<BatchHeader> {
     BatchHeader::parse(batch).ok().filter(BatchHeader::is_idempotent)
 }
 
@@ -240,12 +240,12 @@ mod tests {
         builder.append(TimestampMs(5), None, None, &[]);
         let mut batch = builder.finish().unwrap().to_vec();
         stamp_producer(&mut batch, ProducerId(7), ProducerEpoch(epoch), ProducerSequence(sequence));
-        idempotent(&batch).unwrap()
+        idempotent_header(&batch).unwrap()
     }
 
     #[test]
     fn what_stands_behind_a_refused_batch_is_told_apart_until_that_one_comes_again() {
-        let (now, mut noted) = (Mono(9), Noted::default());
+        let (now, mut noted) = (Mono(9), RefusalTable::default());
         assert!(!noted.is_behind(now, 'a', &header(0, 6)));
         noted.note(now, 'a', &header(0, 5));
         noted.note(now, 'a', &header(0, 6));
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_batch_that_never_comes_again_is_forgotten() {
-        let (mut now, mut noted) = (Mono(9), Noted::default());
+        let (mut now, mut noted) = (Mono(9), RefusalTable::default());
         noted.note(now, 0, &header(0, 5));
         now = now + REMEMBERED_FOR;
         assert!(noted.is_behind(now, 0, &header(0, 6)));
@@ -287,7 +287,7 @@ mod tests {
         let mut refusals = Refusals::default();
         for (name_bytes, is_noted) in [(NAME_BYTES_MAX + 1, false), (NAME_BYTES_MAX, true)] {
             refusals.note(Mono(9), client, (&"x".repeat(name_bytes), 0), &batch);
-            assert_eq!(!refusals.of_connections.is_empty(), is_noted, "{name_bytes}");
+            assert_eq!(!refusals.by_connection.is_empty(), is_noted, "{name_bytes}");
         }
     }
 }

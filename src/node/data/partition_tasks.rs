@@ -146,7 +146,7 @@ impl ShardHost {
             if shard == here {
                 self.run_local_tasks(here, number, &tasks, effects);
             } else {
-                self.peers.handle_asked(shard, RequestKind::Request);
+                self.peers.handle_request_sent(shard, RequestKind::Request);
                 effects.push(Effect::Mail { to: shard, mail: Mail::Tasks { request: number, tasks } });
             }
         }
@@ -179,13 +179,13 @@ impl ShardHost {
         id: PartitionId,
         task: PartitionTask,
     ) -> Result<Option<TaskDone>, Reason> {
-        self.adjust_first([id]);
+        self.create_queued_partitions([id]);
         if self.state.catalog.topic_of(id).is_none() {
-            return Err(self.state.why_unknown());
+            return Err(self.state.unknown_topic_error());
         }
         let is_for_any_replica = task == PartitionTask::ListActiveProducers
             && self.state.catalog.has_copy(self.state.identity.node, id);
-        if !is_for_any_replica && self.state.led_elsewhere(id)?.is_some() {
+        if !is_for_any_replica && self.state.remote_leader(id)?.is_some() {
             return Err(Reason::NotLeader);
         }
         let partition = self.state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;

@@ -27,7 +27,7 @@ pub(crate) fn refuse_records(
     }
     // Another shard may already know a topic that this one does not.
     let Some(topic) = authorizer.state.catalog.topic_of(partition) else {
-        return Some(authorizer.state.why_unknown().into());
+        return Some(authorizer.state.unknown_topic_error().into());
     };
     let topic = Resource::topic(&topic.name);
     let is_permitted = authorizer.permits(from, api, operation, topic);

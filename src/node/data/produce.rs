@@ -15,7 +15,7 @@ use ringmain_wire::batch::{ProduceLimits, TimestampType, check_produced, stamp_m
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 
 use super::records::{RecordRules, refuse_batch};
-use super::timestamps::TimeLimits;
+use super::timestamps::TimestampLimits;
 use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
@@ -27,13 +27,13 @@ use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::{RequestKind, bulk_slots};
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
-use crate::host::requests::{Waiting, of_ticket, ticket};
+use crate::host::requests::{Waiting, split_ticket, ticket};
 use crate::host::stages::ProduceTimes;
 use crate::hot::{note_forwarded, note_written, push_back, throttle_peer};
 
 /// A produce request from a client of this shard.
 #[derive(Debug)]
-pub(crate) struct Producing {
+pub(crate) struct ProduceGather {
     connection: ConnectionId,
     /// The destination of the response; `None` with [`Acks::None`].
     reply: Option<Reply>,
@@ -43,7 +43,7 @@ pub(crate) struct Producing {
     /// When the request arrived.
     arrived: Mono,
     /// This is a chunk of a larger request, which gets its response when all chunks have completed.
-    is_portion: bool,
+    is_chunk: bool,
     /// The slots of [`RequestKind::BulkProduce`] that it takes for each shard to which it forwards batches.
     bulk_slots: usize,
 }
@@ -102,8 +102,8 @@ impl ShardHost {
             self.peers.stall(owner, lane, from.connection);
             return Flow::Wait;
         }
-        let is_portion = form.is_none();
-        let may_wait = !(is_portion && self.kafka_work.portions.has_waited(now.mono, from.connection));
+        let is_chunk = form.is_none();
+        let may_wait = !(is_chunk && self.kafka_work.portions.is_wait_exhausted(now.mono, from.connection));
         let own = parts.clone().filter(|part| may_wait && self.state.owner(part.partition) == here);
         let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
         if self.must_wait_for_capacity(now.mono, from.connection, demand) {
@@ -111,7 +111,7 @@ impl ShardHost {
         }
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let arrived = connection.arrived();
-        if !is_portion {
+        if !is_chunk {
             self.stages.handle_request(now.mono, arrived);
         }
         let is_for_leader = form.as_ref().is_some_and(Form::is_for_leader);
@@ -119,13 +119,13 @@ impl ShardHost {
         let form = form.filter(|_| acks != Acks::None);
         let reply = form.map(|form| Reply { key: connection.reserve_answer(), form });
         let missing = parts.clone().count();
-        let number = self.requests.insert(Waiting::Produce(Producing {
+        let number = self.requests.insert(Waiting::Produce(ProduceGather {
             connection: from.connection,
             reply,
-            parts: vec![ProducedPart::UNHEARD; missing],
+            parts: vec![ProducedPart::PENDING; missing],
             missing,
             arrived,
-            is_portion,
+            is_chunk,
             bulk_slots,
         }));
         self.trace_received(arrived);
@@ -142,7 +142,7 @@ impl ShardHost {
                 self.handle_produced(now.mono, number, place, Err(error));
                 continue;
             }
-            if !is_portion {
+            if !is_chunk {
                 push_back(self, now.mono, from.connection, partition, batch.len());
             }
             let owner = self.state.owner(partition);
@@ -176,7 +176,7 @@ impl ShardHost {
             }
         }
         for (owner, batches) in forwarded {
-            self.peers.handle_asked(owner, RequestKind::Produce);
+            self.peers.handle_request_sent(owner, RequestKind::Produce);
             self.peers.take_bulk_slots(owner, bulk_slots);
             let mail = Mail::Produce { request: number, acks, batches, sent: now.mono };
             effects.push(Effect::Mail { to: owner, mail });
@@ -185,7 +185,7 @@ impl ShardHost {
     }
 
     /// Appends batches that another shard has forwarded to partitions of this one.
-    pub(crate) fn produce_for(
+    pub(crate) fn produce_for_shard(
         &mut self,
         now: Now,
         shard: ShardId,
@@ -210,7 +210,7 @@ impl ShardHost {
                 ticket(number, place),
             );
             missing += usize::from(result.is_none());
-            let result = result.unwrap_or(ProducedPart::UNHEARD.result);
+            let result = result.unwrap_or(ProducedPart::PENDING.result);
             parts.push((*origin_index, ProducedPart { result, append_time, log_start }));
         }
         if missing > 0 {
@@ -224,7 +224,7 @@ impl ShardHost {
 
     /// Records the append time that the partition's leader assigned to a forwarded batch.
     pub(crate) fn note_append_time(&mut self, ticket: Ticket, time: TimestampMs) {
-        let (number, place) = of_ticket(ticket);
+        let (number, place) = split_ticket(ticket);
         let time = (time.get() >= 0).then_some(time);
         match self.requests.get_mut(number) {
             Some(Waiting::Produce(producing)) => producing.parts[place].append_time = time,
@@ -246,7 +246,7 @@ impl ShardHost {
     ) {
         let number = self.requests.next_number();
         let has_copy = self.state.catalog.copies(partition).contains(&peer.node);
-        let is_led_here = !has_copy || matches!(self.state.led_elsewhere(partition), Ok(None));
+        let is_led_here = !has_copy || matches!(self.state.remote_leader(partition), Ok(None));
         let Begun { result, append_time, .. } = if is_led_here {
             throttle_peer(self, now.mono, peer, partition);
             self.trace_received(now.mono);
@@ -329,8 +329,8 @@ impl ShardHost {
             return;
         }
         let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
-        let Producing { connection, reply, parts, arrived, is_portion, .. } = producing;
-        if is_portion {
+        let ProduceGather { connection, reply, parts, arrived, is_chunk, .. } = producing;
+        if is_chunk {
             self.kafka_work.portions.handle_settled(now, connection, parts);
         } else if let Some(reply) = reply {
             self.respond_produced(reply, parts, ProduceTimes { arrived, settled: now });
@@ -351,11 +351,11 @@ impl ShardHost {
         ticket: Ticket,
     ) -> Begun {
         self.stages.handle_batch();
-        self.adjust_first([partition]);
+        self.create_queued_partitions([partition]);
         let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
         let refused = |error| Begun { result: Some(Err(error)), append_time: None, log_start };
         let Some(topic) = self.state.catalog.topic_of(partition) else {
-            return refused(self.state.why_unknown().into());
+            return refused(self.state.unknown_topic_error().into());
         };
         if topic.is_internal() {
             let message = format!("topic {:?} is internal; it can be read but not written to", topic.name);
@@ -364,7 +364,7 @@ impl ShardHost {
         let limits = ProduceLimits { batch_bytes_max: topic.batch_bytes_max() };
         let rules = RecordRules {
             needs_keys: topic.settings_in_force().is_compacted(),
-            times: TimeLimits::of(&topic.settings(), now.wall),
+            times: TimestampLimits::of(&topic.settings(), now.wall),
         };
         let checked = check_produced(batch, limits).map_err(refuse_batch);
         let checked = checked
@@ -393,14 +393,14 @@ impl ShardHost {
         } else {
             batch
         };
-        match self.state.led_elsewhere(partition) {
+        match self.state.remote_leader(partition) {
             Ok(None) => {}
             // Kafka clients connect to the leader themselves.
             Ok(Some(_)) if order != Order::ByClient || within != Within::Nothing => {
                 return refused(Reason::NotLeader.into());
             }
             Ok(Some(peer)) => {
-                return match self.state.send_on(peer, partition, acks, batch, ticket) {
+                return match self.state.forward_batch(peer, partition, acks, batch, ticket) {
                     Ok(unanswered) => {
                         note_forwarded(self, now.mono, partition, header.records, batch.len(), unanswered);
                         Begun { result: None, append_time: None, log_start }
@@ -411,8 +411,8 @@ impl ShardHost {
             Err(code) => return refused(code.into()),
         }
         if acks == Acks::All
-            && let Some(error) = self.state.refuse_where_stuck(partition)
-            && let Some(error) = self.state.unless_stored(partition, &header, error)
+            && let Some(error) = self.state.reject_if_replica_disks_full(partition)
+            && let Some(error) = self.state.error_unless_stored(partition, &header, error)
         {
             return refused(error);
         }
@@ -422,7 +422,7 @@ impl ShardHost {
             if in_sync < needed as usize {
                 let never = topic.in_sync_problem().map(PartError::never_enough_replicas);
                 let error = never.unwrap_or_else(|| PartError::too_few_replicas(in_sync, needed));
-                if let Some(error) = self.state.unless_stored(partition, &header, error) {
+                if let Some(error) = self.state.error_unless_stored(partition, &header, error) {
                     return refused(error);
                 }
             }
@@ -452,7 +452,7 @@ impl ShardState {
     /// Whether another node is known to lead a partition.
     pub(crate) fn is_led_by_other_node(&self, partition: PartitionId) -> bool {
         let is_led_here = self.store.partition(partition).is_some_and(|replica| replica.is_led_here());
-        !is_led_here && matches!(self.led_elsewhere(partition), Ok(Some(_)))
+        !is_led_here && matches!(self.remote_leader(partition), Ok(Some(_)))
     }
 }
 

@@ -4,11 +4,11 @@ use ringmain_hot::keys::Sample;
 use ringmain_shard::compaction::DECOMPRESSED_BYTES_MAX;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_traces::Sieve;
+use ringmain_traces::SampleCollector;
 use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
 use ringmain_wire::ids::TimestampMs;
 
-use super::timestamps::{TimeLimits, WrongTime};
+use super::timestamps::{TimestampLimits, WrongTime};
 use super::{PartError, RefusedRecord};
 
 /// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
@@ -17,7 +17,7 @@ const LISTED_REJECTIONS_MAX: usize = 1_000;
 /// records.
 const BYTES_PER_LISTED_REJECTION: usize = 32;
 /// Records rarely compress better than this ratio.
-const USUAL_RATIO: usize = 16;
+const TYPICAL_COMPRESSION_RATIO: usize = 16;
 /// Bytes beyond that ratio to which all batches that arrive together may decompress. Without this limit, a small request with hostile
 /// batches could stall a shard for seconds.
 const SPARE_BYTES: usize = 16 << 20;
@@ -28,7 +28,7 @@ pub(super) struct RecordRules {
     /// The topic is compacted, so every record needs a key.
     pub(super) needs_keys: bool,
     /// `None` if the broker assigns the timestamps.
-    pub(super) times: Option<TimeLimits>,
+    pub(super) times: Option<TimestampLimits>,
 }
 
 /// Validates the records of one batch at a time.
@@ -39,7 +39,7 @@ pub(crate) struct RecordValidator {
     /// When the last batch arrived, and how much of [`SPARE_BYTES`] the batches of that instant have left.
     spare: Option<(Mono, usize)>,
     /// Selects the records whose traces are recorded.
-    pub(super) sieve: Sieve,
+    pub(super) trace_sampler: SampleCollector,
 }
 
 /// Why a readable record is invalid.
@@ -55,9 +55,9 @@ enum Fault {
 
 /// The readable but rejected records of a batch.
 #[derive(Debug)]
-struct Refused {
-    named: Vec<RefusedRecord>,
-    named_max: usize,
+struct RejectedRecords {
+    listed: Vec<RefusedRecord>,
+    listed_max: usize,
     count: usize,
     /// At least one was rejected for its timestamp.
     by_time: bool,
@@ -81,13 +81,13 @@ impl RecordValidator {
         rules: &RecordRules,
     ) -> Result<TimestampMs, PartError> {
         let spare_bytes = self.spare.filter(|(since, _)| *since == now).map_or(SPARE_BYTES, |(_, left)| left);
-        let usual_bytes = batch.len().saturating_mul(USUAL_RATIO);
+        let usual_bytes = batch.len().saturating_mul(TYPICAL_COMPRESSION_RATIO);
         let bytes_max = (usual_bytes + spare_bytes).min(DECOMPRESSED_BYTES_MAX);
-        let mut refused = Refused::of(batch);
+        let mut refused = RejectedRecords::of(batch);
         self.sample.begin(BatchHeader::parse(batch).map_or(0, |header| header.records));
         let newest = self.check.check_whole(batch, bytes_max, |record, whole| {
             self.sample.offer(record.place, whole.key, whole.value);
-            self.sieve.look(record.place, &whole.headers);
+            self.trace_sampler.look(record.place, &whole.headers);
             if let Some(fault) = rules.find_fault(record) {
                 refused.add(record.place, fault);
             }
@@ -130,29 +130,29 @@ impl Fault {
     }
 }
 
-impl Refused {
+impl RejectedRecords {
     fn of(batch: &[u8]) -> Self {
-        let named_max = (batch.len() / BYTES_PER_LISTED_REJECTION).clamp(1, LISTED_REJECTIONS_MAX);
-        Self { named: Vec::new(), named_max, count: 0, by_time: false }
+        let listed_max = (batch.len() / BYTES_PER_LISTED_REJECTION).clamp(1, LISTED_REJECTIONS_MAX);
+        Self { listed: Vec::new(), listed_max, count: 0, by_time: false }
     }
 
     #[cold]
     fn add(&mut self, place: u32, fault: Fault) {
         self.count += 1;
         self.by_time |= matches!(fault, Fault::Time(_));
-        if self.named.len() < self.named_max {
-            self.named.push(RefusedRecord { place, reason: fault.explain(place) });
+        if self.listed.len() < self.listed_max {
+            self.listed.push(RefusedRecord { place, reason: fault.explain(place) });
         }
     }
 
     fn into_error(self) -> Option<PartError> {
-        let reason = &self.named.first()?.reason;
+        let reason = &self.listed.first()?.reason;
         let message = match self.count - 1 {
             0 => reason.clone(),
             others => format!("{reason}; {others} more are refused"),
         };
         let code = if self.by_time { Reason::InvalidTimestamp } else { Reason::InvalidBatch };
-        Some(PartError { records: self.named, ..PartError::because(code, message) })
+        Some(PartError { records: self.listed, ..PartError::because(code, message) })
     }
 }
 
@@ -207,7 +207,7 @@ mod tests {
     #[test]
     fn every_record_that_is_refused_is_named() {
         let settings = TopicSettings { timestamp_after_max_ms: 100, ..TopicSettings::default() };
-        let times = TimeLimits::of(&settings, TimestampMs(NOW));
+        let times = TimestampLimits::of(&settings, TimestampMs(NOW));
         let mut judge = RecordValidator::default();
         let mut refused = |rules, times: &[i64]| {
             judge.judge(Mono(1), &batch(Codec::Lz4, times, |place| place != 1), &rules).unwrap_err()
@@ -230,10 +230,10 @@ mod tests {
             (error.records.len(), batch.len())
         };
         assert_eq!(refused(Codec::None).0, LISTED_REJECTIONS_MAX);
-        let (named, batch_bytes) = refused(Codec::Zstd);
+        let (listed, batch_bytes) = refused(Codec::Zstd);
         assert!(
-            (1..=batch_bytes / BYTES_PER_LISTED_REJECTION).contains(&named),
-            "{named} of {batch_bytes} bytes"
+            (1..=batch_bytes / BYTES_PER_LISTED_REJECTION).contains(&listed),
+            "{listed} of {batch_bytes} bytes"
         );
     }
 

@@ -13,7 +13,7 @@ use super::FetchPart;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::requests::{FetchReading, LocalFetch, Waiting, of_ticket, ticket};
+use crate::host::requests::{FetchReading, LocalFetch, Waiting, split_ticket, ticket};
 
 /// The minimum memory reserved for a read, which returns a whole batch however little is requested.
 const READ_RESERVATION_BYTES_MIN: usize = 1024 * 1024;
@@ -30,7 +30,7 @@ struct Gap {
 
 impl FetchReading {
     /// Returns the borrowable memory to reserve until the size of the result is known.
-    fn set_aside_bytes(&self) -> usize {
+    fn reservation_bytes(&self) -> usize {
         self.here.bytes_max.max(READ_RESERVATION_BYTES_MIN)
     }
 }
@@ -47,17 +47,17 @@ impl ShardHost {
         let room = room / indexes.len();
         let wanted: Vec<(usize, FetchPart)> =
             indexes.iter().map(|&place| (place, here.parts[place].1)).collect();
-        let forgotten =
+        let discarded_aborts =
             wanted.iter().map(|(place, part)| (*place, self.state.last_forgotten(part))).collect();
-        let reading = FetchReading { here, found: BTreeMap::new(), forgotten, missing: 0, room };
-        self.data.lending.lend(reading.set_aside_bytes());
+        let reading = FetchReading { here, found: BTreeMap::new(), discarded_aborts, missing: 0, room };
+        self.data.lending.acquire(reading.reservation_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
         for (place, part) in wanted {
             self.read_segment_for(number, place, part, room, effects);
         }
         // If no read was started, no completion will follow.
         if let Some(reading) = self.take_read(number) {
-            self.hand_over(&reading.here, &reading.found, effects);
+            self.deliver_sub_fetch(&reading.here, &reading.found, effects);
         }
     }
 
@@ -89,7 +89,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let ReadCompletion { ticket, base, result } = read;
-        let (number, place) = of_ticket(ticket);
+        let (number, place) = split_ticket(ticket);
         match self.requests.get_mut(number) {
             Some(Waiting::FetchReading(reading)) => {
                 reading.missing -= 1;
@@ -143,7 +143,7 @@ impl ShardHost {
     fn finish_fetch_reading(&mut self, now: Mono, number: RequestNumber, effects: &mut Effects<Mail>) {
         let Some(FetchReading { here, found, .. }) = self.take_read(number) else { return };
         if !found.is_empty() {
-            self.hand_over(&here, &found, effects);
+            self.deliver_sub_fetch(&here, &found, effects);
         } else if here.is_wait_cancelled() {
             self.serve_without_waiting(here, effects);
         } else {
@@ -160,10 +160,10 @@ impl ShardHost {
         else {
             return None;
         };
-        self.data.lending.give_back(reading.set_aside_bytes());
-        for (place, forgotten) in &reading.forgotten {
+        self.data.lending.give_back(reading.reservation_bytes());
+        for (place, discarded_aborts) in &reading.discarded_aborts {
             // The result may contain records that are no longer known to be aborted. Drop it; the reader fetches again.
-            if self.state.last_forgotten(&reading.here.parts[*place].1) != *forgotten
+            if self.state.last_forgotten(&reading.here.parts[*place].1) != *discarded_aborts
                 && let Some(Ok(batches)) = reading.found.get_mut(place)
             {
                 batches.clear();
@@ -193,7 +193,7 @@ mod tests {
     use ringmain_metadata::placement::owner;
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::partition::Partition;
-    use ringmain_shard::partition::tail::LogPlace;
+    use ringmain_shard::partition::tail::LogPosition;
     use ringmain_wal::group::{Generation, Sequence};
     use ringmain_wal::names::segment_file_name;
     use ringmain_wal::state::SegmentExtent;
@@ -237,7 +237,7 @@ mod tests {
     fn node_of((shards, partitions): (u16, u32), segments: &[&[Vec<u8>]]) -> TestNode {
         let id = PartitionId::new(TOPIC, PartitionIndex(0));
         let mut partition = Partition::new(id, EPOCH);
-        let place = LogPlace { generation: Generation(1), sequence: Sequence(1) };
+        let place = LogPosition { generation: Generation(1), sequence: Sequence(1) };
         let mut files = BTreeMap::new();
         for batches in segments {
             let base = partition.end();

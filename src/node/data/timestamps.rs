@@ -8,7 +8,7 @@ use ringmain_wire::ids::TimestampMs;
 
 /// How far a producer-assigned timestamp may be from the broker's clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TimeLimits {
+pub(super) struct TimestampLimits {
     now: TimestampMs,
     after_max_ms: u64,
     before_max_ms: u64,
@@ -25,7 +25,7 @@ pub(super) struct WrongTime {
     limit: u64,
 }
 
-impl TimeLimits {
+impl TimestampLimits {
     /// Returns a topic's limits at `now`, or `None` if the broker assigns the timestamps.
     pub(super) fn of(settings: &TopicSettings, now: TimestampMs) -> Option<Self> {
         let &TopicSettings { timestamp_type, timestamp_after_max_ms, timestamp_before_max_ms, .. } = settings;
@@ -70,7 +70,7 @@ mod tests {
     const NOW: i64 = 1_000_000;
 
     fn refused(settings: TopicSettings, time: i64) -> Option<String> {
-        Some(TimeLimits::of(&settings, TimestampMs(NOW))?.refuse(TimestampMs(time))?.to_string())
+        Some(TimestampLimits::of(&settings, TimestampMs(NOW))?.refuse(TimestampMs(time))?.to_string())
     }
 
     #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{Appended, Ticket};
 use ringmain_shard::time::{Mono, Now};
-use ringmain_traces::{Outlet, Progress, Traces};
+use ringmain_traces::{Progress, SpanSink, Traces};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::messages::Counter;
@@ -15,7 +15,7 @@ use crate::host::ShardHost;
 
 impl ShardHost {
     /// Sets where the shard's spans are exported, if anywhere.
-    pub fn set_traces(&mut self, outlet: Option<Outlet>) {
+    pub fn set_traces(&mut self, outlet: Option<SpanSink>) {
         self.traces = outlet.map(|outlet| Box::new(Traces::new(self.state.identity.shard, outlet)));
     }
 
@@ -43,10 +43,14 @@ impl ShardHost {
         let Some(traces) = &mut self.traces else {
             return self.produce_local(now, partition, terms, batch, ticket);
         };
-        traces.open(now.mono, &mut self.data.record_validator.sieve);
+        traces.open(now.mono, &mut self.data.record_validator.trace_sampler);
         let end_before = self.state.store.partition(partition).map(Partition::end);
         let begun = self.produce_local(now, partition, terms, batch, ticket);
-        if !self.traces.as_mut().is_some_and(|traces| traces.close(&mut self.data.record_validator.sieve)) {
+        if !self
+            .traces
+            .as_mut()
+            .is_some_and(|traces| traces.close(&mut self.data.record_validator.trace_sampler))
+        {
             return begun;
         }
         let header = BatchHeader::parse(batch).expect("its records were read");
@@ -61,7 +65,7 @@ impl ShardHost {
         let topic = self.state.catalog.topic_of(partition).map_or("", |topic| &topic.name);
         if let Some(traces) = &mut self.traces {
             let begun = ringmain_traces::Begun { ticket, topic, partition, header, appended, is_forwarded };
-            traces.handle_begun(now.mono, &mut self.data.record_validator.sieve, &begun);
+            traces.handle_started(now.mono, &mut self.data.record_validator.trace_sampler, &begun);
         }
         if let Some(result) = &begun.result {
             self.trace_completed(now.mono, ticket, result);

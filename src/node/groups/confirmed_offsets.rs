@@ -10,19 +10,19 @@ use crate::cluster::leader_confirmation::Released;
 use crate::host::ShardHost;
 
 /// Fetched offsets and the sender of the request.
-pub(super) type Told = (RequestSender, Vec<TopicOffsets>);
+pub(super) type HeldOffsets = (RequestSender, Vec<TopicOffsets>);
 
 impl ShardHost {
     /// Responds with the offsets of a group stored in partition `id`, as soon as this node's leadership of it is confirmed.
-    pub(super) fn respond_when_confirmed(&mut self, now: Mono, id: PartitionId, held: Told) {
+    pub(super) fn respond_when_confirmed(&mut self, now: Mono, id: PartitionId, held: HeldOffsets) {
         let released =
-            self.groups.uncertain.hold(now, self.state.cluster.as_mut(), &self.state.store, id, held);
+            self.groups.unconfirmed.hold(now, self.state.cluster.as_mut(), &self.state.store, id, held);
         self.send_held_offsets(released);
     }
 
     /// Sends the held responses whose wait is over.
-    pub(super) fn poll_uncertain_offsets(&mut self, now: Mono) {
-        let released = self.groups.uncertain.release(
+    pub(super) fn poll_held_offsets(&mut self, now: Mono) {
+        let released = self.groups.unconfirmed.release(
             now,
             self.state.cluster.as_ref(),
             &self.state.store,
@@ -31,7 +31,7 @@ impl ShardHost {
         self.send_held_offsets(released);
     }
 
-    fn send_held_offsets(&mut self, released: impl IntoIterator<Item = Released<Told>>) {
+    fn send_held_offsets(&mut self, released: impl IntoIterator<Item = Released<HeldOffsets>>) {
         for Released { answer: (sender, offsets), holds } in released {
             self.respond_to_sender(
                 sender,

@@ -14,8 +14,8 @@ use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::peer::{AskGroup, GroupAnswered};
 
 use super::RequestSender;
-use super::list::Reader;
-use super::routing::{GroupGather, Original};
+use super::list::Recipient;
+use super::routing::{GroupGather, OriginalRequest};
 use crate::cluster::relay::Relayed;
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
@@ -25,19 +25,19 @@ use crate::host::requests::Waiting;
 use crate::native;
 
 /// How long another node may take to respond to a request that does not wait for members.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long another node may take to respond if members wait for each other. A member that is redirected after that rejoins and keeps
 /// waiting.
 const REMOTE_REBALANCE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// A request that waits for the response of coordinators on another node.
 #[derive(Debug)]
-pub(crate) struct WaitingForGroup {
+pub(crate) struct ForwardedGroupRequest {
     /// The request, and the position within it.
     request: RequestNumber,
     place: u32,
     /// The response for the client if the other node does not respond.
-    otherwise: Answer,
+    fallback_response: Answer,
 }
 
 impl ShardHost {
@@ -61,16 +61,16 @@ impl ShardHost {
                 | Request::DeleteOffsets(_)
                 | Request::Delete(_)
         );
-        let reads_late =
-            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
-        if changes_offsets && reads_late {
+        let may_be_delayed =
+            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.may_be_delayed(now.mono));
+        if changes_offsets && may_be_delayed {
             // The client may have continued through another node meanwhile, and this request would roll the group back. If it has not, it
             // retries.
             self.handle_group_response(number, 0, request.refuse(GroupError::NotCoordinator));
             return true;
         }
-        match self.state.led_elsewhere(partition) {
-            Ok(Some(peer)) => self.ask_there(now, (number, 0), peer, &original, request),
+        match self.state.remote_leader(partition) {
+            Ok(Some(peer)) => self.send_remote_request(now, (number, 0), peer, &original, request),
             // Let this node respond that it is not the coordinator.
             _ => false,
         }
@@ -81,43 +81,43 @@ impl ShardHost {
         &mut self,
         now: Now,
         number: RequestNumber,
-        original: &Original,
+        original: &OriginalRequest,
     ) {
         let peers = self.state.other_coordinators();
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         let peers: Vec<(u32, Peer)> = match peers {
-            Ok(peers) => peers.into_iter().map(|peer| (list.expect_other(), peer)).collect(),
+            Ok(peers) => peers.into_iter().map(|peer| (list.add_remote_source(), peer)).collect(),
             Err(error) => return list.fail(error),
         };
         for (place, peer) in peers {
             let request = Request::List(ListGroups::default());
-            if !self.ask_there(now, (number, place), peer, original, &request) {
+            if !self.send_remote_request(now, (number, place), peer, original, &request) {
                 self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
             }
         }
     }
 
-    fn ask_there(
+    fn send_remote_request(
         &mut self,
         now: Now,
         (number, place): (RequestNumber, u32),
         peer: Peer,
-        original: &Original,
+        original: &OriginalRequest,
         request: &Request,
     ) -> bool {
         let Some(remote_number) = self.state.cluster.as_mut().map(|cluster| cluster.remote.next_number())
         else {
             return false;
         };
-        let Original { form, body } = original;
+        let OriginalRequest { form, body } = original;
         let ask = AskGroup { request: remote_number, api: form.api(), correlation: form.correlation() };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
-        let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { ANSWERED_WITHIN };
+        let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT };
         let is_sent =
             self.send_to_any(peer, Some((remote_number, due)), encode(Kind::AskGroup, &ask, [body.clone()]));
         let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_sent) else { return false };
         let fallback = request.refuse(GroupError::NotCoordinator);
-        let waiting = WaitingForGroup { request: number, place, otherwise: fallback };
+        let waiting = ForwardedGroupRequest { request: number, place, fallback_response: fallback };
         cluster.remote.insert(remote_number, peer, due, RemoteRequest::Group(waiting));
         true
     }
@@ -141,7 +141,7 @@ impl ShardHost {
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
             (Request::List(ListGroups { prefix, .. }), _) => {
-                self.begin_list(now, Reader::Node { peer: from, request, form }, prefix, None);
+                self.begin_list(now, Recipient::Node { peer: from, request, form }, prefix, None);
             }
             (ask, Some(partitions)) => {
                 let partition = ask.group().map(|group| PartitionIndex(partition_of(group, partitions)));
@@ -171,8 +171,8 @@ impl ShardHost {
     }
 
     /// Handles a missing or invalid response of another node: the client is told to look for another coordinator.
-    pub(crate) fn handle_group_no_response(&mut self, waiting: WaitingForGroup) {
-        let WaitingForGroup { request, place, otherwise: fallback } = waiting;
+    pub(crate) fn handle_group_no_response(&mut self, waiting: ForwardedGroupRequest) {
+        let ForwardedGroupRequest { request, place, fallback_response: fallback } = waiting;
         self.handle_group_response(request, place, fallback);
     }
 }
@@ -182,7 +182,7 @@ impl ShardState {
     fn other_coordinators(&self) -> Result<BTreeSet<Peer>, GroupError> {
         let partitions =
             self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
-        let leaders = partitions.map(|id| self.led_elsewhere(id).map_err(|_| GroupError::NotCoordinator));
+        let leaders = partitions.map(|id| self.remote_leader(id).map_err(|_| GroupError::NotCoordinator));
         leaders.filter_map(Result::transpose).collect()
     }
 

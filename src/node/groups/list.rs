@@ -16,10 +16,10 @@ use ringmain_shard::time::Now;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::groups::GroupListing;
 
-use super::routing::{GroupGather, Original};
+use super::routing::{GroupGather, OriginalRequest};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::reply::{Form, Reply};
 use crate::host::requests::Waiting;
 use crate::native;
@@ -59,7 +59,7 @@ impl Lists {
 
 /// The recipient of a listing.
 #[derive(Debug)]
-pub(super) enum Reader {
+pub(super) enum Recipient {
     /// A client of this shard.
     Client(Reply),
     /// Another node, for a client that expects the groups of this shard in this form.
@@ -69,7 +69,7 @@ pub(super) enum Reader {
 /// A listing in progress.
 #[derive(Debug)]
 pub(crate) struct GroupList {
-    reader: Reader,
+    reader: Recipient,
     prefix: String,
     sources: Vec<Source>,
     /// The error that has failed the listing.
@@ -77,7 +77,7 @@ pub(crate) struct GroupList {
     /// The groups merged so far for the native protocol. For Kafka they are encoded as they arrive.
     told: Vec<GroupListing>,
     /// The listing is queued to continue when there is time.
-    is_in_line: bool,
+    is_queued: bool,
 }
 
 /// A source of groups: a shard of this node, which is queried page by page, or a shard of another node, which returns all at once.
@@ -92,37 +92,37 @@ struct Source {
 #[derive(Debug, PartialEq, Eq)]
 enum State {
     /// The next page has to be requested, starting after this group.
-    ToAsk(Option<Name>),
+    NeedsPage(Option<Name>),
     Asked,
-    Over,
+    Done,
 }
 
 #[derive(Debug)]
 enum Listed {
-    Here(GroupSummary),
-    Elsewhere(GroupListing),
+    Local(GroupSummary),
+    Remote(GroupListing),
 }
 
 impl Listed {
     fn name(&self) -> &str {
         match self {
-            Self::Here(group) => &group.group,
-            Self::Elsewhere(group) => &group.group,
+            Self::Local(group) => &group.group,
+            Self::Remote(group) => &group.group,
         }
     }
 }
 
 impl GroupList {
     /// Creates a listing of the groups on these shards of this node.
-    pub(super) fn new(reader: Reader, prefix: String, shards: impl Iterator<Item = ShardId>) -> Self {
+    pub(super) fn new(reader: Recipient, prefix: String, shards: impl Iterator<Item = ShardId>) -> Self {
         let source =
-            |shard| Source { shard: Some(shard), state: State::ToAsk(None), groups: VecDeque::new() };
+            |shard| Source { shard: Some(shard), state: State::NeedsPage(None), groups: VecDeque::new() };
         let sources = shards.map(source).collect();
-        Self { reader, prefix, sources, error: None, told: Vec::new(), is_in_line: false }
+        Self { reader, prefix, sources, error: None, told: Vec::new(), is_queued: false }
     }
 
     /// Adds a shard of another node as a source. Returns the position of its response.
-    pub(super) fn expect_other(&mut self) -> u32 {
+    pub(super) fn add_remote_source(&mut self) -> u32 {
         self.sources.push(Source { shard: None, state: State::Asked, groups: VecDeque::new() });
         self.sources.len() as u32 - 1
     }
@@ -137,13 +137,13 @@ impl GroupList {
     /// Handles the next page of a shard's groups.
     pub(super) fn handle_part(&mut self, position: u32, part: Result<Vec<GroupSummary>, GroupError>) {
         let source = &mut self.sources[position as usize];
-        source.state = State::Over;
+        source.state = State::Done;
         match part {
             Ok(groups) => {
                 if groups.len() == GROUPS_PER_CHUNK {
-                    source.state = State::ToAsk(groups.last().map(|group| group.group.clone()));
+                    source.state = State::NeedsPage(groups.last().map(|group| group.group.clone()));
                 }
-                source.groups.extend(groups.into_iter().map(Listed::Here).filter(|_| self.error.is_none()));
+                source.groups.extend(groups.into_iter().map(Listed::Local).filter(|_| self.error.is_none()));
             }
             Err(error) => self.fail(error),
         }
@@ -152,10 +152,10 @@ impl GroupList {
     /// Handles all groups that a shard of another node coordinates, encoded as a frame for the client.
     pub(super) fn handle_frame(&mut self, position: u32, frame: &Bytes) {
         let source = &mut self.sources[position as usize];
-        source.state = State::Over;
+        source.state = State::Done;
         match native::listings(frame) {
             Ok(groups) => {
-                let groups = groups.into_iter().map(Listed::Elsewhere);
+                let groups = groups.into_iter().map(Listed::Remote);
                 source.groups.extend(groups.filter(|_| self.error.is_none()));
             }
             Err(error) => self.fail(error),
@@ -182,19 +182,21 @@ impl GroupList {
 
     /// Returns whether the next group in name order is known.
     fn can_emit(&self) -> bool {
-        let is_known = |source: &Source| source.state == State::Over || !source.groups.is_empty();
+        let is_known = |source: &Source| source.state == State::Done || !source.groups.is_empty();
         self.sources.iter().all(is_known) && self.sources.iter().any(|source| !source.groups.is_empty())
     }
 
     fn tell(&mut self, group: Listed) {
         match (&mut self.reader, group) {
-            (Reader::Client(Reply { form: Form::Kafka(form), .. }), Listed::Here(group)) => form.list(&group),
+            (Recipient::Client(Reply { form: Form::Kafka(form), .. }), Listed::Local(group)) => {
+                form.list(&group)
+            }
             (_, group) => {
                 // A group that is moving may be reported by both of its coordinators.
                 if self.told.last().is_none_or(|last| last.group != group.name()) {
                     self.told.push(match group {
-                        Listed::Here(group) => native::listed(group),
-                        Listed::Elsewhere(group) => group,
+                        Listed::Local(group) => native::listed(group),
+                        Listed::Remote(group) => group,
                     });
                 }
             }
@@ -206,7 +208,7 @@ impl GroupList {
         let mut requests = Vec::new();
         let sources = (0..).zip(&mut self.sources).filter(|_| self.error.is_none());
         for (position, source) in sources.filter(|(_, source)| source.groups.is_empty()) {
-            if let (Some(shard), State::ToAsk(after)) = (source.shard, &mut source.state) {
+            if let (Some(shard), State::NeedsPage(after)) = (source.shard, &mut source.state) {
                 let list = ListGroups { prefix: self.prefix.clone(), after: after.take() };
                 source.state = State::Asked;
                 requests.push((position, shard, Request::List(list)));
@@ -218,22 +220,22 @@ impl GroupList {
     /// Marks the listing as queued if it can make progress and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn try_mark_queued(&mut self) -> bool {
         let needs_request =
-            |source: &Source| source.groups.is_empty() && matches!(source.state, State::ToAsk(_));
+            |source: &Source| source.groups.is_empty() && matches!(source.state, State::NeedsPage(_));
         let can_continue = self.can_emit() || self.error.is_none() && self.sources.iter().any(needs_request);
-        can_continue && !core::mem::replace(&mut self.is_in_line, true)
+        can_continue && !core::mem::replace(&mut self.is_queued, true)
     }
 
     /// Marks the listing as no longer queued.
     pub(super) fn mark_dequeued(&mut self) {
-        self.is_in_line = false;
+        self.is_queued = false;
     }
 
     /// Returns whether the listing has completed or failed, and no response is outstanding.
     pub(super) fn is_over(&self) -> bool {
         let is_over = |source: &Source| match source.state {
             State::Asked => false,
-            State::ToAsk(_) => self.error.is_some(),
-            State::Over => source.groups.is_empty(),
+            State::NeedsPage(_) => self.error.is_some(),
+            State::Done => source.groups.is_empty(),
         };
         self.sources.iter().all(is_over)
     }
@@ -245,16 +247,16 @@ impl ShardHost {
     pub(super) fn begin_list(
         &mut self,
         now: Now,
-        reader: Reader,
+        reader: Recipient,
         prefix: String,
-        original: Option<Original>,
+        original: Option<OriginalRequest>,
     ) {
         let has_log = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
         let shards = match reader {
             // Without the offsets topic there are no groups.
             _ if !has_log => 0..0,
-            Reader::Client(_) => 0..self.state.identity.shards,
-            Reader::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
+            Recipient::Client(_) => 0..self.state.identity.shards,
+            Recipient::Node { .. } => self.state.identity.shard.get()..self.state.identity.shard.get() + 1,
         };
         let list = GroupList::new(reader, prefix, shards.map(ShardId));
         let number = self.requests.insert(Waiting::Groups(GroupGather::List(list)));
@@ -274,11 +276,11 @@ impl ShardHost {
     ) {
         let Some(Waiting::Groups(GroupGather::List(list))) = self.requests.get_mut(number) else { return };
         list.mark_dequeued();
-        let judge = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let judge = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match &list.reader {
             // The forwarding node filters out what its client may not see.
-            Reader::Node { .. } => list.merge(left, |_| true),
-            Reader::Client(reply) => match self.clients.connections.get(&reply.key.connection) {
+            Recipient::Node { .. } => list.merge(left, |_| true),
+            Recipient::Client(reply) => match self.clients.connections.get(&reply.key.connection) {
                 Some(connection) => {
                     let client = connection.client();
                     let sees_all = judge.shows(client, Resource::CLUSTER);
@@ -292,7 +294,7 @@ impl ShardHost {
             },
         }
         for (position, shard, part) in list.poll_requests() {
-            self.ask_shard(now, shard, (number, position), None, part, effects);
+            self.send_to_shard(now, shard, (number, position), None, part, effects);
         }
     }
 
@@ -300,20 +302,20 @@ impl ShardHost {
     pub(super) fn finish_list(&mut self, list: GroupList) {
         let listed_groups = list.error.map_or(Ok(list.told), Err);
         match list.reader {
-            Reader::Client(Reply { key, form }) => {
+            Recipient::Client(Reply { key, form }) => {
                 self.answer(key, form.listing(listed_groups));
                 if self.groups.lists.end(key.connection) {
                     self.clients.turns.postpone(key.connection);
                 }
             }
-            Reader::Node { peer, request, form } => {
+            Recipient::Node { peer, request, form } => {
                 self.state.respond_to_node(peer, request, form.listing(listed_groups));
             }
         }
     }
 
     /// Returns the next page of the groups coordinated on this shard, in name order.
-    pub(super) fn list_here(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
+    pub(super) fn list_local_groups(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
         let mut next = BTreeMap::new();
         for slot in self.groups.slots.open.values() {
             let mut groups = slot.serving()?.list(&list.prefix, list.after.as_deref());

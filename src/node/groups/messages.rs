@@ -39,7 +39,7 @@ pub enum GroupPost {
 impl ShardHost {
     /// Sends the queued messages.
     pub(super) fn poll_group_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.groups.post.poll_envelopes() {
+        for (to, letter) in self.groups.group_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Groups { letter } });
         }
     }
@@ -52,7 +52,7 @@ impl ShardHost {
         letter: MailEnvelope<GroupPost>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.groups.post.open(from, letter) {
+        for message in self.groups.group_outbox.open(from, letter) {
             match message {
                 GroupPost::Ask { request, place, partition, ask } => {
                     let sender = RequestSender::Shard { shard: from, request, place };

@@ -24,8 +24,8 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
-use self::confirmed_offsets::Told;
-pub(crate) use self::forwarding::WaitingForGroup;
+use self::confirmed_offsets::HeldOffsets;
+pub(crate) use self::forwarding::ForwardedGroupRequest;
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};
 use ringmain_metadata::catalog::Change;
@@ -34,17 +34,17 @@ use ringmain_peer::Peer;
 
 use self::list::Lists;
 use self::routing::TopicCreation;
-use self::scheduling::Pieces;
+use self::scheduling::GroupScheduler;
 use self::slot::{GroupState, Slot};
-use crate::cluster::leader_confirmation::Uncertain;
+use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Post;
+use crate::host::outbox::Outbox;
 use crate::native;
 
 pub use self::messages::GroupPost;
-pub(crate) use self::routing::{GroupGather, Original};
+pub(crate) use self::routing::{GroupGather, OriginalRequest};
 
 /// The memory that the groups of one shard may use, in bytes. At the limit, new members, groups and offsets are rejected.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -55,7 +55,7 @@ const DELETIONS_MAX: usize = 1_000;
 const DELETED_IDS_PER_NAME_MAX: usize = 16;
 
 /// The time within which groups get a new coordinator after losing theirs.
-const TAKEN_OVER_WITHIN_MS: i64 = 60_000;
+const FAILOVER_TIME_MS: i64 = 60_000;
 
 /// The sender of a request to a coordinator of this shard.
 #[derive(Clone, Copy, Debug)]
@@ -80,12 +80,12 @@ pub(crate) struct Groups {
     deadline: Option<Mono>,
     /// The sender of each open request, and whether it wants stable offsets to resume from.
     request_senders: BTreeMap<Ticket, (RequestSender, bool)>,
-    uncertain: Uncertain<Told>,
+    unconfirmed: AwaitingConfirmation<HeldOffsets>,
     tickets: u64,
-    post: Post<GroupPost>,
+    group_outbox: Outbox<GroupPost>,
     lists: Lists,
     /// Work that waits for its share of an iteration.
-    pieces: Pieces,
+    scheduler: GroupScheduler,
     /// Append results that have not been passed to their coordinators yet.
     settled: Vec<(SlotId, AppendNumber, Result<(), Reason>)>,
     /// Topic changes to pass to the coordinators, each with the time of its decision unless that was just now.
@@ -95,7 +95,7 @@ pub(crate) struct Groups {
     deletions: BTreeMap<String, (Vec<TopicId>, TimestampMs)>,
     /// Topics that have recently gained partitions, and when. The coordinator at that time may not have logged the start offsets of the new
     /// partitions.
-    growths: Vec<(TimestampMs, TopicChange)>,
+    partition_increases: Vec<(TimestampMs, TopicChange)>,
     /// Slots whose partitions may contain a marker that will never be reported to them. They are reloaded.
     outdated: BTreeSet<PartitionIndex>,
     topic_creation: TopicCreation,
@@ -118,15 +118,15 @@ impl Groups {
             touched: BTreeSet::new(),
             deadline: None,
             request_senders: BTreeMap::new(),
-            uncertain: Uncertain::default(),
+            unconfirmed: AwaitingConfirmation::default(),
             tickets: 0,
-            post: Post::new(shards),
+            group_outbox: Outbox::new(shards),
             lists: Lists::default(),
-            pieces: Pieces::default(),
+            scheduler: GroupScheduler::default(),
             settled: Vec::new(),
             topic_changes: Vec::new(),
             deletions: BTreeMap::new(),
-            growths: Vec::new(),
+            partition_increases: Vec::new(),
             outdated: BTreeSet::new(),
             topic_creation: TopicCreation::default(),
             is_closing: false,
@@ -136,12 +136,12 @@ impl Groups {
     /// Returns when the groups next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
         // Work that arrived after the groups' part of an iteration must not wait for another event.
-        let has_news = self.slots.has_moved
+        let has_news = self.slots.has_leadership_changed
             || self.topic_creation.is_decided
-            || !self.has_passed_all_on()
-            || self.pieces.is_any_left();
+            || !self.has_delivered_all()
+            || self.scheduler.has_pending_work();
         let news = has_news.then_some(Mono(0));
-        let deadlines = [news, self.deadline, self.uncertain.deadline()];
+        let deadlines = [news, self.deadline, self.unconfirmed.deadline()];
         if self.is_closing { None } else { deadlines.into_iter().flatten().min() }
     }
 
@@ -172,7 +172,7 @@ impl Groups {
     }
 
     /// Requests the creation of the offsets topic, if it does not exist yet.
-    pub(crate) fn want_topic(&mut self) {
+    pub(crate) fn request_topic(&mut self) {
         self.slots.is_topic_wanted = true;
     }
 
@@ -183,15 +183,15 @@ impl Groups {
 
     /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
-        self.slots.has_moved = true;
+        self.slots.has_leadership_changed = true;
     }
 
     /// Handles a marker that may be in the log without the partition's groups knowing of it. A transaction coordinator resends its markers
     /// until they do. An operator's second marker would find no open transaction and would not be written, so the partition is reloaded.
-    pub(crate) fn note_missed(&mut self, partition: PartitionIndex, marker: &Marker) {
+    pub(crate) fn note_missed_marker(&mut self, partition: PartitionIndex, marker: &Marker) {
         if marker.position().is_none() {
             self.outdated.insert(partition);
-            self.slots.has_moved = true;
+            self.slots.has_leadership_changed = true;
         }
     }
 
@@ -200,22 +200,22 @@ impl Groups {
         match change {
             TopicChange::Created { .. } => {}
             TopicChange::Deleted { topic: deleted, id, .. } => {
-                self.growths.retain(|(_, change)| match change {
+                self.partition_increases.retain(|(_, change)| match change {
                     TopicChange::Grown { topic, .. } => topic != deleted,
                     _ => true,
                 });
                 self.note_deleted(deleted, *id, at);
             }
             TopicChange::Grown { .. } => {
-                self.growths.retain(|&(at, _)| is_late(now, at));
-                self.growths.push((at, change.clone()));
+                self.partition_increases.retain(|&(at, _)| is_late(now, at));
+                self.partition_increases.push((at, change.clone()));
             }
         }
     }
 
     /// Returns the topics that have recently gained partitions.
     fn recently_grown(&self, now: Now) -> impl Iterator<Item = &TopicChange> {
-        self.growths.iter().filter(move |&&(at, _)| is_late(now, at)).map(|(_, change)| change)
+        self.partition_increases.iter().filter(move |&&(at, _)| is_late(now, at)).map(|(_, change)| change)
     }
 
     fn note_deleted(&mut self, topic: &str, id: Option<TopicId>, at: TimestampMs) {
@@ -234,31 +234,31 @@ impl Groups {
     }
 
     /// Returns the next seed for member ids.
-    fn draw_seed(&mut self) -> u64 {
+    fn next_seed(&mut self) -> u64 {
         self.seed = self.seed.wrapping_add(SEED_STEP);
         self.seed
     }
 
     /// Generates an id for a member that needs one before it reaches its coordinator.
-    fn draw_member_id(&mut self, client: &str) -> String {
-        MemberIds::new(self.draw_seed()).make(client).to_string()
+    fn generate_member_id(&mut self, client: &str) -> String {
+        MemberIds::new(self.next_seed()).make(client).to_string()
     }
 
     /// Returns whether all append results and topic changes have been passed to the coordinators.
-    fn has_passed_all_on(&self) -> bool {
+    fn has_delivered_all(&self) -> bool {
         self.settled.is_empty() && self.topic_changes.is_empty()
     }
 
     fn is_idle(&self, now: Mono) -> bool {
         self.touched.is_empty()
-            && self.has_passed_all_on()
+            && self.has_delivered_all()
             && self.deadline.is_none_or(|deadline| deadline > now)
     }
 }
 
 /// Returns whether a coordinator that starts now may be the first to learn of an event at time `at`.
 fn is_late(now: Now, at: TimestampMs) -> bool {
-    at.get() > now.wall.get().saturating_sub(TAKEN_OVER_WITHIN_MS)
+    at.get() > now.wall.get().saturating_sub(FAILOVER_TIME_MS)
 }
 
 /// Returns the error for clients when an append to the log fails.
@@ -278,8 +278,8 @@ impl ShardHost {
     }
 
     /// Generates an id for a consumer protocol member that leaves the choice to the broker.
-    pub(crate) fn draw_member_id(&mut self, client: &str) -> String {
-        self.groups.draw_member_id(client)
+    pub(crate) fn generate_member_id(&mut self, client: &str) -> String {
+        self.groups.generate_member_id(client)
     }
 
     /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
@@ -299,7 +299,7 @@ impl ShardHost {
                 TopicChange::Grown { topic: topic.name.clone(), id: *id, partitions }
             }),
             Change::CreateTopic { name, .. } => {
-                self.groups.slots.has_moved = true;
+                self.groups.slots.has_leadership_changed = true;
                 self.transactions.note_moved();
                 Some(TopicChange::Created { topic: name.clone() })
             }
@@ -321,9 +321,9 @@ impl ShardHost {
     /// Drives the coordinators. Their appends are written with this iteration's commit group.
     pub(crate) fn poll_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !self.groups.is_closing {
-            self.dismiss_groups(now, effects);
+            self.shut_down_groups(now, effects);
         }
-        self.take_slots(now);
+        self.reconcile_slots(now);
         self.poll_offsets_topic(now, effects);
         self.handle_queued_group_requests(now, effects);
         // During shutdown, leave no work for another iteration.
@@ -331,7 +331,7 @@ impl ShardHost {
         let (mut left, mut left_for_responses) = (Allowance::new(steps), Allowance::new(steps));
         loop {
             while !self.groups.is_idle(now.mono) {
-                self.pass_on(now);
+                self.deliver_to_coordinators(now);
                 let touched = core::mem::take(&mut self.groups.touched);
                 for partition in touched {
                     self.poll_slot(now, partition, effects);
@@ -341,16 +341,16 @@ impl ShardHost {
                 self.groups.deadline = slots.filter_map(Slot::deadline).min();
             }
             let has_progressed = self.continue_group_gathers(now, &mut left_for_responses, effects);
-            if !has_progressed && !self.work_for_groups(now, &mut left) {
+            if !has_progressed && !self.poll_busy_coordinator(now, &mut left) {
                 break;
             }
         }
-        self.poll_uncertain_offsets(now.mono);
+        self.poll_held_offsets(now.mono);
         self.poll_group_outbox(effects);
     }
 
     /// Passes append results and topic changes to the coordinators.
-    fn pass_on(&mut self, now: Now) {
+    fn deliver_to_coordinators(&mut self, now: Now) {
         for (slot, number, result) in core::mem::take(&mut self.groups.settled) {
             if let Some(coordinator) = self.groups.slots.get(slot).and_then(Slot::coordinator) {
                 match result {

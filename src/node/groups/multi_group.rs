@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, VecDeque};
 use ringmain_coordinators::groups::{Answer, Request};
 
 use crate::host::audit::PendingChange;
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::reply::Reply;
 use crate::host::requester::Requester;
 
 /// The maximum number of per-group requests in flight for one client request.
-const UNDER_WAY_MAX: usize = 256;
+const IN_FLIGHT_MAX: usize = 256;
 
 /// The coordinator responses that one client request is waiting for.
 #[derive(Debug)]
@@ -22,12 +22,12 @@ pub(crate) struct MultiGroupGather {
     reply: Reply,
     /// The audit lines of the requests in flight, by position.
     pub(super) changes: BTreeMap<u32, PendingChange>,
-    /// The responses to the requests from position `told` on. Each is encoded once all earlier ones have been.
-    answers: VecDeque<Option<Answer>>,
-    told: u32,
+    /// The responses to the requests from position `first_index` on. Each is encoded once all earlier ones have been.
+    responses: VecDeque<Option<Answer>>,
+    first_index: u32,
     has_sent_all: bool,
     /// The request is queued to continue when there is time.
-    is_in_line: bool,
+    is_queued: bool,
 }
 
 impl MultiGroupGather {
@@ -37,10 +37,10 @@ impl MultiGroupGather {
             from,
             reply,
             changes: BTreeMap::new(),
-            answers: VecDeque::new(),
-            told: 0,
+            responses: VecDeque::new(),
+            first_index: 0,
             has_sent_all: false,
-            is_in_line: false,
+            is_queued: false,
         }
     }
 
@@ -54,15 +54,15 @@ impl MultiGroupGather {
 
     /// Returns the next per-group request and its position.
     pub(super) fn poll_request(&mut self) -> Option<(u32, Request)> {
-        if self.has_sent_all || self.answers.len() == UNDER_WAY_MAX {
+        if self.has_sent_all || self.responses.len() == IN_FLIGHT_MAX {
             return None;
         }
         let Some(request) = self.reply.form.next_group_request() else {
             self.has_sent_all = true;
             return None;
         };
-        let position = self.told + self.answers.len() as u32;
-        self.answers.push_back(None);
+        let position = self.first_index + self.responses.len() as u32;
+        self.responses.push_back(None);
         Some((position, request))
     }
 
@@ -76,17 +76,17 @@ impl MultiGroupGather {
     }
 
     /// Handles a coordinator's response. The client gets only what it is authorized to see.
-    pub(super) fn handle_response(&mut self, position: u32, answer: Answer, judge: Judge<'_>) {
-        self.answers[(position - self.told) as usize] = Some(answer);
-        while let Some(answer) = self.answers.pop_front_if(|answer| answer.is_some()).flatten() {
+    pub(super) fn handle_response(&mut self, position: u32, answer: Answer, judge: AclEvaluator<'_>) {
+        self.responses[(position - self.first_index) as usize] = Some(answer);
+        while let Some(answer) = self.responses.pop_front_if(|answer| answer.is_some()).flatten() {
             self.reply.form.record_group_response(&answer, judge);
-            self.told += 1;
+            self.first_index += 1;
         }
     }
 
     /// Returns whether all responses have been encoded.
     pub(super) fn is_over(&self) -> bool {
-        self.has_sent_all && self.answers.is_empty()
+        self.has_sent_all && self.responses.is_empty()
     }
 
     /// Returns whether all per-group requests have been sent.
@@ -96,12 +96,12 @@ impl MultiGroupGather {
 
     /// Marks the request as queued if it can send more and is not queued yet. Returns whether the caller has to enqueue it.
     pub(super) fn try_mark_queued(&mut self) -> bool {
-        let can_continue = !self.has_sent_all && self.answers.len() < UNDER_WAY_MAX;
-        can_continue && !core::mem::replace(&mut self.is_in_line, true)
+        let can_continue = !self.has_sent_all && self.responses.len() < IN_FLIGHT_MAX;
+        can_continue && !core::mem::replace(&mut self.is_queued, true)
     }
 
     /// Marks the request as no longer queued.
     pub(super) fn mark_dequeued(&mut self) {
-        self.is_in_line = false;
+        self.is_queued = false;
     }
 }

@@ -12,7 +12,7 @@ use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::TransactionReply;
 
-use super::list::{GroupList, Reader};
+use super::list::{GroupList, Recipient};
 use super::messages::GroupPost;
 use super::multi_group::MultiGroupGather;
 use super::slot::Slot;
@@ -21,29 +21,29 @@ use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::reply::{Form, Reply};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 use crate::native;
 
 /// The work, in steps, that a multi-group request may do immediately.
-const FIRST_STEPS: usize = 64;
+const INITIAL_STEPS: usize = 64;
 
 /// The coordinator responses that a client request is waiting for.
 #[derive(Debug)]
 pub(crate) enum GroupGather {
     /// The response to a single request. From another node it arrives as a complete frame for the client.
-    One { reply: Reply, original: Option<Original>, change: PendingChange },
+    One { reply: Reply, original: Option<OriginalRequest>, change: PendingChange },
     /// One response for each of several groups.
-    Several(MultiGroupGather),
+    MultiGroup(MultiGroupGather),
     /// A list, from all coordinators.
     List(GroupList),
 }
 
 /// A native request as the client sent it.
 #[derive(Clone, Debug)]
-pub(crate) struct Original {
+pub(crate) struct OriginalRequest {
     pub(crate) form: native::Form,
     pub(crate) body: Bytes,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Original {
 /// Requests that need the offsets topic, which does not exist yet.
 #[derive(Debug, Default)]
 pub(super) struct TopicCreation {
-    pub(super) questions: Vec<(RequestNumber, u32, Request)>,
+    pub(super) waiting_requests: Vec<(RequestNumber, u32, Request)>,
     /// The controller has responded.
     pub(super) is_decided: bool,
 }
@@ -59,13 +59,13 @@ pub(super) struct TopicCreation {
 impl ShardHost {
     /// Sends a request of a client of this shard to its coordinator. It is forwarded to another node only if there is an `original`,
     /// because Kafka clients contact the coordinator's node themselves.
-    pub(crate) fn ask_group(
+    pub(crate) fn send_group_request(
         &mut self,
         now: Now,
         from: &Requester,
         form: Form,
         request: Request,
-        original: Option<Original>,
+        original: Option<OriginalRequest>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         if matches!(request, Request::List(_)) && !self.groups.lists.begin(from.connection) {
@@ -74,7 +74,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if let Request::List(ListGroups { prefix, .. }) = request {
-            self.begin_list(now, Reader::Client(reply), prefix, original);
+            self.begin_list(now, Recipient::Client(reply), prefix, original);
         } else {
             let change = PendingChange::begin(self, from, || audit::describe(&request));
             self.send_group_request_for(now, reply, request, original, change, effects);
@@ -82,13 +82,13 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Like `ask_group`, for a single group whose response slot is already reserved.
+    /// Like `send_group_request`, for a single group whose response slot is already reserved.
     pub(crate) fn send_group_request_for(
         &mut self,
         now: Now,
         reply: Reply,
         request: Request,
-        original: Option<Original>,
+        original: Option<OriginalRequest>,
         change: PendingChange,
         effects: &mut Effects<Mail>,
     ) {
@@ -120,10 +120,10 @@ impl ShardHost {
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let key = connection.reserve_answer();
-        let several = GroupGather::Several(MultiGroupGather::new(from.clone(), Reply { key, form }));
+        let several = GroupGather::MultiGroup(MultiGroupGather::new(from.clone(), Reply { key, form }));
         let number = self.requests.insert(Waiting::Groups(several));
-        self.send_per_group_requests(now, number, &mut Allowance::new(FIRST_STEPS), effects);
-        if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
+        self.send_per_group_requests(now, number, &mut Allowance::new(INITIAL_STEPS), effects);
+        if let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get_mut(number)
             && !several.has_sent_all()
             && let Some(connection) = self.clients.connections.get_mut(&from.connection)
         {
@@ -146,7 +146,7 @@ impl ShardHost {
             // This node's metadata may be stale without it knowing, and a consumer that gets no offsets reads all records again. So the
             // controller has to confirm whether the offsets topic exists.
             if request.begins_group() || request.wants_stable() && self.state.cluster.is_some() {
-                self.groups.topic_creation.questions.push((number, place, request));
+                self.groups.topic_creation.waiting_requests.push((number, place, request));
             } else if self.state.may_lack_topics() {
                 // The offsets topic may exist without this node knowing it.
                 self.handle_group_response(number, place, request.refuse(GroupError::NotCoordinator));
@@ -165,11 +165,11 @@ impl ShardHost {
         if self.send_to_node(now, number, id, &request) {
             return;
         }
-        self.ask_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
+        self.send_to_shard(now, self.state.owner(id), (number, place), Some(id.index), request, effects);
     }
 
     /// Sends a request to the coordinators of a shard of this node.
-    pub(super) fn ask_shard(
+    pub(super) fn send_to_shard(
         &mut self,
         now: Now,
         shard: ShardId,
@@ -182,12 +182,12 @@ impl ShardHost {
             let sender = RequestSender::Shard { shard, request, place };
             self.send_to_coordinator(now, sender, partition, ask, effects);
         } else {
-            self.groups.post.push(shard, GroupPost::Ask { request, place, partition, ask });
+            self.groups.group_outbox.push(shard, GroupPost::Ask { request, place, partition, ask });
         }
     }
 
     /// Passes a request to one coordinator of this shard, or to all of them if `partition` is `None`.
-    pub(super) fn ask_now(
+    pub(super) fn dispatch_locally(
         &mut self,
         now: Now,
         sender: RequestSender,
@@ -201,16 +201,16 @@ impl ShardHost {
         }
         let Some(partition) = partition else {
             let Request::List(list) = ask else { unreachable!("only lists are of all coordinators") };
-            self.respond_to_sender(sender, Answer::List(self.list_here(&list)));
+            self.respond_to_sender(sender, Answer::List(self.list_local_groups(&list)));
             return;
         };
-        self.take_slots(now);
+        self.reconcile_slots(now);
         if self.groups.slots.open.get(&partition).is_some_and(Slot::is_loading) {
             // An empty partition finishes loading immediately.
             self.poll_slot(now, partition, effects);
         }
         let may_lack_topics = self.state.may_lack_topics();
-        let topics = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let topics = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         if let Request::Commit(commit) | Request::CommitInTransaction(_, commit) = &ask
             && may_lack_topics
             && commit.offsets.iter().any(|offset| !topics.has(&offset.topic, offset.partition))
@@ -226,7 +226,7 @@ impl ShardHost {
         };
         if let Err(error) = slot.serving() {
             if let Request::EndTransaction(marker) = &ask {
-                self.groups.note_missed(partition, marker);
+                self.groups.note_missed_marker(partition, marker);
             }
             self.respond_to_sender(sender, ask.refuse(error));
             return;
@@ -258,13 +258,13 @@ impl ShardHost {
         if shard == self.state.identity.shard {
             self.handle_group_response(request, place, answer);
         } else {
-            self.groups.post.push(shard, GroupPost::Answer { request, place, answer });
+            self.groups.group_outbox.push(shard, GroupPost::Answer { request, place, answer });
         }
     }
 
     /// Handles a coordinator's response.
     pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, answer: Answer) {
-        let judge = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let judge = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         match (self.requests.get_mut(number), answer) {
             (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
                 if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
@@ -274,7 +274,7 @@ impl ShardHost {
                     self.respond_group(reply, answer);
                 }
             }
-            (Some(Waiting::Groups(GroupGather::Several(several))), answer) => {
+            (Some(Waiting::Groups(GroupGather::MultiGroup(several))), answer) => {
                 audit::finish(&mut self.access.audit, several.take_change(place), &answer);
                 several.handle_response(place, answer, judge);
                 self.advance_group_gather(number);
@@ -301,7 +301,7 @@ impl ShardHost {
     }
 
     /// Returns the request as the client sent it, if it may be forwarded to another node.
-    pub(super) fn original(&mut self, number: RequestNumber) -> Option<Original> {
+    pub(super) fn original(&mut self, number: RequestNumber) -> Option<OriginalRequest> {
         match self.requests.get_mut(number) {
             Some(Waiting::Groups(GroupGather::One { original, .. })) => original.clone(),
             _ => None,

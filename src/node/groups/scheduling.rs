@@ -13,7 +13,7 @@ use super::{RequestSender, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::reply::Reply;
 use crate::host::requests::Waiting;
 
@@ -26,44 +26,50 @@ const REQUEST_STEPS: usize = 2;
 
 /// The work that waits for its share of an iteration.
 #[derive(Debug)]
-pub(super) struct Pieces {
+pub(super) struct GroupScheduler {
     /// Requests that arrived after the iteration's allowance was used up, oldest first.
-    asked: VecDeque<(RequestSender, Option<PartitionIndex>, Request)>,
+    queued_requests: VecDeque<(RequestSender, Option<PartitionIndex>, Request)>,
     /// The allowance for further requests.
     left: Allowance,
     /// The allowance for loading the partitions of new coordinators.
-    left_for_loading: Allowance,
+    loading_budget: Allowance,
     /// The queue of multi-group requests that can continue.
-    going: VecDeque<RequestNumber>,
+    ready_gathers: VecDeque<RequestNumber>,
     /// The queue of coordinators that have pending work.
     busy: VecDeque<PartitionIndex>,
 }
 
-impl Default for Pieces {
+impl Default for GroupScheduler {
     fn default() -> Self {
-        let (asked, going, busy) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
-        Self { asked, left: Allowance::new(1), left_for_loading: Allowance::new(1), going, busy }
+        let (queued_requests, ready_gathers, busy) = (VecDeque::new(), VecDeque::new(), VecDeque::new());
+        Self {
+            queued_requests,
+            left: Allowance::new(1),
+            loading_budget: Allowance::new(1),
+            ready_gathers,
+            busy,
+        }
     }
 }
 
-impl Pieces {
-    pub(super) fn is_any_left(&self) -> bool {
-        !self.asked.is_empty() || !self.going.is_empty() || !self.busy.is_empty()
+impl GroupScheduler {
+    pub(super) fn has_pending_work(&self) -> bool {
+        !self.queued_requests.is_empty() || !self.ready_gathers.is_empty() || !self.busy.is_empty()
     }
 
     /// Renews the allowances, given the number of steps that an iteration has for deferrable work.
     fn renew(&mut self, steps: usize) {
         self.left = Allowance::new(steps.max(REQUEST_STEPS_MIN));
-        self.left_for_loading = Allowance::new(steps);
+        self.loading_budget = Allowance::new(steps);
     }
 
     /// Returns whether loading may continue in this iteration.
     pub(super) fn can_load(&self) -> bool {
-        self.left_for_loading.is_left()
+        self.loading_budget.is_left()
     }
 
     pub(super) fn note_loading(&mut self, steps: usize) {
-        self.left_for_loading.spend(steps);
+        self.loading_budget.spend(steps);
     }
 
     /// Deducts the cost of a coordinator's response, which may be large.
@@ -89,24 +95,24 @@ impl ShardHost {
         ask: Request,
         effects: &mut Effects<Mail>,
     ) {
-        let pieces = &mut self.groups.pieces;
-        if self.groups.is_closing || pieces.asked.is_empty() && pieces.left.is_left() {
-            pieces.left.spend(ask.steps());
-            self.ask_now(now, sender, partition, ask, effects);
+        let scheduler = &mut self.groups.scheduler;
+        if self.groups.is_closing || scheduler.queued_requests.is_empty() && scheduler.left.is_left() {
+            scheduler.left.spend(ask.steps());
+            self.dispatch_locally(now, sender, partition, ask, effects);
         } else {
-            pieces.asked.push_back((sender, partition, ask));
+            scheduler.queued_requests.push_back((sender, partition, ask));
         }
     }
 
     /// Handles the queued requests. The remaining allowance is for requests that arrive before the end of the next iteration.
     pub(super) fn handle_queued_group_requests(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.groups.pieces.renew(self.clients.turns.steps());
+        self.groups.scheduler.renew(self.clients.turns.steps());
         // During shutdown, all requests are rejected immediately.
-        while (self.groups.pieces.left.is_left() || self.groups.is_closing)
-            && let Some((sender, partition, ask)) = self.groups.pieces.asked.pop_front()
+        while (self.groups.scheduler.left.is_left() || self.groups.is_closing)
+            && let Some((sender, partition, ask)) = self.groups.scheduler.queued_requests.pop_front()
         {
-            self.groups.pieces.left.spend(ask.steps());
-            self.ask_now(now, sender, partition, ask, effects);
+            self.groups.scheduler.left.spend(ask.steps());
+            self.dispatch_locally(now, sender, partition, ask, effects);
         }
     }
 
@@ -119,7 +125,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         while left.is_left()
-            && let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number)
+            && let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get_mut(number)
             && let Some((position, group_request)) = several.poll_request()
         {
             left.spend(REQUEST_STEPS);
@@ -136,16 +142,18 @@ impl ShardHost {
 
     /// Begins the audit line for one group of a multi-group request.
     fn audit_per_group_request(&mut self, number: RequestNumber, position: u32, group_request: &Request) {
-        let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else { return };
+        let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get(number) else {
+            return;
+        };
         let change = PendingChange::begin(self, &several.from, || audit::describe(group_request));
-        if let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get_mut(number) {
+        if let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get_mut(number) {
             several.changes.insert(position, change);
         }
     }
 
     /// Returns an error if the client of a multi-group request is not authorized for this per-group request.
     fn refuse_per_group_request(&self, number: RequestNumber, group_request: &Request) -> Option<GroupError> {
-        let Some(Waiting::Groups(GroupGather::Several(several))) = self.requests.get(number) else {
+        let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get(number) else {
             return None;
         };
         several.reply().form.reject_group_request(self, group_request)
@@ -156,15 +164,15 @@ impl ShardHost {
         let Some(Waiting::Groups(gather)) = self.requests.get_mut(number) else { return };
         let (is_over, needs_queueing) = match gather {
             GroupGather::One { .. } => return,
-            GroupGather::Several(several) => (several.is_over(), several.try_mark_queued()),
+            GroupGather::MultiGroup(several) => (several.is_over(), several.try_mark_queued()),
             GroupGather::List(list) => (list.is_over(), list.try_mark_queued()),
         };
         if needs_queueing {
-            self.groups.pieces.going.push_back(number);
+            self.groups.scheduler.ready_gathers.push_back(number);
         }
         if is_over {
             match self.requests.remove(number) {
-                Some(Waiting::Groups(GroupGather::Several(several))) => {
+                Some(Waiting::Groups(GroupGather::MultiGroup(several))) => {
                     let Reply { key, form } = several.into_reply();
                     self.answer(key, form.finish_group_responses());
                 }
@@ -184,9 +192,9 @@ impl ShardHost {
         if !left.is_left() {
             return false;
         }
-        let Some(number) = self.groups.pieces.going.pop_front() else { return false };
+        let Some(number) = self.groups.scheduler.ready_gathers.pop_front() else { return false };
         match self.requests.get_mut(number) {
-            Some(Waiting::Groups(GroupGather::Several(several))) => {
+            Some(Waiting::Groups(GroupGather::MultiGroup(several))) => {
                 several.mark_dequeued();
                 if !self.clients.connections.contains_key(&several.reply().key.connection) {
                     several.give_up();
@@ -204,15 +212,15 @@ impl ShardHost {
     }
 
     /// Continues the work of the next busy coordinator. Returns whether there was one, and time for it.
-    pub(super) fn work_for_groups(&mut self, now: Now, left: &mut Allowance) -> bool {
+    pub(super) fn poll_busy_coordinator(&mut self, now: Now, left: &mut Allowance) -> bool {
         if !left.is_left() {
             return false;
         }
-        let Some(partition) = self.groups.pieces.busy.pop_front() else { return false };
+        let Some(partition) = self.groups.scheduler.busy.pop_front() else { return false };
         if let Some(coordinator) = self.groups.slots.open.get_mut(&partition).and_then(Slot::coordinator) {
             coordinator.work(
                 now,
-                &Judge::new(&self.state.catalog, self.access.login_manager.logins.demand),
+                &AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand),
                 left,
             );
             self.groups.touched.insert(partition);
@@ -229,11 +237,11 @@ mod tests {
 
     #[test]
     fn members_are_heard_however_long_others_make_turns() {
-        let mut pieces = Pieces::default();
-        pieces.renew(1);
+        let mut scheduler = GroupScheduler::default();
+        scheduler.renew(1);
         let mut heard = 0;
-        while pieces.left.is_left() {
-            pieces.left.spend(Request::Heartbeat(Caller::default()).steps());
+        while scheduler.left.is_left() {
+            scheduler.left.spend(Request::Heartbeat(Caller::default()).steps());
             heard += 1;
         }
         assert!(heard > 50, "{heard}");

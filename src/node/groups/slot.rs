@@ -16,16 +16,16 @@ use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 
 use super::refusal;
-use super::scheduling::Pieces;
+use super::scheduling::GroupScheduler;
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, RETRY_AFTER, SlotId, StateMachine};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::requests::Waiting;
 
 /// The number of records loaded between checks of the allowance.
-const RECORDS_AT_ONCE: usize = 32;
+const RECORDS_PER_CHECK: usize = 32;
 /// The cost, in steps, of loading one record.
 const RECORD_STEPS: usize = 3;
 /// The cost, in steps, of restoring one group.
@@ -49,13 +49,13 @@ pub(super) struct GroupState {
     /// Set once all records are loaded. It serves requests after all groups have been restored into it.
     coordinator: Option<Box<Coordinator>>,
     /// Batches that the log had no capacity for, and those queued behind them.
-    backlog: VecDeque<Held>,
+    backlog: VecDeque<PendingAppend>,
     /// When to look for offsets of deleted topics.
     topics_checked_at: Option<Mono>,
 }
 
 #[derive(Debug)]
-struct Held {
+struct PendingAppend {
     append: Append,
     /// When the batch is rejected.
     until: Mono,
@@ -66,16 +66,21 @@ impl StateMachine for GroupState {
     const SUBJECT: &str = "consumer groups";
     const CHUNK_BYTES: usize = 256 * 1024;
     const PENDING_READ: fn(SlotId) -> Waiting = Waiting::GroupsRead;
-    type Context = Pieces;
+    type Context = GroupScheduler;
 
-    fn has_budget(budget: &Pieces) -> bool {
+    fn has_budget(budget: &GroupScheduler) -> bool {
         budget.can_load()
     }
 
-    fn apply(&mut self, budget: &mut Pieces, header: &BatchHeader, batch: &[u8]) -> Result<bool, String> {
+    fn apply(
+        &mut self,
+        budget: &mut GroupScheduler,
+        header: &BatchHeader,
+        batch: &[u8],
+    ) -> Result<bool, String> {
         let left = (header.records as usize).saturating_sub(self.records);
-        budget.note_loading(1 + RECORD_STEPS * left.min(RECORDS_AT_ONCE));
-        let taken = self.loading.handle_records(batch, self.records, RECORDS_AT_ONCE);
+        budget.note_loading(1 + RECORD_STEPS * left.min(RECORDS_PER_CHECK));
+        let taken = self.loading.handle_records(batch, self.records, RECORDS_PER_CHECK);
         let taken = taken.map_err(|error| error.to_string())?;
         self.records = taken.unwrap_or(0);
         Ok(taken.is_none())
@@ -146,7 +151,7 @@ impl ShardHost {
             if matches!(slot.phase, Phase::Failed) {
                 slot.state = GroupState::default();
             }
-            self.state.forget_topics(now, &mut slot);
+            self.state.delete_stale_offsets(now, &mut slot);
             if let Some(coordinator) = slot.coordinator() {
                 let ahead = self.state.store.held_back().map_or(Duration::ZERO, |held_back| held_back.ahead);
                 coordinator.set_clock_ahead(ahead);
@@ -156,7 +161,7 @@ impl ShardHost {
         while self.append_groups(now, id, &mut slot) {}
         while let Some((ticket, answer)) = slot.coordinator().and_then(Coordinator::poll_answer) {
             let Some((asker, wants_stable)) = self.groups.request_senders.remove(&ticket) else { continue };
-            self.groups.pieces.note_response(&answer);
+            self.groups.scheduler.note_response(&answer);
             match answer {
                 Answer::FetchOffsets(Ok(offsets)) if wants_stable => {
                     self.respond_when_confirmed(now.mono, id, (asker, offsets));
@@ -164,7 +169,7 @@ impl ShardHost {
                 answer => self.respond_to_sender(asker, answer),
             }
         }
-        self.groups.pieces.note(index, &slot);
+        self.groups.scheduler.note(index, &slot);
         self.groups.slots.open.insert(index, slot);
     }
 
@@ -178,17 +183,17 @@ impl ShardHost {
 
     /// Continues loading a partition, and starts its coordinator after the last record.
     fn load(&mut self, now: Now, id: PartitionId, slot: &mut Slot, effects: &mut Effects<Mail>) {
-        slot.apply(&mut self.groups.pieces);
+        slot.apply(&mut self.groups.scheduler);
         let log = self.state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition);
         let Some(step) = slot.next_step(now.mono, log) else { return };
         let mut log = Log { store: &mut self.state.store, requests: &mut self.requests, partition: id };
         match step {
-            LoadStep::Done { is_empty } if is_empty || self.groups.pieces.can_load() => {
+            LoadStep::Done { is_empty } if is_empty || self.groups.scheduler.can_load() => {
                 self.begin_serving(now, slot);
             }
-            _ if !self.groups.pieces.can_load() => slot.yield_now(now.mono),
+            _ if !self.groups.scheduler.can_load() => slot.yield_now(now.mono),
             LoadStep::Read(from) if slot.read(&mut log, from, effects) => {
-                slot.apply(&mut self.groups.pieces);
+                slot.apply(&mut self.groups.scheduler);
                 slot.yield_now(now.mono);
             }
             _ => {}
@@ -198,13 +203,13 @@ impl ShardHost {
     /// Restores the loaded groups as far as the allowance permits, and starts the coordinator after the last one.
     fn begin_serving(&mut self, now: Now, slot: &mut Slot) {
         let coordinator = slot.state.coordinator.get_or_insert_with(|| {
-            let seed = self.groups.draw_seed();
+            let seed = self.groups.next_seed();
             Box::new(Coordinator::new(now, self.groups.settings.clone(), seed))
         });
-        let topics = Judge::new(&self.state.catalog, self.access.login_manager.logins.demand);
+        let topics = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
         while slot.state.loading.restore_next(now, coordinator, &topics) {
-            self.groups.pieces.note_loading(GROUP_STEPS);
-            if !self.groups.pieces.can_load() {
+            self.groups.scheduler.note_loading(GROUP_STEPS);
+            if !self.groups.scheduler.can_load() {
                 return slot.yield_now(now.mono);
             }
         }
@@ -231,10 +236,10 @@ impl ShardHost {
         let Some(coordinator) = slot.state.coordinator.as_mut().filter(|_| is_serving) else { return false };
         let mut log = Log { store: &mut self.state.store, requests: &mut self.requests, partition: id };
         while let Some(append) = coordinator.poll_append() {
-            slot.state.backlog.push_back(Held { append, until: now.mono + TIMEOUT });
+            slot.state.backlog.push_back(PendingAppend { append, until: now.mono + TIMEOUT });
         }
         let mut has_failed = false;
-        while let Some(Held { append, until }) = slot.state.backlog.front() {
+        while let Some(PendingAppend { append, until }) = slot.state.backlog.front() {
             match log.append(&append.batch, append.enrolled, Waiting::GroupsAppend(slot.id, append.number)) {
                 ProduceOutcome::Waiting => {}
                 ProduceOutcome::Duplicate(_) => unreachable!("coordinators are no idempotent producers"),
@@ -256,7 +261,7 @@ impl ShardHost {
 impl ShardState {
     /// Deletes offsets of unknown topics, once that check is due. A topic may have been deleted without its offsets' tombstones being
     /// logged.
-    fn forget_topics(&self, now: Now, slot: &mut Slot) {
+    fn delete_stale_offsets(&self, now: Now, slot: &mut Slot) {
         if slot.state.topics_checked_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }

@@ -145,7 +145,7 @@ fn offsets_of_a_topic_deleted_before_the_coordinator_started_do_not_apply_to_its
                 host.state.catalog.apply(&change);
             }
             // Another node was the coordinator until now.
-            host.pass_on(Now { mono: Mono(1), wall: TimestampMs(deleted_at) });
+            host.deliver_to_coordinators(Now { mono: Mono(1), wall: TimestampMs(deleted_at) });
             begin(host, &record)
         });
         node.pass(Duration::from_secs(1));
@@ -163,7 +163,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
             host.state.catalog.apply(&change);
         }
     }
-    host.pass_on(now);
+    host.deliver_to_coordinators(now);
     let ids = vec![TopicId([2; 16]), TopicId([3; 16])];
     assert_eq!(host.groups.deletions["orders"], (ids, now.wall));
 }
@@ -177,7 +177,7 @@ fn offsets_are_kept_if_the_deletion_time_of_a_same_named_topic_is_unknown() {
         for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.apply_late(&change, TimestampMs(0), &mut Vec::new());
         }
-        host.pass_on(Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) });
+        host.deliver_to_coordinators(Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) });
         begin(host, &record)
     });
     node.pass(Duration::from_secs(1));
@@ -198,7 +198,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
             host.notify_groups(&grown, Some(at));
             host.state.catalog.apply(&grown);
             // Another node was the coordinator until now.
-            host.pass_on(now);
+            host.deliver_to_coordinators(now);
             let mut host = begin(host, &group);
             write(&mut host, &offset());
             host

@@ -13,10 +13,10 @@ use super::slot::{GroupState, Slot};
 use crate::coordinator_runtime::owned_partitions;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::requests::Waiting;
 
-impl Topics for Judge<'_> {
+impl Topics for AclEvaluator<'_> {
     fn find(&self, name: &str) -> Option<TopicShape> {
         self.catalog().by_name(name).map(|topic| TopicShape { id: topic.id, partitions: topic.partitions })
     }
@@ -35,14 +35,14 @@ impl Topics for Judge<'_> {
     }
 
     fn own_times(&self, group: &str) -> OwnTimes {
-        self.catalog().times_of_group(group)
+        self.catalog().group_timing_overrides(group)
     }
 }
 
 impl ShardHost {
     /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
-    pub(super) fn take_slots(&mut self, now: Now) {
-        if !core::mem::take(&mut self.groups.slots.has_moved) {
+    pub(super) fn reconcile_slots(&mut self, now: Now) {
+        if !core::mem::take(&mut self.groups.slots.has_leadership_changed) {
             return;
         }
         let owned = owned_partitions(&self.state, OFFSETS_TOPIC);
@@ -51,7 +51,7 @@ impl ShardHost {
         if self.groups.is_closing && !is_missing {
             return;
         }
-        self.adjust_first(owned.iter().copied());
+        self.create_queued_partitions(owned.iter().copied());
         let outdated = core::mem::take(&mut self.groups.outdated);
         let is_stale = |slot: &Slot| is_missing || outdated.contains(&slot.id.partition);
         let closed = self.groups.slots.reconcile(&self.state, &owned, is_stale, |id, _| {
@@ -72,7 +72,7 @@ impl ShardHost {
         }
         let slots = &mut self.groups.slots;
         slots.is_topic_wanted = slots.is_topic_wanted && self.state.catalog.by_name(OFFSETS_TOPIC).is_none();
-        let is_needed = slots.is_topic_wanted || !self.groups.topic_creation.questions.is_empty();
+        let is_needed = slots.is_topic_wanted || !self.groups.topic_creation.waiting_requests.is_empty();
         if is_needed && slots.begin_topic_creation(&self.state, &self.peers) {
             let number = self.requests.insert(Waiting::OffsetsTopic);
             self.send_command(number, Command::Create(offsets_topic()), effects);
@@ -94,7 +94,7 @@ impl ShardHost {
         self.groups.topic_creation.is_decided = false;
         // Another shard may have created the topic concurrently and received its decision first.
         let exists = self.state.catalog.by_name(OFFSETS_TOPIC).is_some();
-        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
+        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.waiting_requests) {
             if exists {
                 self.route_request(now, number, position, request, effects);
             } else {
@@ -105,7 +105,7 @@ impl ShardHost {
 
     /// Prepares for shutdown: members that are waiting for each other are told to find another coordinator. Appends in flight still
     /// complete.
-    pub(super) fn dismiss_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    pub(super) fn shut_down_groups(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.groups.is_closing = true;
         for (&index, slot) in &mut self.groups.slots.open {
             if let Some(coordinator) = slot.coordinator() {
@@ -113,7 +113,7 @@ impl ShardHost {
                 self.groups.touched.insert(index);
             }
         }
-        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.questions) {
+        for (number, position, request) in core::mem::take(&mut self.groups.topic_creation.waiting_requests) {
             self.handle_group_response(number, position, request.refuse(GroupError::Unavailable));
         }
         self.abandon_group_requests(now.mono, effects);

@@ -15,13 +15,13 @@ pub(crate) use self::changes::{Impact, Outcome, PendingChange, log_change, quote
 use ringmain_access::permissions::{ANONYMOUS, Wish};
 
 /// Minimum interval between two log lines about the same denial.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of denials tracked for deduplication.
-const REMEMBERED_MAX: usize = 1_024;
+const TRACKED_MAX: usize = 1_024;
 /// Maximum number of denials tracked per user, so that one user cannot crowd out the others.
-const REMEMBERED_PER_USER: usize = 128;
+const TRACKED_PER_USER_MAX: usize = 128;
 /// Maximum number of denials logged per iteration; the rest are only counted.
-const NOTED_MAX: usize = 64;
+const PENDING_MAX: usize = 64;
 
 /// An action that a client was not authorized to perform.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ pub(crate) struct Refused {
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
     /// The denials of this iteration. In a `RefCell` because authorization only has a shared reference to the shard.
-    noted: RefCell<Vec<Refused>>,
+    pending: RefCell<Vec<Refused>>,
     refused: Cell<u64>,
     /// When each denial was last logged, and how often it has occurred since.
     told: BTreeMap<Refused, (Mono, u64)>,
@@ -51,9 +51,9 @@ impl Audit {
     /// Records a denial.
     pub(crate) fn note(&self, refused: impl FnOnce() -> Refused) {
         self.refused.set(self.refused.get() + 1);
-        let mut noted = self.noted.borrow_mut();
-        if noted.len() < NOTED_MAX {
-            noted.push(refused());
+        let mut pending = self.pending.borrow_mut();
+        if pending.len() < PENDING_MAX {
+            pending.push(refused());
         }
     }
 
@@ -70,7 +70,7 @@ impl Audit {
     /// Logs the denials recorded since the last call.
     pub(crate) fn tell(&mut self, now: Mono) {
         self.throttle.poll(now);
-        for refused in self.noted.take() {
+        for refused in self.pending.take() {
             if let Some(repeats) = self.count(now, &refused) {
                 write(&refused, repeats);
             }
@@ -80,17 +80,17 @@ impl Audit {
     /// Returns how often the denial has occurred since it was last logged, or `None` if it is not to be logged now.
     fn count(&mut self, now: Mono, refused: &Refused) -> Option<u64> {
         if let Some((told, repeats)) = self.told.get_mut(refused) {
-            if now.since(*told) < REPEAT_EVERY {
+            if now.since(*told) < LOG_INTERVAL {
                 *repeats += 1;
                 return None;
             }
             *told = now;
             return Some(core::mem::take(repeats));
         }
-        if self.told.len() >= REMEMBERED_PER_USER {
-            self.told.retain(|_, (told, _)| now.since(*told) < REPEAT_EVERY);
+        if self.told.len() >= TRACKED_PER_USER_MAX {
+            self.told.retain(|_, (told, _)| now.since(*told) < LOG_INTERVAL);
             let own = self.told.keys().filter(|known| known.wish.user == refused.wish.user);
-            if self.told.len() >= REMEMBERED_MAX || own.count() >= REMEMBERED_PER_USER {
+            if self.told.len() >= TRACKED_MAX || own.count() >= TRACKED_PER_USER_MAX {
                 return None;
             }
         }
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn the_same_is_told_once_a_minute_and_counted_meanwhile() {
         let mut audit = Audit::default();
-        let (first, soon, later) = (Mono(0), Mono(0) + REPEAT_EVERY / 2, Mono(0) + REPEAT_EVERY);
+        let (first, soon, later) = (Mono(0), Mono(0) + LOG_INTERVAL / 2, Mono(0) + LOG_INTERVAL);
         assert_eq!(audit.count(first, &refused("a")), Some(0));
         assert_eq!(audit.count(first, &refused("b")), Some(0));
         assert_eq!((audit.count(soon, &refused("a")), audit.count(soon, &refused("a"))), (None, None));
@@ -147,13 +147,13 @@ mod tests {
     #[test]
     fn whoever_tries_everything_fills_neither_memory_nor_log() {
         let mut audit = Audit::default();
-        for number in 0..2 * REMEMBERED_MAX {
+        for number in 0..2 * TRACKED_MAX {
             audit.note(|| refused(&number.to_string()));
         }
-        assert_eq!((audit.noted.borrow().len(), audit.refused()), (NOTED_MAX, 2 * REMEMBERED_MAX as u64));
-        let told = (0..2 * REMEMBERED_MAX)
+        assert_eq!((audit.pending.borrow().len(), audit.refused()), (PENDING_MAX, 2 * TRACKED_MAX as u64));
+        let told = (0..2 * TRACKED_MAX)
             .filter(|number| audit.count(Mono(0), &refused(&number.to_string())).is_some());
-        assert_eq!(told.count(), REMEMBERED_PER_USER);
-        assert_eq!(audit.count(Mono(0) + REPEAT_EVERY, &refused("new")), Some(0));
+        assert_eq!(told.count(), TRACKED_PER_USER_MAX);
+        assert_eq!(audit.count(Mono(0) + LOG_INTERVAL, &refused("new")), Some(0));
     }
 }

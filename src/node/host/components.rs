@@ -15,11 +15,11 @@ use super::congestion::Congestion;
 use super::connection::Connection;
 use super::frame_budget::FrameBudget;
 use super::incremental_responses::IncrementalResponses;
-use super::lending::Lending;
+use super::lending::BorrowedMemory;
 use super::logins::LoginManager;
 use super::node_info::EncryptionStats;
 use super::slow_clients::SlowClients;
-use super::turns::Turns;
+use super::turns::Iterations;
 use super::{Identity, Truncated};
 use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
@@ -58,8 +58,8 @@ pub(crate) struct Clients {
     pub(crate) touched: Vec<ConnectionId>,
     /// Connections whose next frame is no longer blocked.
     pub(crate) resumed: Vec<ConnectionId>,
-    pub(crate) turns: Turns,
-    pub(crate) frame_room: FrameBudget,
+    pub(crate) turns: Iterations,
+    pub(crate) frame_memory_budget: FrameBudget,
     pub(crate) slow_clients: SlowClients,
     pub(crate) wrong_ports: WrongPorts,
     pub(crate) incremental_responses: IncrementalResponses,
@@ -79,7 +79,7 @@ pub(crate) struct DataPath {
     pub(crate) congestion: Congestion,
     pub(crate) record_validator: RecordValidator,
     pub(crate) refusals: Refusals,
-    pub(crate) lending: Lending,
+    pub(crate) lending: BorrowedMemory,
     pub(crate) offset_lookups: PendingOffsetLookups,
 }
 
@@ -87,6 +87,6 @@ pub(crate) struct DataPath {
 #[derive(Debug)]
 pub(crate) struct MetadataWork {
     pub(crate) producer_ids: ProducerIds,
-    pub(crate) adjusting: PendingAdjustments,
+    pub(crate) adjustments: PendingAdjustments,
     pub(crate) leaving: Leaving,
 }

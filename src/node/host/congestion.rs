@@ -106,7 +106,7 @@ pub(crate) enum ForwardedProduce {
 
 /// The source of a queued request.
 #[derive(Debug)]
-enum Who {
+enum RequestSource {
     Connection(ConnectionId),
     ForwardedProduce(ForwardedProduce),
 }
@@ -123,7 +123,7 @@ struct Admitted {
 
 #[derive(Debug)]
 struct Waiting {
-    who: Who,
+    source: RequestSource,
     demand: Demand,
     /// When the request is rejected if there is still no capacity.
     due: Mono,
@@ -176,8 +176,8 @@ impl Congestion {
         if is_next && fits(demand) {
             return false;
         }
-        if !self.waiting.iter().any(|waiting| waiting.is_of(connection)) {
-            self.push(now, Who::Connection(connection), demand);
+        if !self.waiting.iter().any(|waiting| waiting.is_from(connection)) {
+            self.push(now, RequestSource::Connection(connection), demand);
         }
         true
     }
@@ -194,7 +194,7 @@ impl Congestion {
     }
 
     /// Whether forwarded batches have to wait.
-    fn must_hold(&self, demand: Demand, fits: impl FnOnce(Demand) -> bool) -> bool {
+    fn must_queue(&self, demand: Demand, fits: impl FnOnce(Demand) -> bool) -> bool {
         demand.bytes > 0 && !(self.is_next(demand) && fits(demand))
     }
 
@@ -206,52 +206,54 @@ impl Congestion {
     /// Whether a forwarded batch for `partition` is queued. Later batches must not overtake it, even if another node leads the partition
     /// and they need no capacity.
     fn holds(&self, partition: PartitionId) -> bool {
-        self.waiting.iter().any(|waiting| waiting.who.has_forwarded_batch(partition))
+        self.waiting.iter().any(|waiting| waiting.source.has_forwarded_batch(partition))
     }
 
     /// Queues forwarded batches.
     fn hold(&mut self, now: Mono, forwarded: ForwardedProduce, demand: Demand) {
-        let who = Who::ForwardedProduce(forwarded);
-        self.forwarded_bytes += who.held_bytes();
-        self.push(now, who, demand);
+        let source = RequestSource::ForwardedProduce(forwarded);
+        self.forwarded_bytes += source.held_bytes();
+        self.push(now, source, demand);
     }
 
-    fn push(&mut self, now: Mono, who: Who, demand: Demand) {
-        self.waiting.push_back(Waiting { who, demand, due: now + TIMEOUT });
+    fn push(&mut self, now: Mono, source: RequestSource, demand: Demand) {
+        self.waiting.push_back(Waiting { source, demand, due: now + TIMEOUT });
         self.occupied_since.get_or_insert(now);
         self.waits += 1;
     }
 
     /// Dequeues the first request if its batches fit now or it has timed out.
-    fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<Who> {
+    fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<RequestSource> {
         if self.waiting.is_empty() {
             (self.waited, self.occupied_since) = (self.waited(now), None);
         }
-        let Waiting { who, due, .. } = self
+        let Waiting { source, due, .. } = self
             .waiting
             .pop_front_if(|first| first.due <= now || first.demand.bytes == 0 || fits(first.demand))?;
-        if let Who::Connection(connection) = who {
+        if let RequestSource::Connection(connection) = source {
             self.admitted = Some(Admitted { connection, is_overdue: due <= now, is_served: false });
         }
-        self.forwarded_bytes -= who.held_bytes();
-        Some(who)
+        self.forwarded_bytes -= source.held_bytes();
+        Some(source)
     }
 
     /// Dequeues the oldest forwarded request if the forwarded batches exceed their memory limit.
-    fn take_excess(&mut self) -> Option<Who> {
+    fn take_excess(&mut self) -> Option<RequestSource> {
         if self.forwarded_bytes <= FORWARDED_BYTES_MAX {
             return None;
         }
-        let first =
-            self.waiting.iter().position(|waiting| matches!(waiting.who, Who::ForwardedProduce(_)))?;
-        let Waiting { who, .. } = self.waiting.remove(first)?;
-        self.forwarded_bytes -= who.held_bytes();
-        Some(who)
+        let first = self
+            .waiting
+            .iter()
+            .position(|waiting| matches!(waiting.source, RequestSource::ForwardedProduce(_)))?;
+        let Waiting { source, .. } = self.waiting.remove(first)?;
+        self.forwarded_bytes -= source.held_bytes();
+        Some(source)
     }
 
     /// Removes `connection` from the queue because it has closed or its request no longer needs capacity. Its next request queues again.
     pub(crate) fn forget(&mut self, connection: ConnectionId) {
-        self.waiting.retain(|waiting| !waiting.is_of(connection));
+        self.waiting.retain(|waiting| !waiting.is_from(connection));
         self.passed.remove(&connection);
         self.admitted =
             self.admitted.filter(|admitted| admitted.connection != connection || admitted.is_overdue);
@@ -260,16 +262,16 @@ impl Congestion {
     /// Drops the batches forwarded by `lost`, whose request connection has closed: it has abandoned them and its clients retry. While that
     /// connection is open the peer waits for responses, even if it is silent or this node's connection to it is lost.
     pub(crate) fn forget_peer(&mut self, lost: Peer) {
-        self.waiting.retain(|Waiting { who, .. }| {
+        self.waiting.retain(|Waiting { source, .. }| {
             let is_lost =
-                matches!(who, Who::ForwardedProduce(ForwardedProduce::Peer { peer, .. }) if *peer == lost);
-            self.forwarded_bytes -= if is_lost { who.held_bytes() } else { 0 };
+                matches!(source, RequestSource::ForwardedProduce(ForwardedProduce::Peer { peer, .. }) if *peer == lost);
+            self.forwarded_bytes -= if is_lost { source.held_bytes() } else { 0 };
             !is_lost
         });
     }
 }
 
-impl Who {
+impl RequestSource {
     /// Returns the size of the batches held in the queue for this request.
     fn held_bytes(&self) -> usize {
         match self {
@@ -296,8 +298,8 @@ impl Who {
 }
 
 impl Waiting {
-    fn is_of(&self, connection: ConnectionId) -> bool {
-        matches!(self.who, Who::Connection(waiting) if waiting == connection)
+    fn is_from(&self, connection: ConnectionId) -> bool {
+        matches!(self.source, RequestSource::Connection(waiting) if waiting == connection)
     }
 }
 
@@ -324,26 +326,32 @@ impl ShardHost {
         self.hot
             .windows
             .handle_progress(now.mono, |id| Some(self.state.store.partition(id)?.high_watermark()));
-        while let Some(who) = self
+        while let Some(source) = self
             .data
             .congestion
             .admit(now.mono, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
         {
-            self.resume_producer(now, who, effects);
+            self.resume_producer(now, source, effects);
         }
     }
 
-    fn resume_producer(&mut self, now: Now, who: Who, effects: &mut Effects<Mail>) {
-        match who {
-            Who::Connection(id) => {
+    fn resume_producer(&mut self, now: Now, source: RequestSource, effects: &mut Effects<Mail>) {
+        match source {
+            RequestSource::Connection(id) => {
                 self.resume_connection(now, id, effects);
                 // The connection may have closed, or may have too many pending responses to be read.
                 self.data.congestion.admitted = None;
             }
-            Who::ForwardedProduce(ForwardedProduce::Shard { shard, request, acks, batches }) => {
-                self.produce_for(now, shard, request, acks, &batches, effects);
+            RequestSource::ForwardedProduce(ForwardedProduce::Shard { shard, request, acks, batches }) => {
+                self.produce_for_shard(now, shard, request, acks, &batches, effects);
             }
-            Who::ForwardedProduce(ForwardedProduce::Peer { peer, request, partition, acks, batch }) => {
+            RequestSource::ForwardedProduce(ForwardedProduce::Peer {
+                peer,
+                request,
+                partition,
+                acks,
+                batch,
+            }) => {
                 self.produce_for_peer(now, peer, request, partition, acks, &batch);
             }
         }
@@ -352,8 +360,8 @@ impl ShardHost {
     /// Queues `forwarded` until its demand fits.
     fn hold(&mut self, now: Now, forwarded: ForwardedProduce, demand: Demand, effects: &mut Effects<Mail>) {
         self.data.congestion.hold(now.mono, forwarded, demand);
-        while let Some(who) = self.data.congestion.take_excess() {
-            self.resume_producer(now, who, effects);
+        while let Some(source) = self.data.congestion.take_excess() {
+            self.resume_producer(now, source, effects);
         }
     }
 
@@ -370,12 +378,12 @@ impl ShardHost {
         if self
             .data
             .congestion
-            .must_hold(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
+            .must_queue(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
             || batches.iter().any(|sent| self.data.congestion.holds(sent.partition))
         {
             self.hold(now, ForwardedProduce::Shard { shard, request, acks, batches }, demand, effects);
         } else {
-            self.produce_for(now, shard, request, acks, &batches, effects);
+            self.produce_for_shard(now, shard, request, acks, &batches, effects);
         }
     }
 
@@ -393,7 +401,7 @@ impl ShardHost {
         if self
             .data
             .congestion
-            .must_hold(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
+            .must_queue(demand, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
             || self.data.congestion.holds(partition)
         {
             let batch = Bytes::copy_from_slice(batch);

@@ -33,13 +33,13 @@ const RESPONSE_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Frames of at least this size are received directly into a dedicated buffer.
 const LARGE_FRAME_BYTES: usize = 16 * 1024;
 /// Maximum frame size before hello and authentication, so that unauthenticated clients get no large buffers.
-const GREETING_BYTES_MAX: u32 = 16 * 1024;
+const HANDSHAKE_BYTES_MAX: u32 = 16 * 1024;
 /// Record bytes per response for a client that has not read any records yet.
 const FIRST_RECORDS_BYTES: usize = 256 * 1024;
 /// Maximum record bytes per response for any client.
 const RECORDS_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// A connection is closed if a response is not read within this time, because it holds memory that others wait for.
-const TAKEN_WITHIN: Duration = Duration::from_secs(30);
+const RESPONSE_READ_TIMEOUT: Duration = Duration::from_secs(30);
 /// A client that reads this many bytes per second never times out: a batch is sent whole, however large it is.
 const READ_BYTES_PER_SECOND_MIN: usize = 64 * 1024;
 /// A client that takes longer than this to read a response with records gets smaller responses, well before it would be disconnected.
@@ -80,7 +80,7 @@ pub struct Connection {
     /// The time by which all buffered bytes had arrived.
     arrived: Mono,
     /// The number of bytes of a partial frame already in the buffer that the event loop holds.
-    lent_bytes: usize,
+    borrowed_bytes: usize,
     /// The fetch that the client is waiting for.
     fetch: Option<RequestNumber>,
     /// The next frame is blocked on something other than more input.
@@ -88,10 +88,10 @@ pub struct Connection {
     /// A request that spans several iterations. Later requests wait until it has been responded to.
     long_request: Option<AnswerKey>,
     /// Response slots in request order; the first has position `first_position`.
-    answers: VecDeque<Option<Answer>>,
+    responses: VecDeque<Option<Answer>>,
     first_position: u64,
     /// Total size of the responses that are ready but not yet being sent.
-    due_bytes: usize,
+    ready_bytes: usize,
     /// The segments being sent, in order.
     sending: Option<Vec<Sending>>,
     /// When that send began.
@@ -127,13 +127,13 @@ impl Connection {
             received: BytesMut::new(),
             receiving: false,
             arrived: Mono(0),
-            lent_bytes: 0,
+            borrowed_bytes: 0,
             fetch: None,
             stalled: false,
             long_request: None,
-            answers: VecDeque::new(),
+            responses: VecDeque::new(),
             first_position: 0,
-            due_bytes: 0,
+            ready_bytes: 0,
             sending: None,
             sending_since: Mono(0),
             sending_until: Mono(0),
@@ -166,12 +166,12 @@ impl Connection {
 
     /// Whether all responses have been sent.
     pub fn is_idle(&self) -> bool {
-        self.answers.is_empty() && self.sending.is_none()
+        self.responses.is_empty() && self.sending.is_none()
     }
 
     /// How many of its requests have responses that are not being sent yet.
     pub(crate) fn outstanding(&self) -> usize {
-        self.answers.len()
+        self.responses.len()
     }
 
     /// Whether the connection may accept another request.
@@ -179,8 +179,8 @@ impl Connection {
         self.phase != Phase::Closing
             && self.long_request.is_none()
             && self.standing.muted_until.is_none()
-            && self.answers.len() < PENDING_RESPONSES_MAX
-            && self.due_bytes < RESPONSE_BYTES_MAX
+            && self.responses.len() < PENDING_RESPONSES_MAX
+            && self.ready_bytes < RESPONSE_BYTES_MAX
     }
 
     /// Returns the number of bytes received but not yet processed, excluding those that the event loop holds.
@@ -190,7 +190,7 @@ impl Connection {
 
     /// Returns the bytes encoded for pending responses, excluding borrowed records.
     pub fn made_bytes(&self) -> usize {
-        let segments = self.answers.iter().flatten().flat_map(Answer::segments);
+        let segments = self.responses.iter().flatten().flat_map(Answer::segments);
         let made = segments.filter(|segment| segment.owner.is_none());
         made.map(|segment| segment.bytes.len()).sum()
     }
@@ -203,7 +203,7 @@ impl Connection {
     /// Returns the largest frame that the client may send in the current phase.
     pub fn frame_bytes_max(&self) -> u32 {
         if matches!(self.phase, Phase::Greeting | Phase::LoggingIn) {
-            self.frame_bytes_max.min(GREETING_BYTES_MAX)
+            self.frame_bytes_max.min(HANDSHAKE_BYTES_MAX)
         } else {
             self.frame_bytes_max
         }
@@ -244,7 +244,7 @@ impl Connection {
         if core::mem::take(&mut self.has_sent_records) {
             self.records_bytes_max = (2 * self.records_bytes_max).min(RECORDS_BYTES_MAX);
         }
-        core::mem::take(&mut self.lent_bytes)
+        core::mem::take(&mut self.borrowed_bytes)
     }
 
     /// Returns the time by which all received bytes had arrived.
@@ -291,8 +291,8 @@ impl Connection {
 
     /// Reserves the next response slot.
     pub fn reserve_answer(&mut self) -> AnswerKey {
-        let place = self.first_position + self.answers.len() as u64;
-        self.answers.push_back(None);
+        let place = self.first_position + self.responses.len() as u64;
+        self.responses.push_back(None);
         AnswerKey { connection: self.client.connection, place }
     }
 
@@ -307,8 +307,8 @@ impl Connection {
     /// If the slot is already filled or was never reserved.
     pub fn answer(&mut self, key: AnswerKey, answer: Answer) -> bool {
         let index = usize::try_from(key.place - self.first_position).expect("few answers wait");
-        self.due_bytes += answer.bytes();
-        let place = self.answers.get_mut(index).expect("an answer has a reserved place");
+        self.ready_bytes += answer.bytes();
+        let place = self.responses.get_mut(index).expect("an answer has a reserved place");
         assert!(place.replace(answer).is_none(), "a request is answered once");
         self.long_request.take_if(|request| *request == key).is_some()
     }
@@ -333,17 +333,17 @@ impl Connection {
 
     /// Drains the segments of unsent responses so that their memory can be returned.
     pub fn unsent_answers(&mut self) -> impl Iterator<Item = Segment> {
-        self.due_bytes = 0;
-        self.answers.drain(..).flatten().flat_map(Answer::into_segments)
+        self.ready_bytes = 0;
+        self.responses.drain(..).flatten().flat_map(Answer::into_segments)
     }
 
     /// Starts whatever is possible: a send if responses are ready and none is in flight, a receive if there is credit and frame budget, or
     /// the close if nothing is left to do.
     pub fn poll<M>(&mut self, now: Mono, budget: &mut FrameBudget, effects: &mut Effects<M>) {
         self.poll_send(now, effects);
-        self.poll_room(budget);
+        self.poll_frame_budget(budget);
         if self.phase == Phase::Closing {
-            if self.is_idle() && !self.close_requested && self.admission.may_leave(now) {
+            if self.is_idle() && !self.close_requested && self.admission.may_close(now) {
                 self.close_requested = true;
                 effects.push(Effect::Close { connection: self.client.connection });
             }
@@ -366,17 +366,17 @@ impl Connection {
             return;
         }
         let (mut segments, mut sending, mut bytes) = (Vec::new(), Vec::new(), 0);
-        while let Some(Some(answer)) = self.answers.front() {
+        while let Some(Some(answer)) = self.responses.front() {
             let (response_segments, response_bytes) = (answer.segments().len(), answer.bytes());
             let full = segments.len() + response_segments > SEND_SEGMENTS_MAX
                 || bytes + response_bytes > SEND_BYTES_MAX;
             if full && !segments.is_empty() {
                 break;
             }
-            let answer = self.answers.pop_front().flatten();
+            let answer = self.responses.pop_front().flatten();
             self.first_position += 1;
             bytes += response_bytes;
-            self.due_bytes -= response_bytes;
+            self.ready_bytes -= response_bytes;
             for Segment { bytes, owner, times } in answer.into_iter().flat_map(Answer::into_segments) {
                 segments.push(bytes);
                 sending.push(Sending { owner, times });
@@ -386,13 +386,13 @@ impl Connection {
             self.sending = Some(sending);
             self.sending_since = now;
             let time_for_large = Duration::from_secs((bytes / READ_BYTES_PER_SECOND_MIN) as u64);
-            self.sending_until = now + TAKEN_WITHIN.max(time_for_large);
+            self.sending_until = now + RESPONSE_READ_TIMEOUT.max(time_for_large);
             effects.push(Effect::Send { connection: self.client.connection, segments });
         }
     }
 
     /// Updates the frame budget, which is held as long as all or part of a large frame is buffered.
-    fn poll_room(&mut self, budget: &mut FrameBudget) {
+    fn poll_frame_budget(&mut self, budget: &mut FrameBudget) {
         if !self.has_requested_budget || self.receiving {
             return;
         }
@@ -404,7 +404,7 @@ impl Connection {
                 budget.give_back(self.client.connection);
             }
             Some(frame_bytes) if frame_bytes <= self.received.len() => {
-                budget.handle_whole(self.client.connection);
+                budget.handle_frame_complete(self.client.connection);
             }
             Some(_) => {}
         }
@@ -421,7 +421,7 @@ impl Connection {
                     return;
                 }
                 let mut into = self.take_received();
-                self.lent_bytes = into.len();
+                self.borrowed_bytes = into.len();
                 into.reserve(buffer_bytes(frame_bytes, into.len()) - into.len());
                 budget.hold(self.client.connection, frame_bytes, into.capacity(), now);
                 Some(into)
@@ -564,12 +564,12 @@ mod tests {
         let key = connection.reserve_answer();
         let bytes = Bytes::from_static(b"answer");
         connection.answer(key, Answer::Made(Segment { bytes, owner: None, times: None }));
-        assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN), "nothing is sent");
+        assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT), "nothing is sent");
         poll(&mut connection, &mut budget);
         assert!(!connection.is_untaken(Mono(1)));
-        assert!(connection.is_untaken(Mono(0) + TAKEN_WITHIN));
+        assert!(connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT));
         connection.handle_sent(Mono(1));
-        assert!(!connection.is_untaken(Mono(0) + TAKEN_WITHIN));
+        assert!(!connection.is_untaken(Mono(0) + RESPONSE_READ_TIMEOUT));
 
         let key = connection.reserve_answer();
         let bytes = Bytes::from(vec![0; 60 * READ_BYTES_PER_SECOND_MIN]);

@@ -20,21 +20,21 @@ use super::requester::Requester;
 use crate::host::components::AccessControl;
 
 /// How long a connection without a permit is kept, so that it can receive the error or prove to be the gateway.
-const KEPT_FOR: Duration = Duration::from_secs(5);
+const OVER_LIMIT_GRACE: Duration = Duration::from_secs(5);
 /// Maximum number of such connections per shard; further ones from other hosts are closed without an error.
-const KEPT_MAX: usize = 256;
+const OVER_LIMIT_MAX: usize = 256;
 /// Minimum interval between two log lines about refused connections, since clients keep retrying.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One shard's connections with respect to the limits. The permits are shared by the whole node.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionLimiter {
-    seats: Arc<ConnectionPermits>,
+    permits: Arc<ConnectionPermits>,
     /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
-    seated: BTreeMap<ConnectionId, Seat>,
+    permitted: BTreeMap<ConnectionId, Seat>,
     /// Connections over the limit, with the reason and the time at which they are closed.
-    unseated: BTreeMap<ConnectionId, (Full, Mono)>,
+    over_limit: BTreeMap<ConnectionId, (Full, Mono)>,
     ends: BTreeSet<(Mono, ConnectionId)>,
     opened: u64,
     closed: u64,
@@ -45,58 +45,58 @@ pub(crate) struct ConnectionLimiter {
 
 /// The outcome of admitting a new connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Placed {
-    Seated,
+pub(crate) enum AdmitOutcome {
+    Permitted,
     /// Over the limit: the connection is not served, and is closed soon unless it is the gateway's.
-    Unseated,
+    OverLimit,
     Refused,
 }
 
 impl ConnectionLimiter {
-    fn place(&mut self, now: Mono, from: &Requester, seat: Result<Seat, Full>) -> Placed {
-        match seat {
-            Ok(seat) => {
-                self.seated.insert(from.connection, seat);
+    fn place(&mut self, now: Mono, from: &Requester, acquire_permit: Result<Seat, Full>) -> AdmitOutcome {
+        match acquire_permit {
+            Ok(acquire_permit) => {
+                self.permitted.insert(from.connection, acquire_permit);
                 self.opened += 1;
-                Placed::Seated
+                AdmitOutcome::Permitted
             }
             Err(full)
                 if from.listener == Listener::Native
-                    && (self.unseated.len() < KEPT_MAX || from.is_of_this_host()) =>
+                    && (self.over_limit.len() < OVER_LIMIT_MAX || from.is_local()) =>
             {
-                self.unseated.insert(from.connection, (full, now + KEPT_FOR));
-                self.ends.insert((now + KEPT_FOR, from.connection));
-                Placed::Unseated
+                self.over_limit.insert(from.connection, (full, now + OVER_LIMIT_GRACE));
+                self.ends.insert((now + OVER_LIMIT_GRACE, from.connection));
+                AdmitOutcome::OverLimit
             }
             Err(full) => {
                 self.refused += 1;
                 self.tell(now, from, full);
-                Placed::Refused
+                AdmitOutcome::Refused
             }
         }
     }
 
     /// Returns why a connection has no permit, if it has none, for the error to its client. Also logs it, rate-limited.
-    pub(crate) fn turn_away(&mut self, now: Mono, from: &Requester) -> Option<Full> {
-        let &(full, _) = self.unseated.get(&from.connection)?;
+    pub(crate) fn refusal_reason(&mut self, now: Mono, from: &Requester) -> Option<Full> {
+        let &(full, _) = self.over_limit.get(&from.connection)?;
         self.tell(now, from, full);
         Some(full)
     }
 
     /// Releases a connection's permit. Returns whether it had one.
-    pub(super) fn vacate(&mut self, id: ConnectionId) -> bool {
-        self.seated.remove(&id).is_some()
+    pub(super) fn release_permit(&mut self, id: ConnectionId) -> bool {
+        self.permitted.remove(&id).is_some()
     }
 
     /// Exempts a connection from the limits because it is the gateway's.
     pub(crate) fn handle_gateway_verified(&mut self, id: ConnectionId) {
-        self.seated.remove(&id);
+        self.permitted.remove(&id);
         self.opened += u64::from(self.remove_over_limit(id));
     }
 
     /// Handles the close of a connection that was not refused immediately.
     pub(crate) fn handle_closed(&mut self, id: ConnectionId) {
-        self.seated.remove(&id);
+        self.permitted.remove(&id);
         if self.remove_over_limit(id) {
             self.refused += 1;
         } else {
@@ -110,13 +110,13 @@ impl ConnectionLimiter {
     }
 
     fn remove_over_limit(&mut self, id: ConnectionId) -> bool {
-        let Some((_, end)) = self.unseated.remove(&id) else { return false };
+        let Some((_, end)) = self.over_limit.remove(&id) else { return false };
         self.ends.remove(&(end, id));
         true
     }
 
     fn tell(&mut self, now: Mono, from: &Requester, full: Full) {
-        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
+        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < LOG_INTERVAL) {
             self.untold += 1;
             return;
         }
@@ -129,19 +129,24 @@ impl ConnectionLimiter {
 
 impl ShardHost {
     /// Sets the permits shared by all shards, and this shard's own limit of `room` connections.
-    pub fn set_connection_permits(&mut self, seats: Arc<ConnectionPermits>, room: usize) {
-        self.access.login_manager.seating.seats = seats;
+    pub fn set_connection_permits(&mut self, permits: Arc<ConnectionPermits>, room: usize) {
+        self.access.login_manager.seating.permits = permits;
         self.access.login_manager.seating.room = room as u64;
     }
 
     /// Acquires a permit for a new connection. On a full node, it evicts a client that has yet to log in, so that idle connections cannot
     /// lock users out.
-    pub(super) fn seat(&mut self, now: Mono, from: &Requester, effects: &mut Effects<Mail>) -> Placed {
-        let mut seat = self.access.login_manager.seating.seats.take(from.address());
-        if matches!(seat, Err(Full::Node(_))) && self.evict_oldest_unauthenticated(effects) {
-            seat = self.access.login_manager.seating.seats.take(from.address());
+    pub(super) fn acquire_permit(
+        &mut self,
+        now: Mono,
+        from: &Requester,
+        effects: &mut Effects<Mail>,
+    ) -> AdmitOutcome {
+        let mut acquire_permit = self.access.login_manager.seating.permits.take(from.address());
+        if matches!(acquire_permit, Err(Full::Node(_))) && self.evict_oldest_unauthenticated(effects) {
+            acquire_permit = self.access.login_manager.seating.permits.take(from.address());
         }
-        self.access.login_manager.seating.place(now, from, seat)
+        self.access.login_manager.seating.place(now, from, acquire_permit)
     }
 
     /// Closes the connections without a permit whose clients have sent nothing in time.
@@ -151,7 +156,7 @@ impl ShardHost {
             && let Some((_, id)) = seating.ends.pop_first()
         {
             if let Some(connection) = self.clients.connections.get_mut(&id) {
-                seating.turn_away(now, connection.client());
+                seating.refusal_reason(now, connection.client());
                 connection.abort(effects);
             }
         }
@@ -159,9 +164,9 @@ impl ShardHost {
 
     /// Returns counters for the node's connections and their limit. Only the first shard reports them.
     pub(super) fn node_connection_counters(&self) -> impl Iterator<Item = Counter> {
-        let seats = &self.access.login_manager.seating.seats;
-        let is_reported = self.state.identity.shard == ShardId(0) && seats.limit() > 0;
-        let counters = [("node_connections", seats.taken()), ("node_connections_limit", seats.limit())];
+        let permits = &self.access.login_manager.seating.permits;
+        let is_reported = self.state.identity.shard == ShardId(0) && permits.limit() > 0;
+        let counters = [("node_connections", permits.taken()), ("node_connections_limit", permits.limit())];
         let counters = counters.into_iter().filter(move |_| is_reported);
         counters.map(|(name, value)| Counter { name: name.to_owned(), value })
     }
@@ -211,10 +216,10 @@ mod tests {
 
     fn node_with(demand: Demand, of_node: u32, of_address: u32) -> TestNode {
         let (of_node, of_address) = (NonZeroU32::new(of_node), NonZeroU32::new(of_address));
-        let seats = Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, 100, 1));
+        let permits = Arc::new(ConnectionPermits::new(ConnectionLimits { of_node, of_address }, 100, 1));
         TestNode::new(2, |mut host| {
-            host.set_connection_permits(Arc::clone(&seats), 50);
-            host.with_logins(Logins::new(demand, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET)))
+            host.set_connection_permits(Arc::clone(&permits), 50);
+            host.with_logins(Logins::new(demand, &[7; 32]).with_impersonation(ImpersonationAuth::new(SECRET)))
         })
     }
 
@@ -294,7 +299,7 @@ mod tests {
         assert_eq!([oldest, older, new].map(|id| node.is_closed(id)), [true, false, false]);
         let newer = connect(&mut node, 0, Listener::Kafka, "10.0.0.5");
         assert_eq!([older, new, newer].map(|id| node.is_closed(id)), [true, false, false]);
-        assert_eq!(node.shard(0).access.login_manager.seating.seats.taken(), 2);
+        assert_eq!(node.shard(0).access.login_manager.seating.permits.taken(), 2);
     }
 
     #[test]
@@ -326,7 +331,7 @@ mod tests {
         greet(&mut node, 0, HERE, "").unwrap();
         let late = greet(&mut node, 1, HERE, GATEWAY_NAME).unwrap();
         ask(&mut node, late, Api::Vouch, &vouch).unwrap();
-        node.pass(KEPT_FOR);
+        node.pass(OVER_LIMIT_GRACE);
         ask(&mut node, late, Api::ListTopics, &ListTopicsRequest { internal: false }).unwrap();
         assert!(!node.is_closed(late));
         assert_eq!(counts(&node, 1), [1, 0, 0]);
@@ -343,7 +348,7 @@ mod tests {
         assert_eq!(code, ErrorCode::OverBudget.number());
         let silent = connect(&mut node, 0, Listener::Native, HERE);
         assert!(node.is_closed(named) && !node.is_closed(silent));
-        node.pass(KEPT_FOR);
+        node.pass(OVER_LIMIT_GRACE);
         assert!(node.is_closed(silent));
         assert_eq!(counts(&node, 0), [1, 0, 3]);
     }

@@ -7,8 +7,8 @@ use ringmain_shard::time::{Mono, Now};
 
 use super::ShardHost;
 use super::connection::{Connection, Protocol};
-use super::connection_limiter::Placed;
-use super::lifecycle::Life;
+use super::connection_limiter::AdmitOutcome;
+use super::lifecycle::Lifecycle;
 use super::mail::Mail;
 use super::requester::Requester;
 use crate::kafka::take_kafka_frame;
@@ -32,14 +32,15 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let id = client.connection;
-        if self.life == Life::Serving
+        if self.life == Lifecycle::Serving
             && let Some(wait) = self.admit_connection(now, &client)
-            && let placed @ (Placed::Seated | Placed::Unseated) = self.seat(now, &client, effects)
+            && let placed @ (AdmitOutcome::Permitted | AdmitOutcome::OverLimit) =
+                self.acquire_permit(now, &client, effects)
         {
             let frame_bytes_max = protocol.frame_bytes_max(self.state.identity.frame_bytes_max);
-            let is_unauthenticated = self.access.login_manager.meet(now, &mut client);
+            let is_unauthenticated = self.access.login_manager.identify_client(now, &mut client);
             let mut connection = Connection::new(client, protocol, frame_bytes_max);
-            if is_unauthenticated || placed == Placed::Unseated {
+            if is_unauthenticated || placed == AdmitOutcome::OverLimit {
                 connection.require_login();
             }
             self.clients.connections.insert(id, connection);
@@ -50,19 +51,19 @@ impl ShardHost {
         }
     }
 
-    pub(crate) fn handle_lent(
+    pub(crate) fn handle_borrowed_buffer(
         &mut self,
         now: Now,
         id: ConnectionId,
         data: &[u8],
         effects: &mut Effects<Mail>,
     ) {
-        let arrived = self.stages.turn_began(now.mono);
+        let arrived = self.stages.iteration_began(now.mono);
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.handle_received(arrived);
         self.clients.touched.push(id);
         if data.is_empty() {
-            self.handle_end(id, effects);
+            self.handle_eof(id, effects);
         } else if connection.has_received() {
             connection.keep(data);
             self.process_received(now, id, effects);
@@ -74,19 +75,19 @@ impl ShardHost {
         }
     }
 
-    pub(crate) fn handle_filled(
+    pub(crate) fn handle_filled_buffer(
         &mut self,
         now: Now,
         id: ConnectionId,
         buffer: BytesMut,
         effects: &mut Effects<Mail>,
     ) {
-        let arrived = self.stages.turn_began(now.mono);
+        let arrived = self.stages.iteration_began(now.mono);
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let before = connection.handle_received(arrived);
         self.clients.touched.push(id);
         if buffer.len() == before {
-            self.handle_end(id, effects);
+            self.handle_eof(id, effects);
         } else {
             connection.put_back(buffer, 0);
             self.process_received(now, id, effects);
@@ -94,11 +95,11 @@ impl ShardHost {
     }
 
     /// Handles end of input. Outstanding requests still get responses, and a waiting fetch completes immediately.
-    pub(super) fn handle_end(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
+    pub(super) fn handle_eof(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         connection.close();
         if let Some(fetch) = connection.fetch() {
-            self.hurry_fetch(fetch, effects);
+            self.expedite_fetch(fetch, effects);
         }
     }
 

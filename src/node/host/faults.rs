@@ -10,12 +10,12 @@ use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::plural::{agreeing, counted};
 
 /// Minimum interval between two log lines about one file.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Advice on freeing disk space.
 pub(crate) const HOW_TO_FREE_SPACE: &str = "delete snapshots and copies that share blocks with the data directory, then topics \
                                            (`ringmain topic delete`)";
-/// Maximum number of files tracked. A further file is tracked only once another has had no fault for [`REPEAT_EVERY`].
-const PLACES_MAX: usize = 1024;
+/// Maximum number of files tracked. A further file is tracked only once another has had no fault for [`LOG_INTERVAL`].
+const FILES_MAX: usize = 1024;
 
 /// The storage faults of one shard. Readers can hit a fault arbitrarily often, and the event loop writes the log, so lines are
 /// rate-limited.
@@ -24,7 +24,7 @@ pub(crate) struct Faults {
     places: BTreeMap<String, Place>,
     /// Faults since the last log line in files that could not be tracked.
     untold: u64,
-    met: u64,
+    total: u64,
     /// A full disk was logged, and its recovery was not yet.
     is_full: bool,
     /// The number of partitions whose retention was held back because of a clock jump, as of the last check.
@@ -53,12 +53,12 @@ pub(crate) struct FaultReport {
 
 impl Faults {
     /// Returns the number of faults since startup.
-    pub(crate) fn met(&self) -> u64 {
-        self.met
+    pub(crate) fn total(&self) -> u64 {
+        self.total
     }
 
     /// Logs `words` when the disk becomes full, and a notice when it has free space again.
-    pub(crate) fn note_room(&mut self, shard: ShardId, is_full: bool, words: &str) {
+    pub(crate) fn log_disk_space(&mut self, shard: ShardId, is_full: bool, words: &str) {
         if core::mem::replace(&mut self.is_full, is_full) == is_full {
             return;
         }
@@ -70,7 +70,7 @@ impl Faults {
     }
 
     /// Warns that retention is about to delete records, irreversibly, because the wall clock was set far ahead.
-    pub(crate) fn note_clock(&mut self, shard: ShardId, held_back: Option<HeldBack>) {
+    pub(crate) fn warn_clock_jump(&mut self, shard: ShardId, held_back: Option<HeldBack>) {
         let partitions = held_back.map_or(0, |held_back| held_back.partitions);
         if core::mem::replace(&mut self.held_back, partitions) == 0
             && let Some(HeldBack { ahead, partitions: 1.. }) = held_back
@@ -88,8 +88,8 @@ impl Faults {
     /// Records a fault and returns the report to log now, if any.
     pub(crate) fn handle(&mut self, now: Mono, fault: StorageFault) -> Option<FaultReport> {
         let StorageFault { partition, path, problem } = fault;
-        self.met += 1;
-        let is_due = |place: &Place| now.since(place.logged_at) >= REPEAT_EVERY;
+        self.total += 1;
+        let is_due = |place: &Place| now.since(place.logged_at) >= LOG_INTERVAL;
         let again = match self.places.get_mut(&path) {
             Some(place) if !is_due(place) => {
                 place.again += 1;
@@ -97,10 +97,10 @@ impl Faults {
             }
             Some(place) => place.again,
             None => {
-                if self.places.len() >= PLACES_MAX {
+                if self.places.len() >= FILES_MAX {
                     self.places.retain(|_, place| !is_due(place) || place.again > 0);
                 }
-                if self.places.len() >= PLACES_MAX {
+                if self.places.len() >= FILES_MAX {
                     self.untold += 1;
                     return None;
                 }
@@ -164,23 +164,23 @@ mod tests {
         let mut faults = Faults::default();
         assert_eq!(told(faults.handle(START, fault("a"))), Some((0, 0)));
         for _ in 0..5 {
-            assert_eq!(faults.handle(START + REPEAT_EVERY / 2, fault("a")), None);
+            assert_eq!(faults.handle(START + LOG_INTERVAL / 2, fault("a")), None);
         }
-        assert_eq!(told(faults.handle(START + REPEAT_EVERY / 2, fault("b"))), Some((0, 0)), "another file");
-        assert_eq!(told(faults.handle(START + REPEAT_EVERY, fault("a"))), Some((5, 0)));
-        assert_eq!(faults.met(), 8);
+        assert_eq!(told(faults.handle(START + LOG_INTERVAL / 2, fault("b"))), Some((0, 0)), "another file");
+        assert_eq!(told(faults.handle(START + LOG_INTERVAL, fault("a"))), Some((5, 0)));
+        assert_eq!(faults.total(), 8);
     }
 
     #[test]
     fn of_more_files_than_are_remembered_the_number_of_faults_is_told() {
         let mut faults = Faults::default();
-        for place in 0..PLACES_MAX {
+        for place in 0..FILES_MAX {
             assert!(faults.handle(START, fault(&place.to_string())).is_some());
         }
         assert_eq!(faults.handle(START, fault("one more")), None);
         assert_eq!(faults.handle(START, fault("another")), None);
-        assert_eq!(faults.places.len(), PLACES_MAX);
-        assert_eq!(told(faults.handle(START + REPEAT_EVERY, fault("later"))), Some((0, 2)));
+        assert_eq!(faults.places.len(), FILES_MAX);
+        assert_eq!(told(faults.handle(START + LOG_INTERVAL, fault("later"))), Some((0, 2)));
         assert_eq!(faults.places.len(), 1, "the others were not met for a while");
     }
 }

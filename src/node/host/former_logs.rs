@@ -15,7 +15,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
-use super::lifecycle::Life;
+use super::lifecycle::Lifecycle;
 use super::mail::Mail;
 
 /// The token for all file operations of this module; the store uses smaller ones.
@@ -63,7 +63,7 @@ impl OldLogRemoval {
     }
 
     /// Records that one more shard no longer depends on the files.
-    fn handle_shard<M>(&mut self, effects: &mut Effects<M>) {
+    fn handle_shard_released<M>(&mut self, effects: &mut Effects<M>) {
         self.shards -= 1;
         if self.shards == 0 && self.step == Step::Waiting {
             self.begin(Step::Opening, effects);
@@ -153,7 +153,7 @@ impl ShardHost {
     /// Retries a step that lacked a file descriptor or disk space, if it is due.
     pub(crate) fn retry_old_log_removal(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(removal) = &mut self.former_logs
-            && self.life == Life::Serving
+            && self.life == Lifecycle::Serving
         {
             removal.retry(now, effects);
         }
@@ -161,7 +161,7 @@ impl ShardHost {
 
     /// On shard 0: handles the notice that a shard no longer depends on the logs of previous runs.
     pub(crate) fn handle_old_logs_released(&mut self, effects: &mut Effects<Mail>) {
-        self.former_logs.as_mut().expect("only shard 0 is told").handle_shard(effects);
+        self.former_logs.as_mut().expect("only shard 0 is told").handle_shard_released(effects);
     }
 
     /// Handles the result of a file operation if it belongs to this module. Returns whether it did.
@@ -175,7 +175,7 @@ impl ShardHost {
         if token != TOKEN {
             return false;
         }
-        let is_stopping = self.life != Life::Serving;
+        let is_stopping = self.life != Lifecycle::Serving;
         let removal = self.former_logs.as_mut().expect("only shard 0 removes them");
         match result {
             Ok(_) => removal.handle_step(is_stopping, effects),
@@ -206,7 +206,7 @@ mod tests {
         };
         let mut removal = OldLogRemoval::new(logs, 1);
         let mut effects: Effects<()> = Vec::new();
-        removal.handle_shard(&mut effects);
+        removal.handle_shard_released(&mut effects);
         let (mut steps, mut written) = (0, Vec::new());
         while let Some(Effect::File { operation, .. }) = effects.pop() {
             match operation {

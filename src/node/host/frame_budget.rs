@@ -21,26 +21,26 @@ const LARGE_BYTES_MAX: usize = 48 * 1024 * 1024;
 const MEDIUM_FRAME_BYTES: usize = 1024 * 1024 + 64 * 1024;
 /// The largest frame that a native client sends.
 const NATIVE_FRAME_BYTES: usize = FRAME_BYTES_MAX_DEFAULT as usize;
-/// Time allowed for a frame in addition to one second per [`THROTTLE_BYTES`].
+/// Time allowed for a frame in addition to one second per [`RECEIVE_RATE_MIN`].
 const GRACE: Duration = Duration::from_secs(1);
 /// The minimum receive rate, in bytes per second.
-const THROTTLE_BYTES: usize = 1024 * 1024;
+const RECEIVE_RATE_MIN: usize = 1024 * 1024;
 /// How long a frame may stall. A frame of the maximum size has 101 s in total, but clients waiting behind it time out after 30 s.
-const SILENT_AT_MOST: Duration = Duration::from_secs(10);
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 const _: () = assert!(NATIVE_FRAME_BYTES <= LARGE_BYTES_MAX);
 
 /// The frame budget of one shard.
 #[derive(Debug)]
 pub struct FrameBudget {
-    middling: Class,
-    large: Class,
-    largest: Class,
+    medium: SizeClass,
+    large: SizeClass,
+    largest: SizeClass,
 }
 
 /// A size class: frames that share a budget and a queue.
 #[derive(Debug)]
-struct Class {
+struct SizeClass {
     bytes_max: usize,
     bytes: usize,
     holders: BTreeMap<ConnectionId, Holder>,
@@ -64,9 +64,9 @@ impl FrameBudget {
     /// Creates an unused budget for frames of up to `frame_bytes_max`.
     pub fn new(frame_bytes_max: u32) -> Self {
         Self {
-            middling: Class::of(MEDIUM_BYTES_MAX),
-            large: Class::of(LARGE_BYTES_MAX),
-            largest: Class::of(frame_bytes_max as usize),
+            medium: SizeClass::of(MEDIUM_BYTES_MAX),
+            large: SizeClass::of(LARGE_BYTES_MAX),
+            largest: SizeClass::of(frame_bytes_max as usize),
         }
     }
 
@@ -81,12 +81,12 @@ impl FrameBudget {
         let holders = &mut self.class_mut(frame_bytes).holders;
         holders.entry(connection).and_modify(|holder| {
             holder.buffer_bytes = buffer_bytes;
-            holder.due = holder.due.map(|_| holder.complete_by.min(now + SILENT_AT_MOST));
+            holder.due = holder.due.map(|_| holder.complete_by.min(now + STALL_TIMEOUT));
         });
     }
 
     /// Clears the deadline of the frame on `connection`: it is complete, so any further delay is not the client's fault.
-    pub fn handle_whole(&mut self, connection: ConnectionId) {
+    pub fn handle_frame_complete(&mut self, connection: ConnectionId) {
         for class in self.classes_mut() {
             class.holders.entry(connection).and_modify(|holder| holder.due = None);
         }
@@ -129,12 +129,12 @@ impl FrameBudget {
 
     /// Returns when the next connection may have to be closed.
     pub fn deadline(&self) -> Option<Mono> {
-        self.classes().into_iter().filter_map(Class::deadline).min()
+        self.classes().into_iter().filter_map(SizeClass::deadline).min()
     }
 
-    fn class_mut(&mut self, frame_bytes: usize) -> &mut Class {
+    fn class_mut(&mut self, frame_bytes: usize) -> &mut SizeClass {
         if frame_bytes <= MEDIUM_FRAME_BYTES {
-            &mut self.middling
+            &mut self.medium
         } else if frame_bytes <= NATIVE_FRAME_BYTES {
             &mut self.large
         } else {
@@ -142,12 +142,12 @@ impl FrameBudget {
         }
     }
 
-    fn classes(&self) -> [&Class; 3] {
-        [&self.middling, &self.large, &self.largest]
+    fn classes(&self) -> [&SizeClass; 3] {
+        [&self.medium, &self.large, &self.largest]
     }
 
-    fn classes_mut(&mut self) -> [&mut Class; 3] {
-        [&mut self.middling, &mut self.large, &mut self.largest]
+    fn classes_mut(&mut self) -> [&mut SizeClass; 3] {
+        [&mut self.medium, &mut self.large, &mut self.largest]
     }
 }
 
@@ -161,7 +161,7 @@ pub(super) fn buffer_bytes(frame_bytes: usize, received: usize) -> usize {
     bytes
 }
 
-impl Class {
+impl SizeClass {
     const fn of(bytes_max: usize) -> Self {
         Self { bytes_max, bytes: 0, holders: BTreeMap::new(), waiting: VecDeque::new() }
     }
@@ -182,9 +182,9 @@ impl Class {
 
     fn admit(&mut self, connection: ConnectionId, bytes: usize, now: Mono) {
         self.bytes += bytes;
-        let pace = Duration::from_secs(bytes.div_ceil(THROTTLE_BYTES) as u64);
+        let pace = Duration::from_secs(bytes.div_ceil(RECEIVE_RATE_MIN) as u64);
         let complete_by = now + GRACE + pace;
-        let due = Some(complete_by.min(now + SILENT_AT_MOST));
+        let due = Some(complete_by.min(now + STALL_TIMEOUT));
         self.holders.insert(connection, Holder { bytes, buffer_bytes: 0, complete_by, due });
     }
 
@@ -284,7 +284,7 @@ mod tests {
         let late = Mono(0) + GRACE + Duration::from_secs(8);
         assert_eq!((room.deadline(), room.poll_overdue(late)), (None, None));
         assert!(!room.ask(id(6), LARGE, Mono(0)));
-        room.handle_whole(id(0));
+        room.handle_frame_complete(id(0));
         assert_eq!(room.deadline(), Some(late));
         assert_eq!(room.poll_overdue(Mono(late.0 - 1)), None);
         let cut: Vec<_> = core::iter::from_fn(|| room.poll_overdue(late)).collect();
@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(hear(95), Some(complete_by), "it may come slowly, and not for ever");
         assert_eq!(room.poll_overdue(complete_by), Some(id(0)));
         room.hold(id(0), 100 << 20, 2 << 20, complete_by);
-        assert_eq!(room.poll_overdue(complete_by + SILENT_AT_MOST), None, "it is being cut");
+        assert_eq!(room.poll_overdue(complete_by + STALL_TIMEOUT), None, "it is being cut");
     }
 
     /// Polls the connection and returns the capacity of its receive buffer, or `None` if it is not being read.

@@ -29,18 +29,18 @@ const SLICE_STEPS: usize = 250;
 /// The incomplete responses of one shard, served round-robin.
 #[derive(Debug, Default)]
 pub(crate) struct IncrementalResponses {
-    begun: VecDeque<(AnswerKey, Box<dyn IncrementalResponse>)>,
+    in_progress: VecDeque<(AnswerKey, Box<dyn IncrementalResponse>)>,
 }
 
 impl IncrementalResponses {
     /// Returns the memory that the partial responses hold.
     pub(crate) fn bytes(&self) -> usize {
-        self.begun.iter().map(|(_, answer)| answer.bytes()).sum()
+        self.in_progress.iter().map(|(_, answer)| answer.bytes()).sum()
     }
 
     /// Returns an immediate deadline if any response is incomplete.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        (!self.begun.is_empty()).then_some(Mono(0))
+        (!self.in_progress.is_empty()).then_some(Mono(0))
     }
 }
 
@@ -65,8 +65,8 @@ impl ShardHost {
         mut answer: impl IncrementalResponse + 'static,
     ) {
         let mut left = self.clients.turns.left();
-        let made = self.go_on_with(&mut answer, &mut left);
-        self.clients.turns.set_left(left);
+        let made = self.resume_response(&mut answer, &mut left);
+        self.clients.turns.set_budget(left);
         match made {
             Some(segments) => self.answer(key, segments),
             None => {
@@ -74,12 +74,16 @@ impl ShardHost {
                     .connections
                     .entry(key.connection)
                     .and_modify(|connection| connection.wait_for(key));
-                self.clients.incremental_responses.begun.push_back((key, Box::new(answer)));
+                self.clients.incremental_responses.in_progress.push_back((key, Box::new(answer)));
             }
         }
     }
 
-    fn go_on_with(&self, answer: &mut dyn IncrementalResponse, left: &mut Allowance) -> Option<Vec<Segment>> {
+    fn resume_response(
+        &self,
+        answer: &mut dyn IncrementalResponse,
+        left: &mut Allowance,
+    ) -> Option<Vec<Segment>> {
         let mut share = left.share(SLICE_STEPS);
         let made = if share.is_left() { answer.go_on(self, &mut share) } else { None };
         left.put_back(share);
@@ -90,15 +94,15 @@ impl ShardHost {
     pub(crate) fn poll_incremental_responses(&mut self) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
-            && let Some((key, mut answer)) = self.clients.incremental_responses.begun.pop_front()
+            && let Some((key, mut answer)) = self.clients.incremental_responses.in_progress.pop_front()
         {
             // The client has disconnected.
             if !self.clients.connections.contains_key(&key.connection) {
                 continue;
             }
-            match self.go_on_with(&mut *answer, &mut left) {
+            match self.resume_response(&mut *answer, &mut left) {
                 Some(segments) => self.answer(key, segments),
-                None => self.clients.incremental_responses.begun.push_back((key, answer)),
+                None => self.clients.incremental_responses.in_progress.push_back((key, answer)),
             }
         }
     }

@@ -47,7 +47,7 @@ impl Default for KafkaSettings {
 
 impl KafkaSettings {
     /// Returns the address that a listener is bound to, if it is bound to a single one.
-    pub(crate) fn bound_at(&self, listener: Listener) -> Option<&str> {
+    pub(crate) fn bound_host_of(&self, listener: Listener) -> Option<&str> {
         if listener == Listener::KafkaTls { self.tls.as_deref()? } else { self }.bound_host.as_deref()
     }
 

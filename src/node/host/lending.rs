@@ -23,19 +23,19 @@ pub(crate) enum Allowance {
 
 /// Tracks borrowed memory on the shard that owns it, not on the shard whose client reads it.
 #[derive(Debug)]
-pub(crate) struct Lending {
-    lent_bytes: usize,
-    lent_bytes_max: usize,
+pub(crate) struct BorrowedMemory {
+    borrowed_bytes: usize,
+    borrowed_bytes_max: usize,
     /// Waiting sub-fetches, in order of arrival.
     waiting: VecDeque<RequestNumber>,
     /// The number of sub-fetches that have had to wait.
     waits: u64,
 }
 
-impl Lending {
-    /// Creates a tracker with a limit of `lent_bytes_max` bytes plus one batch.
-    pub(crate) fn within(lent_bytes_max: usize) -> Self {
-        Self { lent_bytes: 0, lent_bytes_max, waiting: VecDeque::new(), waits: 0 }
+impl BorrowedMemory {
+    /// Creates a tracker with a limit of `borrowed_bytes_max` bytes plus one batch.
+    pub(crate) fn within(borrowed_bytes_max: usize) -> Self {
+        Self { borrowed_bytes: 0, borrowed_bytes_max, waiting: VecDeque::new(), waits: 0 }
     }
 
     /// Returns the allowance for a newly arrived sub-fetch.
@@ -50,12 +50,12 @@ impl Lending {
 
     /// Returns the memory that is borrowed or reserved for reads in flight.
     pub(crate) fn memory(&self) -> MemoryOwner {
-        MemoryOwner { name: "lent", bytes: self.lent_bytes, bytes_max: Some(self.lent_bytes_max) }
+        MemoryOwner { name: "lent", bytes: self.borrowed_bytes, bytes_max: Some(self.borrowed_bytes_max) }
     }
 
     /// Whether all borrowed memory has been returned.
-    pub(crate) fn is_settled(&self) -> bool {
-        self.lent_bytes == 0
+    pub(crate) fn is_all_returned(&self) -> bool {
+        self.borrowed_bytes == 0
     }
 
     /// Adds a sub-fetch to the end of the queue.
@@ -78,8 +78,8 @@ impl Lending {
     }
 
     /// Accounts for memory that is borrowed or reserved for a read.
-    pub(crate) fn lend(&mut self, bytes: usize) {
-        self.lent_bytes += bytes;
+    pub(crate) fn acquire(&mut self, bytes: usize) {
+        self.borrowed_bytes += bytes;
     }
 
     /// Accounts for returned memory.
@@ -87,14 +87,14 @@ impl Lending {
     /// # Panics
     /// If more is returned than was borrowed.
     pub(crate) fn give_back(&mut self, bytes: usize) {
-        self.lent_bytes = self.lent_bytes.checked_sub(bytes).expect("what comes back was lent");
+        self.borrowed_bytes = self.borrowed_bytes.checked_sub(bytes).expect("what comes back was lent");
     }
 
     fn allowance_of_first(&self) -> Allowance {
-        if self.lent_bytes < self.lent_bytes_max / 2 {
+        if self.borrowed_bytes < self.borrowed_bytes_max / 2 {
             Allowance::Bytes(usize::MAX)
-        } else if self.lent_bytes < self.lent_bytes_max {
-            Allowance::Bytes(self.lent_bytes_max / REDUCED_ALLOWANCE_DIVISOR)
+        } else if self.borrowed_bytes < self.borrowed_bytes_max {
+            Allowance::Bytes(self.borrowed_bytes_max / REDUCED_ALLOWANCE_DIVISOR)
         } else {
             Allowance::Wait
         }
@@ -110,11 +110,11 @@ mod tests {
 
     #[test]
     fn the_more_is_out_the_less_is_given_and_who_waits_comes_first() {
-        let mut lending = Lending::within(MAX);
+        let mut lending = BorrowedMemory::within(MAX);
         assert_eq!(lending.allowance(), Allowance::Bytes(usize::MAX));
-        lending.lend(MAX / 2);
+        lending.acquire(MAX / 2);
         assert_eq!(lending.allowance(), Allowance::Bytes(LITTLE));
-        lending.lend(MAX / 2);
+        lending.acquire(MAX / 2);
         assert_eq!(lending.allowance(), Allowance::Wait);
         lending.wait(7);
         lending.wait(8);
@@ -123,12 +123,12 @@ mod tests {
         lending.give_back(1);
         assert_eq!(lending.allowance(), Allowance::Wait, "others came first");
         assert_eq!(lending.poll_admitted(), Some((7, LITTLE)));
-        lending.lend(1);
+        lending.acquire(1);
         assert_eq!(lending.poll_admitted(), None);
         lending.call_off(8);
         lending.give_back(MAX);
         assert_eq!(lending.poll_admitted(), Some((9, usize::MAX)));
-        assert!(lending.is_settled());
+        assert!(lending.is_all_returned());
         assert_eq!((lending.poll_admitted(), lending.waits()), (None, 3));
     }
 }

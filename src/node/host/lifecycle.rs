@@ -14,11 +14,11 @@ use super::mail::Mail;
 /// How long other nodes may take to assume this shard's leaderships. They usually need a few milliseconds.
 const LEADERSHIP_HANDOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long clients may take to read their last responses.
-const DRAIN_AT_MOST: Duration = Duration::from_secs(4);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The lifecycle state of a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum Lifecycle {
     /// Accepts connections.
     Serving,
     /// Serves existing connections until leadership has been handed over or this deadline passes.
@@ -33,7 +33,7 @@ pub(crate) enum Life {
     Stopped,
 }
 
-impl Life {
+impl Lifecycle {
     pub(crate) fn deadline(self) -> Option<Mono> {
         match self {
             Self::HandingOver(until) => Some(until),
@@ -50,14 +50,14 @@ impl Life {
 
 impl ShardHost {
     pub(crate) fn handle_shutdown(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.life != Life::Serving {
+        if self.life != Lifecycle::Serving {
             return;
         }
         effects.push(Effect::StopAccepting);
         match &mut self.state.cluster {
             Some(cluster) => {
                 cluster.replicas.leave(now, &mut self.state.store);
-                self.life = Life::HandingOver(now + LEADERSHIP_HANDOVER_TIMEOUT);
+                self.life = Lifecycle::HandingOver(now + LEADERSHIP_HANDOVER_TIMEOUT);
             }
             None => self.drain(now, effects),
         }
@@ -65,7 +65,7 @@ impl ShardHost {
 
     /// Starts draining once leadership has been handed over or the deadline has passed.
     pub(crate) fn poll_handing_over(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Life::HandingOver(until) = self.life else { return };
+        let Lifecycle::HandingOver(until) = self.life else { return };
         if until <= now || self.state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.has_left()) {
             self.drain(now, effects);
         }
@@ -73,7 +73,7 @@ impl ShardHost {
 
     /// Stops accepting requests from clients.
     fn drain(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        self.life = Life::Draining(Some(now + DRAIN_AT_MOST));
+        self.life = Lifecycle::Draining(Some(now + DRAIN_TIMEOUT));
         for (&id, connection) in &mut self.clients.connections {
             connection.close();
             self.clients.touched.push(id);
@@ -88,9 +88,9 @@ impl ShardHost {
         if self.life.is_serving() {
             return;
         }
-        if let Life::Draining(cut_off) = self.life {
+        if let Lifecycle::Draining(cut_off) = self.life {
             if cut_off.is_some_and(|cut_off| cut_off <= now) {
-                self.life = Life::Draining(None);
+                self.life = Lifecycle::Draining(None);
                 for connection in self.clients.connections.values_mut() {
                     connection.abort(effects);
                 }
@@ -104,7 +104,7 @@ impl ShardHost {
             self.poll_fetch_outbox(effects);
             let is_idle = self.peers.is_idle() && self.transactions.is_idle();
             if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
-                self.life = Life::Drained;
+                self.life = Lifecycle::Drained;
                 for other in (0..self.state.identity.shards)
                     .map(ShardId)
                     .filter(|&shard| shard != self.state.identity.shard)
@@ -113,20 +113,20 @@ impl ShardHost {
                 }
             }
         }
-        if self.life == Life::Drained
+        if self.life == Lifecycle::Drained
             && self.peers.are_drained(self.state.identity.shard)
             && self.requests.are_for_other_nodes()
         {
-            assert!(self.data.lending.is_settled(), "with every client gone, all that was lent is back");
-            self.life = Life::Closing;
+            assert!(self.data.lending.is_all_returned(), "with every client gone, all that was lent is back");
+            self.life = Lifecycle::Closing;
             self.state.store.close();
         }
-        if self.life == Life::Closing {
+        if self.life == Lifecycle::Closing {
             self.state.store.abandon_leftovers();
         }
         let is_tidying = self.former_logs.as_ref().is_some_and(|logs| logs.is_under_way());
-        if self.life == Life::Closing && self.state.store.is_drained() && !is_tidying {
-            self.life = Life::Stopped;
+        if self.life == Lifecycle::Closing && self.state.store.is_drained() && !is_tidying {
+            self.life = Lifecycle::Stopped;
             if self.state.store.leaves_log_unfinished() {
                 faults::warn_unfinished_log(self.state.identity.shard);
             }

@@ -22,7 +22,7 @@ impl ShardHost {
         (host.state.cluster, host.state.links) = (Some(cluster), Some(links));
         host.state.growth.site.port = port;
         // No connections exist yet, so there are none to close.
-        host.state.follow_members(&mut Vec::new());
+        host.state.update_peer_links(&mut Vec::new());
         host
     }
 

@@ -28,7 +28,7 @@ use crate::host::views::{Authorizer, RequestContext};
 /// The time within which a client must log in, if it has to.
 const CLIENT_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected client's connection stays open so that it can read the rejection.
-const HEARD_WITHIN: Duration = Duration::from_millis(100);
+const REJECTION_LINGER: Duration = Duration::from_millis(100);
 /// Maximum number of connections waiting to log in. Beyond it, the oldest is closed.
 const UNAUTHENTICATED_MAX: usize = 4_096;
 
@@ -39,9 +39,9 @@ pub(crate) struct LoginManager {
     /// Enforces the connection limits.
     pub(crate) seating: ConnectionLimiter,
     /// Connections that have to log in, with their deadlines.
-    expected: VecDeque<(Mono, ConnectionId)>,
+    awaiting_login: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were rejected, with the times at which they are closed.
-    dismissed: VecDeque<(Mono, ConnectionId)>,
+    rejected: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose failed login is not reported yet, keyed by when it will be. Each has an empty response reserved ahead of the
     /// rejection, which holds it back.
     delayed: BTreeMap<(Mono, ConnectionId), AnswerKey>,
@@ -73,7 +73,7 @@ enum Origin {
 impl LoginManager {
     /// Identifies a new client by its certificate and returns whether it has to log in. If certificates are requested, a client without one
     /// may log in instead.
-    pub(crate) fn meet(&mut self, now: Mono, client: &mut Requester) -> bool {
+    pub(crate) fn identify_client(&mut self, now: Mono, client: &mut Requester) -> bool {
         let Logins { demand, certificates, .. } = &self.logins;
         if *demand == Demand::Off {
             return false;
@@ -83,14 +83,14 @@ impl LoginManager {
         let is_needed = *demand == Demand::Required || client.is_encrypted() && certificates.is_some();
         let is_unauthenticated = is_needed && client.user.is_none();
         if is_unauthenticated {
-            self.expected.push_back((now + CLIENT_LOGIN_TIMEOUT, client.connection));
+            self.awaiting_login.push_back((now + CLIENT_LOGIN_TIMEOUT, client.connection));
         }
         is_unauthenticated
     }
 
     /// Returns the next deadline, such as a login timeout or the close of a rejected connection.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let fronts = [self.expected.front(), self.dismissed.front()];
+        let fronts = [self.awaiting_login.front(), self.rejected.front()];
         let fronts = fronts.into_iter().chain([self.delayed.keys().next()]).flatten().map(|(due, _)| *due);
         fronts.chain(self.seating.deadline()).chain(self.failure_log.deadline()).min()
     }
@@ -135,7 +135,7 @@ impl LoginManager {
     ) {
         self.failed += 1;
         if let Some(source) = self.failure_log.handle_failure(now, from.address(), user) {
-            let (user, client) = names_of(&source);
+            let (user, client) = user_and_address(&source);
             let way = way.map_or("-", Way::name);
             tracing::warn!(target: "ringmain::audit", user, %client, way, "a login has failed: {why}");
         }
@@ -156,7 +156,7 @@ impl LoginManager {
 
     fn log_repeats(&mut self, now: Mono) {
         for (source, repeats) in self.failure_log.poll_repeats(now) {
-            let (user, client) = names_of(&source);
+            let (user, client) = user_and_address(&source);
             tracing::warn!(target: "ringmain::audit", user, %client, repeats, "more logins have failed");
         }
     }
@@ -210,14 +210,15 @@ impl ShardHost {
             self.answer(gate, Vec::new());
             self.context().dismiss(now, gate.connection);
         }
-        while let Some((_, id)) = self.access.login_manager.dismissed.pop_front_if(|(due, _)| *due <= now) {
+        while let Some((_, id)) = self.access.login_manager.rejected.pop_front_if(|(due, _)| *due <= now) {
             self.clients.touched.push(id);
         }
-        let is_due = |manager: &LoginManager| manager.expected.front().is_some_and(|(due, _)| *due <= now);
+        let is_due =
+            |manager: &LoginManager| manager.awaiting_login.front().is_some_and(|(due, _)| *due <= now);
         while is_due(&self.access.login_manager)
-            || self.access.login_manager.expected.len() > UNAUTHENTICATED_MAX
+            || self.access.login_manager.awaiting_login.len() > UNAUTHENTICATED_MAX
         {
-            let Some((_, id)) = self.access.login_manager.expected.pop_front() else { return };
+            let Some((_, id)) = self.access.login_manager.awaiting_login.pop_front() else { return };
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
             {
@@ -229,15 +230,15 @@ impl ShardHost {
 
     /// Closes the oldest unauthenticated connection that holds a permit, and frees the permit immediately. Returns whether there was one.
     pub(super) fn evict_oldest_unauthenticated(&mut self, effects: &mut Effects<Mail>) -> bool {
-        let LoginManager { expected, seating, .. } = &mut self.access.login_manager;
-        for (index, &(_, id)) in expected.iter().enumerate() {
+        let LoginManager { awaiting_login, seating, .. } = &mut self.access.login_manager;
+        for (index, &(_, id)) in awaiting_login.iter().enumerate() {
             if let Some(connection) = self.clients.connections.get_mut(&id)
                 && connection.admission.is_needed
-                && seating.vacate(id)
+                && seating.release_permit(id)
             {
                 tracing::debug!(?id, "cut off: its client has not logged in, and the node is full");
                 connection.abort(effects);
-                expected.remove(index);
+                awaiting_login.remove(index);
                 return true;
             }
         }
@@ -256,7 +257,7 @@ impl ShardHost {
         let connections = self.clients.connections.iter().filter(|(_, connection)| is_its(connection));
         for id in connections.map(|(&id, _)| id).collect::<Vec<_>>() {
             // Outstanding requests still get responses: one of them may be this very change.
-            self.handle_end(id, effects);
+            self.handle_eof(id, effects);
             self.clients.touched.push(id);
         }
     }
@@ -303,7 +304,7 @@ impl ShardHost {
         if let &Err(refusal) = &known {
             self.access.login_manager.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
         }
-        self.answer_password_check(now, reply, known);
+        self.respond_password_check(now, reply, known);
     }
 }
 
@@ -424,10 +425,10 @@ impl RequestContext<'_> {
     /// and would retry forever.
     pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        let leaves_at = now + HEARD_WITHIN;
+        let close_at = now + REJECTION_LINGER;
         connection.close();
-        connection.admission.leaves_at = Some(leaves_at);
-        self.access.login_manager.dismissed.push_back((leaves_at, id));
+        connection.admission.close_at = Some(close_at);
+        self.access.login_manager.rejected.push_back((close_at, id));
     }
 }
 
@@ -458,7 +459,7 @@ impl AccessControl {
 }
 
 /// Returns the user name and the client's address, for the log.
-fn names_of(source: &Source) -> (&str, String) {
+fn user_and_address(source: &Source) -> (&str, String) {
     let client = source.address.map_or_else(|| "-".to_owned(), |address| address.to_string());
     (source.user.as_deref().unwrap_or("-"), client)
 }
@@ -480,7 +481,7 @@ const fn words(refusal: Refusal) -> &'static str {
 }
 
 /// Returns a digest of all of a user's current credentials, or `None` if there is no such user.
-pub(crate) fn login_stamp(authorizer: Authorizer<'_>, name: &str) -> Option<Hidden> {
+pub(crate) fn credentials_digest(authorizer: Authorizer<'_>, name: &str) -> Option<Hidden> {
     let user = authorizer.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
     let keys = user.logins.values().map(|kept| kept.keys().0);
     let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();

@@ -1,6 +1,6 @@
 //! The messages that the shards of a node exchange.
 
-use ringmain_access::quotas::meters::Used;
+use ringmain_access::quotas::meters::Usage;
 use ringmain_hot::ThrottleRate;
 use ringmain_metadata::controller::Command;
 pub use ringmain_metadata::controller::RequestNumber;
@@ -12,7 +12,7 @@ use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
-use super::outbox::{LETTERS_MAX, MailEnvelope};
+use super::outbox::{ENVELOPES_MAX, MailEnvelope};
 use crate::data::fetch_messages::FetchMail;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
@@ -34,7 +34,7 @@ const SINGLE_KINDS: usize = 3;
 /// Queue capacity in each direction between two shards. Senders respect the limits, so a queue never fills. It covers the requests and
 /// responses of both sides, the envelopes plus two pure acknowledgements per kind, and the single messages.
 pub const QUEUE_ROOM: usize =
-    2 * (PRODUCES_MAX + REQUESTS_MAX) + ENVELOPE_KINDS * (LETTERS_MAX + 2) + SINGLE_KINDS;
+    2 * (PRODUCES_MAX + REQUESTS_MAX) + ENVELOPE_KINDS * (ENVELOPES_MAX + 2) + SINGLE_KINDS;
 
 /// A query for a shard's own state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub enum Mail {
     /// The sender's quota usage.
     Quotas {
         /// The envelope with the messages.
-        letter: MailEnvelope<Used>,
+        letter: MailEnvelope<Usage>,
     },
     /// Notifies shard 0 that the sender no longer depends on the logs of previous runs. Sent once.
     FormerLogsSettled,

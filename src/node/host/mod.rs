@@ -97,9 +97,9 @@ use former_logs::OldLogRemoval;
 use frame_budget::FrameBudget;
 use incremental_responses::IncrementalResponses;
 use kafka_settings::KafkaSettings;
+use lending::BorrowedMemory;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
-use lending::Lending;
-use lifecycle::Life;
+use lifecycle::Lifecycle;
 use logins::LoginManager;
 use mail::Mail;
 use peers::{Peers, RequestKind};
@@ -109,7 +109,7 @@ use slow_clients::SlowClients;
 use stages::Stages;
 use throttling::Throttling;
 pub use truncation::Truncated;
-use turns::Turns;
+use turns::Iterations;
 
 /// Identifies a shard within its node and cluster.
 #[derive(Clone, Debug)]
@@ -165,7 +165,7 @@ pub struct ShardHost {
     pub(crate) stages: Stages,
     pub(crate) throttling: Throttling,
     pub(crate) hot: Hot,
-    pub(crate) life: Life,
+    pub(crate) life: Lifecycle,
     pub(crate) kafka: KafkaSettings,
     pub(crate) transactions: Transactions,
     pub(crate) traces: Option<Box<ringmain_traces::Traces>>,
@@ -196,7 +196,7 @@ impl ShardHost {
             stages: Stages::default(),
             throttling: Throttling::new(identity.shards),
             hot: Hot::new(identity.shards),
-            life: Life::Serving,
+            life: Lifecycle::Serving,
             kafka: KafkaSettings::default(),
             transactions: Transactions::new(identity.shards),
             traces: None,
@@ -204,7 +204,7 @@ impl ShardHost {
             has_reported_old_logs: false,
             metadata_work: MetadataWork {
                 producer_ids: ProducerIds::default(),
-                adjusting: PendingAdjustments::default(),
+                adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),
             },
             kafka_work: KafkaWork::default(),
@@ -212,7 +212,7 @@ impl ShardHost {
                 congestion: Congestion::default(),
                 record_validator: RecordValidator::default(),
                 refusals: Refusals::default(),
-                lending: Lending::within(lent_bytes_max),
+                lending: BorrowedMemory::within(lent_bytes_max),
                 offset_lookups: PendingOffsetLookups::default(),
             },
             access: AccessControl {
@@ -222,10 +222,12 @@ impl ShardHost {
             },
             clients: Clients {
                 connections: BTreeMap::new(),
-                frame_room: FrameBudget::new(Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max)),
+                frame_memory_budget: FrameBudget::new(
+                    Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max),
+                ),
                 slow_clients: SlowClients::default(),
                 wrong_ports: WrongPorts::default(),
-                turns: Turns::default(),
+                turns: Iterations::default(),
                 incremental_responses: IncrementalResponses::default(),
                 touched: Vec::new(),
                 resumed: Vec::new(),
@@ -258,7 +260,7 @@ impl ShardHost {
 
     /// Returns the number of storage faults since startup: corruption found and failed reads.
     pub fn storage_faults(&self) -> u64 {
-        self.faults.met()
+        self.faults.total()
     }
 
     /// Limits the number of segment files kept open for reading.
@@ -301,9 +303,9 @@ impl ShardHost {
                 self.handle_forwarded_by_shard(now, (from, request), acks, batches, effects);
             }
             Mail::Produced { request, parts, paces, sent } => {
-                self.hot.handle_paces(now.mono, from, &paces);
+                self.hot.handle_throttle_rates(now.mono, from, &paces);
                 self.stages.handle_mail(now.mono, sent);
-                self.peers.handle_over(from, RequestKind::Produce);
+                self.peers.handle_request_completed(from, RequestKind::Produce);
                 self.handle_forwarded_produce_results(now.mono, from, request, parts);
             }
             Mail::Fetches { letter } => self.handle_fetch_envelope(now.mono, from, letter, effects),
@@ -311,12 +313,12 @@ impl ShardHost {
                 self.list_local_offsets(RequestSender::Shard(from, request), parts, effects);
             }
             Mail::ListedOffsets { request, parts } => {
-                self.peers.handle_over(from, RequestKind::Request);
+                self.peers.handle_request_completed(from, RequestKind::Request);
                 self.handle_listed_offsets(request, parts);
             }
             Mail::Tasks { request, tasks } => self.run_local_tasks(from, request, &tasks, effects),
             Mail::TasksDone { request, parts } => {
-                self.peers.handle_over(from, RequestKind::Request);
+                self.peers.handle_request_completed(from, RequestKind::Request);
                 self.handle_tasks_done(request, parts);
             }
             Mail::AskStats { request, question } => {
@@ -324,7 +326,7 @@ impl ShardHost {
                 effects.push(Effect::Mail { to: from, mail });
             }
             Mail::Stats { request, report } => {
-                self.peers.handle_over(from, RequestKind::Request);
+                self.peers.handle_request_completed(from, RequestKind::Request);
                 self.handle_report(request, report);
             }
             Mail::Command { request, command } => {
@@ -349,7 +351,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         self.trace_completed(now, ticket, &result);
-        let (request, part) = requests::of_ticket(ticket);
+        let (request, part) = requests::split_ticket(ticket);
         match self.requests.get_mut(request) {
             Some(Waiting::Produce(_)) => self.handle_produced(now, request, part, result),
             Some(Waiting::RemoteProduce(_)) => {
@@ -378,7 +380,7 @@ impl ShardHost {
         self.trace_progress(now);
         while let Some(Completion { ticket, result }) = self.state.store.poll_completion() {
             let result = result.map_err(|code| match code {
-                Reason::TimedOut => self.state.why_timed_out(),
+                Reason::TimedOut => self.state.ack_timeout_error(),
                 code => code.into(),
             });
             self.complete(now, ticket, result, effects);
@@ -389,7 +391,7 @@ impl ShardHost {
     pub(crate) fn handle_store(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         self.handle_completions(now, effects);
         while let Some(ticket) = self.state.store.poll_woken() {
-            let (request, _) = requests::of_ticket(ticket);
+            let (request, _) = requests::split_ticket(ticket);
             self.retry_local_fetch(request, effects);
         }
         while let Some(read) = self.state.store.poll_read() {
@@ -404,8 +406,8 @@ impl ShardHost {
             }
         }
         let words = full_disk_message(self.state.cluster.is_some());
-        self.faults.note_room(self.state.identity.shard, self.state.store.lacks_disk_space(), words);
-        self.faults.note_clock(self.state.identity.shard, self.state.store.held_back());
+        self.faults.log_disk_space(self.state.identity.shard, self.state.store.lacks_disk_space(), words);
+        self.faults.warn_clock_jump(self.state.identity.shard, self.state.store.held_back());
         self.poll_old_logs(effects);
     }
 }
@@ -414,7 +416,7 @@ impl Host for ShardHost {
     type Mail = Mail;
 
     fn begin(&mut self, now: Now) {
-        self.begin_in_cluster(now.mono);
+        self.init_replicas(now.mono);
     }
 
     fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
@@ -437,10 +439,10 @@ impl Host for ShardHost {
                 self.handle_accepted(now.mono, client, protocol, effects);
             }
             Event::Received { connection, data: Received::Lent(data) } => {
-                self.handle_lent(now, connection, data, effects);
+                self.handle_borrowed_buffer(now, connection, data, effects);
             }
             Event::Received { connection, data: Received::Filled(buffer) } => {
-                self.handle_filled(now, connection, buffer, effects);
+                self.handle_filled_buffer(now, connection, buffer, effects);
             }
             Event::Sent { connection, segments } => self.handle_sent(now.mono, connection, segments),
             Event::Closed { connection, unsent } => self.handle_closed(connection, unsent, effects),
@@ -479,14 +481,14 @@ impl Host for ShardHost {
         self.retry_old_log_removal(now.mono, effects);
         self.handle_store(now.mono, effects);
         // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
-        while self.poll_lending(effects) {
+        while self.poll_memory_waiters(effects) {
             self.handle_store(now.mono, effects);
         }
         self.poll_handing_over(now.mono, effects);
         self.poll_transactions(now, effects);
         self.poll_groups(now, effects);
         self.poll_adjusting(effects);
-        self.poll_leaving(effects);
+        self.poll_partition_removals(effects);
         self.poll_offset_lookups(effects);
         // Runs before the store, so that closing the log submits its last commit group in this same iteration.
         self.poll_lifecycle(now.mono, effects);
@@ -501,13 +503,13 @@ impl Host for ShardHost {
         // Reads for lagging replicas are issued after the log's own write.
         self.state.feed_replicas(now.mono, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
-        self.watch_cluster(now);
+        self.check_cluster_health(now);
         self.clients.disconnect_slow_clients(now.mono, effects);
         self.disconnect_unauthenticated(now.mono, effects);
         self.access.audit.tell(now.mono);
         self.poll_incremental_responses();
         self.clients.poll_touched(now.mono, effects);
-        while let Some(id) = self.clients.frame_room.poll_admitted(now.mono) {
+        while let Some(id) = self.clients.frame_memory_budget.poll_admitted(now.mono) {
             self.clients.poll_connection(now.mono, id, effects);
         }
         self.poll_links(now.mono, effects);
@@ -526,19 +528,19 @@ impl Host for ShardHost {
     }
 
     fn deadline(&self) -> Option<Mono> {
-        let former_logs = self.former_logs.as_ref().filter(|_| self.life == Life::Serving);
+        let former_logs = self.former_logs.as_ref().filter(|_| self.life == Lifecycle::Serving);
         let deadlines = [
             self.state.store.deadline(),
             self.requests.deadline(),
             self.life.deadline(),
-            self.clients.frame_room.deadline(),
+            self.clients.frame_memory_budget.deadline(),
             self.data.congestion.deadline(),
             self.kafka_work.portions.deadline(),
             self.clients.slow_clients.deadline(),
             self.groups.deadline(),
             self.transactions.deadline(),
             self.clients.incremental_responses.deadline(),
-            self.metadata_work.adjusting.deadline(),
+            self.metadata_work.adjustments.deadline(),
             self.metadata_work.leaving.deadline(),
             self.data.offset_lookups.deadline(),
             self.access.login_manager.deadline(),

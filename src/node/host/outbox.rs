@@ -4,24 +4,24 @@
 use ringmain_wire::ids::ShardId;
 
 /// Maximum number of envelopes of one kind in flight from one shard to another.
-pub(crate) const LETTERS_MAX: usize = 32;
+pub(crate) const ENVELOPES_MAX: usize = 32;
 /// After this many received envelopes, an acknowledgement is sent even if there are no messages to send.
-const TAKEN_MAX: usize = LETTERS_MAX / 2;
+const UNACKED_MAX: usize = ENVELOPES_MAX / 2;
 
 /// An envelope: a batch of messages from one shard to another.
 #[derive(Debug)]
 pub struct MailEnvelope<Line> {
     /// The number of the receiver's envelopes that this one acknowledges.
-    taken: usize,
+    acks: usize,
     lines: Vec<Line>,
 }
 
 /// The outbox and flow control for envelopes of one kind, to and from the other shards.
 #[derive(Debug)]
-pub(crate) struct Post<Line> {
+pub(crate) struct Outbox<Line> {
     others: Vec<Other<Line>>,
     /// A message was queued or an envelope received since the last poll.
-    has_news: bool,
+    is_dirty: bool,
 }
 
 #[derive(Debug)]
@@ -31,14 +31,14 @@ struct Other<Line> {
     /// Envelopes sent to this shard that it has not acknowledged.
     under_way: usize,
     /// Envelopes received from this shard that have not been acknowledged.
-    taken: usize,
+    acks: usize,
 }
 
-impl<Line> Post<Line> {
+impl<Line> Outbox<Line> {
     /// Creates an outbox for `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
-        let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, taken: 0 });
-        Self { others: others.collect(), has_news: false }
+        let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, acks: 0 });
+        Self { others: others.collect(), is_dirty: false }
     }
 
     /// Whether all queued messages have been sent.
@@ -48,31 +48,31 @@ impl<Line> Post<Line> {
 
     /// Queues a message.
     pub(crate) fn push(&mut self, to: ShardId, line: Line) {
-        self.has_news = true;
+        self.is_dirty = true;
         self.others[usize::from(to.get())].lines.push(line);
     }
 
     /// Handles a received envelope and returns its messages.
     pub(crate) fn open(&mut self, from: ShardId, envelope: MailEnvelope<Line>) -> Vec<Line> {
-        self.has_news = true;
+        self.is_dirty = true;
         let other = &mut self.others[usize::from(from.get())];
-        other.under_way -= envelope.taken;
+        other.under_way -= envelope.acks;
         // A pure acknowledgement is not itself acknowledged.
-        other.taken += usize::from(!envelope.lines.is_empty());
+        other.acks += usize::from(!envelope.lines.is_empty());
         envelope.lines
     }
 
     /// Returns the envelopes to send now.
     pub(crate) fn poll_envelopes(&mut self) -> impl Iterator<Item = (ShardId, MailEnvelope<Line>)> {
-        let others = if core::mem::take(&mut self.has_news) { self.others.len() } else { 0 };
+        let others = if core::mem::take(&mut self.is_dirty) { self.others.len() } else { 0 };
         (0..).zip(&mut self.others[..others]).filter_map(|(to, other)| {
-            let has_room = other.under_way < LETTERS_MAX;
+            let has_room = other.under_way < ENVELOPES_MAX;
             let lines = if has_room { core::mem::take(&mut other.lines) } else { Vec::new() };
-            if lines.is_empty() && other.taken < TAKEN_MAX {
+            if lines.is_empty() && other.acks < UNACKED_MAX {
                 return None;
             }
             other.under_way += usize::from(!lines.is_empty());
-            Some((ShardId(to), MailEnvelope { taken: core::mem::take(&mut other.taken), lines }))
+            Some((ShardId(to), MailEnvelope { acks: core::mem::take(&mut other.acks), lines }))
         })
     }
 }
@@ -84,19 +84,19 @@ mod tests {
     const HERE: ShardId = ShardId(0);
     const THERE: ShardId = ShardId(1);
 
-    fn sent(post: &mut Post<usize>) -> Vec<MailEnvelope<usize>> {
+    fn sent(post: &mut Outbox<usize>) -> Vec<MailEnvelope<usize>> {
         post.poll_envelopes().map(|(_, envelope)| envelope).collect()
     }
 
     #[test]
     fn messages_that_do_not_fit_go_with_the_next_envelope() {
-        let (mut here, mut there) = (Post::new(2), Post::new(2));
+        let (mut here, mut there) = (Outbox::new(2), Outbox::new(2));
         let mut letters = Vec::new();
         for line in 0..1_000 {
             here.push(THERE, line);
             letters.extend(sent(&mut here));
         }
-        assert_eq!(letters.len(), LETTERS_MAX);
+        assert_eq!(letters.len(), ENVELOPES_MAX);
         assert!(!here.is_empty());
         let mut said: Vec<usize> =
             letters.into_iter().flat_map(|envelope| there.open(HERE, envelope)).collect();
@@ -109,8 +109,8 @@ mod tests {
 
     #[test]
     fn crossing_envelopes_acknowledge_earlier_ones() {
-        let (mut here, mut there) = (Post::new(2), Post::new(2));
-        for line in 0..10 * LETTERS_MAX {
+        let (mut here, mut there) = (Outbox::new(2), Outbox::new(2));
+        for line in 0..10 * ENVELOPES_MAX {
             here.push(THERE, line);
             there.push(HERE, line);
             let (one, other) = (sent(&mut here), sent(&mut there));

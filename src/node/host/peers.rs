@@ -6,7 +6,7 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use super::mail::{PRODUCES_MAX, REQUESTS_MAX};
-use super::outbox::Post;
+use super::outbox::Outbox;
 use crate::data::fetch_messages::FetchMail;
 use crate::metadata::messages::MetadataMessage;
 
@@ -43,9 +43,9 @@ pub(crate) struct Peers {
     /// A waiting connection was just admitted and has not sent its request yet.
     is_admitting: bool,
     /// The outbox for fetch messages.
-    pub(crate) fetch_post: Post<FetchMail>,
+    pub(crate) fetch_outbox: Outbox<FetchMail>,
     /// The outbox for metadata messages.
-    pub(crate) metadata_outbox: Post<MetadataMessage>,
+    pub(crate) metadata_outbox: Outbox<MetadataMessage>,
 }
 
 #[derive(Debug)]
@@ -72,7 +72,12 @@ impl Peers {
     /// Creates the state for `shards` shards, with no outstanding requests.
     pub(crate) fn new(shards: u16) -> Self {
         let peers = (0..shards).map(|_| Peer { lanes: OPEN_MAX.map(Lane::new), drained: false }).collect();
-        Self { peers, is_admitting: false, fetch_post: Post::new(shards), metadata_outbox: Post::new(shards) }
+        Self {
+            peers,
+            is_admitting: false,
+            fetch_outbox: Outbox::new(shards),
+            metadata_outbox: Outbox::new(shards),
+        }
     }
 
     /// Whether another request can be sent to `shard`. False while others wait for the same lane, unless one of them is being admitted.
@@ -85,7 +90,7 @@ impl Peers {
     ///
     /// # Panics
     /// If the lane is full.
-    pub(crate) fn handle_asked(&mut self, shard: ShardId, kind: RequestKind) {
+    pub(crate) fn handle_request_sent(&mut self, shard: ShardId, kind: RequestKind) {
         let lane = self.lane_mut(shard, kind);
         assert!(lane.has_room(), "shard {shard} is asked beyond its room");
         lane.open += 1;
@@ -93,7 +98,7 @@ impl Peers {
     }
 
     /// Records that a request to `shard` has completed.
-    pub(crate) fn handle_over(&mut self, shard: ShardId, kind: RequestKind) {
+    pub(crate) fn handle_request_completed(&mut self, shard: ShardId, kind: RequestKind) {
         self.lane_mut(shard, kind).open -= 1;
     }
 
@@ -127,7 +132,7 @@ impl Peers {
     /// Whether no requests are outstanding and no fetch messages remain to be sent.
     pub(crate) fn is_idle(&self) -> bool {
         let mut lanes = self.peers.iter().flat_map(|peer| &peer.lanes);
-        lanes.all(|lane| lane.open == 0) && self.fetch_post.is_empty()
+        lanes.all(|lane| lane.open == 0) && self.fetch_outbox.is_empty()
     }
 
     /// Records that a shard will send no more requests.
@@ -173,24 +178,24 @@ mod tests {
     fn waiters_are_served_before_newcomers_and_fetches_do_not_block_requests() {
         let mut peers = Peers::new(2);
         for _ in 0..2 * REQUESTS_MAX {
-            peers.handle_asked(PEER, RequestKind::Fetch);
+            peers.handle_request_sent(PEER, RequestKind::Fetch);
         }
         for _ in 0..REQUESTS_MAX {
             assert!(peers.has_room(PEER, RequestKind::Request));
-            peers.handle_asked(PEER, RequestKind::Request);
+            peers.handle_request_sent(PEER, RequestKind::Request);
         }
         assert!(!peers.has_room(PEER, RequestKind::Request));
         let waits = |slot| ConnectionId { slot, generation: 1 };
         (0..3).for_each(|slot| peers.stall(PEER, RequestKind::Request, waits(slot)));
-        peers.handle_over(PEER, RequestKind::Fetch);
+        peers.handle_request_completed(PEER, RequestKind::Fetch);
         assert_eq!(peers.admit(), None);
-        peers.handle_over(PEER, RequestKind::Request);
+        peers.handle_request_completed(PEER, RequestKind::Request);
         assert!(!peers.has_room(PEER, RequestKind::Request), "others came first");
         assert_eq!(peers.admit(), Some(waits(0)));
         assert!(peers.has_room(PEER, RequestKind::Request));
-        peers.handle_asked(PEER, RequestKind::Request);
+        peers.handle_request_sent(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None, "one place, one connection");
-        peers.handle_over(PEER, RequestKind::Request);
+        peers.handle_request_completed(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), Some(waits(1)));
         // The client has disconnected, or is now sending to another shard.
         assert_eq!(peers.admit(), Some(waits(2)));
@@ -201,16 +206,16 @@ mod tests {
     #[test]
     fn waiting_connection_is_not_queued_twice() {
         let mut peers = Peers::new(2);
-        (0..REQUESTS_MAX).for_each(|_| peers.handle_asked(PEER, RequestKind::Request));
+        (0..REQUESTS_MAX).for_each(|_| peers.handle_request_sent(PEER, RequestKind::Request));
         let waits = ConnectionId { slot: 0, generation: 1 };
         for _ in 0..2 {
             // The connection's next request is checked again each time its client reads a response.
             (0..3).for_each(|_| peers.stall(PEER, RequestKind::Request, waits));
-            peers.handle_over(PEER, RequestKind::Request);
+            peers.handle_request_completed(PEER, RequestKind::Request);
             assert_eq!(peers.admit(), Some(waits));
-            peers.handle_asked(PEER, RequestKind::Request);
+            peers.handle_request_sent(PEER, RequestKind::Request);
         }
-        peers.handle_over(PEER, RequestKind::Request);
+        peers.handle_request_completed(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None);
     }
 
@@ -221,19 +226,19 @@ mod tests {
         for kind in [RequestKind::Produce, RequestKind::Request] {
             assert!(peers.has_room(PEER, kind), "{kind:?}");
             while peers.has_room(PEER, kind) {
-                peers.handle_asked(PEER, kind);
+                peers.handle_request_sent(PEER, kind);
             }
             peers.stall(PEER, kind, waits(kind as u32));
         }
-        peers.handle_over(PEER, RequestKind::Request);
+        peers.handle_request_completed(PEER, RequestKind::Request);
         assert_eq!(
             peers.admit(),
             Some(waits(RequestKind::Request as u32)),
             "although one with batches came first"
         );
-        peers.handle_asked(PEER, RequestKind::Request);
+        peers.handle_request_sent(PEER, RequestKind::Request);
         assert_eq!(peers.admit(), None);
-        peers.handle_over(PEER, RequestKind::Produce);
+        peers.handle_request_completed(PEER, RequestKind::Produce);
         assert_eq!(peers.admit(), Some(waits(RequestKind::Produce as u32)));
     }
 }

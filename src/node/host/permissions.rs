@@ -19,13 +19,13 @@ use crate::host::views::Authorizer;
 
 /// Makes authorization decisions from the current ACLs and settings.
 #[derive(Clone, Copy)]
-pub(crate) struct Judge<'a> {
+pub(crate) struct AclEvaluator<'a> {
     catalog: &'a Catalog,
     demand: Demand,
     force: Force,
 }
 
-impl<'a> Judge<'a> {
+impl<'a> AclEvaluator<'a> {
     pub(crate) fn new(catalog: &'a Catalog, demand: Demand) -> Self {
         Self { catalog, demand, force: Force::of(demand, catalog.permissions().trial()) }
     }
@@ -116,8 +116,8 @@ fn caller(from: &Requester) -> Caller<'_> {
 
 impl<'a> Authorizer<'a> {
     /// Returns the authorizer.
-    pub(crate) fn judge(self) -> Judge<'a> {
-        Judge::new(&self.state.catalog, self.access.login_manager.logins.demand)
+    pub(crate) fn judge(self) -> AclEvaluator<'a> {
+        AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand)
     }
 
     /// Whether a client may perform an operation. `api` names the request in the audit log.
@@ -177,7 +177,7 @@ impl AccessControl {
     /// Records a denial in the audit log. Returns whether the request proceeds anyway, as in trial mode.
     fn audit_denial(
         &self,
-        judge: Judge<'_>,
+        judge: AclEvaluator<'_>,
         from: &Requester,
         api: &dyn Display,
         wish: Wish,

@@ -32,10 +32,10 @@ impl ShardHost {
     ) {
         let Some(mut connection) = self.clients.connections.remove(&id) else { return };
         self.access.login_manager.seating.handle_closed(id);
-        self.clients.frame_room.give_back(id);
+        self.clients.frame_memory_budget.give_back(id);
         self.data.congestion.forget(id);
         self.kafka_work.portions.forget(id);
-        self.kafka_work.seeking.forget(id);
+        self.kafka_work.suspended_lookups.forget(id);
         self.throttling.forget(id, connection.standing.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =
@@ -58,9 +58,9 @@ impl ShardHost {
             }
         }
         for (to, segments) in foreign {
-            self.peers.fetch_post.push(to, FetchMail::Release { segments });
+            self.peers.fetch_outbox.push(to, FetchMail::Release { segments });
             // A response contains at most one sub-fetch per shard, so this completes exactly one.
-            self.peers.handle_over(to, RequestKind::Fetch);
+            self.peers.handle_request_completed(to, RequestKind::Fetch);
         }
     }
 }

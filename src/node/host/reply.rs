@@ -16,9 +16,9 @@ use ringmain_wire::peer::TransactionReply;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Segment};
-use super::logins::login_stamp;
+use super::logins::credentials_digest;
 use super::mail::Question;
-use super::permissions::Judge;
+use super::permissions::AclEvaluator;
 use super::stages::ProduceTimes;
 use super::stats::ShardReports;
 use crate::data::list_offsets::Listed;
@@ -72,7 +72,7 @@ impl Form {
     }
 
     /// Records the response to the next per-group request.
-    pub(crate) fn record_group_response(&mut self, answer: &groups::Answer, judge: Judge<'_>) {
+    pub(crate) fn record_group_response(&mut self, answer: &groups::Answer, judge: AclEvaluator<'_>) {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
             Self::Kafka(form) => form.record_group_response(answer, judge),
@@ -122,7 +122,7 @@ impl ShardHost {
     /// Responds to a fetch with the records that were read.
     pub(crate) fn respond_fetched(&mut self, reply: Reply, mut parts: Vec<(FetchedPart, Vec<Segment>)>) {
         let connection = self.clients.connections.get_mut(&reply.key.connection);
-        if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_void)) {
+        if connection.is_some_and(|connection| core::mem::take(&mut connection.admission.is_fetch_revoked)) {
             let withheld = parts.iter_mut().flat_map(|(part, segments)| {
                 (part.bytes, part.aborted) = (0, Vec::new());
                 core::mem::take(segments)
@@ -200,7 +200,7 @@ impl ShardHost {
     }
 
     /// Responds once a password has been checked, with the user or the reason for the rejection.
-    pub(crate) fn answer_password_check(
+    pub(crate) fn respond_password_check(
         &mut self,
         now: Mono,
         reply: Reply,
@@ -208,8 +208,9 @@ impl ShardHost {
     ) {
         match reply.form {
             Form::Native(form) => {
-                let stamp = known.map(|user| login_stamp(self.authorizer(), &user).unwrap_or_default());
-                self.clients.respond_owned(reply.key, form.password_checked(stamp));
+                let stamp =
+                    known.map(|user| credentials_digest(self.authorizer(), &user).unwrap_or_default());
+                self.clients.respond_owned(reply.key, form.encode_password_check(stamp));
             }
             Form::Kafka(form) => complete_kafka_login(self, now, reply.key, form, known.map(drop)),
         }

@@ -29,8 +29,8 @@ impl Requester {
     }
 
     /// Whether the client runs on this broker's host, as the gateway does.
-    pub(crate) fn is_of_this_host(&self) -> bool {
-        self.address().is_some_and(|address| address.is_loopback() || self.dialled() == Some(address))
+    pub(crate) fn is_local(&self) -> bool {
+        self.address().is_some_and(|address| address.is_loopback() || self.broker_address() == Some(address))
     }
 
     /// Returns the client's certificate, in DER.
@@ -51,7 +51,7 @@ impl Requester {
     }
 
     /// Returns the address of this broker that the client connected to.
-    pub(crate) fn dialled(&self) -> Option<IpAddr> {
+    pub(crate) fn broker_address(&self) -> Option<IpAddr> {
         self.ends.map(|ends| ends.local.ip().to_canonical())
     }
 }

@@ -15,16 +15,16 @@ use super::connection::Segment;
 use super::mail::RequestNumber;
 use super::reply::Reply;
 use super::stats::StatsGather;
-use crate::cluster::growth::Admitting;
+use crate::cluster::growth::PendingJoin;
 use crate::coordinator_runtime::SlotId;
-use crate::data::gathering::{Tally, Telling};
-use crate::data::list_offsets::{ListingOffsets, LocalListOffsets, TimeSearch};
+use crate::data::gathering::{FetchProgress, ProgressReporter};
+use crate::data::list_offsets::{ListOffsetsGather, LocalListOffsets, TimeSearch};
 use crate::data::partition_tasks::{LocalTasks, TaskGather};
-use crate::data::produce::{Producing, RemoteProduce};
+use crate::data::produce::{ProduceGather, RemoteProduce};
 use crate::data::{FetchPart, FetchedPart};
 use crate::groups::GroupGather;
 use crate::metadata::topics::PendingCommands;
-use crate::transactions::{InStore, RequestKind};
+use crate::transactions::{RequestKind, StoreOperation};
 
 /// Maximum number of parts per request. Enough for any Kafka request, in which each part is an element.
 pub(crate) const PARTS_MAX: usize = 1 << PART_BITS;
@@ -36,7 +36,7 @@ const _: () = assert!(ELEMENTS_MAX as usize <= PARTS_MAX);
 #[derive(Debug)]
 pub(crate) enum Waiting {
     /// A produce request from a client of this shard.
-    Produce(Producing),
+    Produce(ProduceGather),
     /// Batches forwarded by another shard.
     RemoteProduce(RemoteProduce),
     /// A batch forwarded by another node.
@@ -64,7 +64,7 @@ pub(crate) enum Waiting {
         partition: PartitionId,
     },
     /// An offset lookup for a client of this shard.
-    ListOffsets(ListingOffsets),
+    ListOffsets(ListOffsetsGather),
     /// The part of an offset lookup that concerns partitions of this shard.
     LocalListOffsets(LocalListOffsets),
     /// Partition tasks for a client of this shard.
@@ -81,7 +81,7 @@ pub(crate) enum Waiting {
         request: u64,
     },
     /// A controller decision for a node that wants to join.
-    Admission(Admitting),
+    Admission(PendingJoin),
     /// A controller decision for an automatic action of the cluster.
     Steward,
     /// Reports from other shards.
@@ -99,7 +99,7 @@ pub(crate) enum Waiting {
     /// Transaction responses, for a client of this shard.
     Transactions(RequestKind),
     /// A store operation for a transaction.
-    ForTransaction(InStore),
+    ForTransaction(StoreOperation),
     /// The creation of the topic that stores transactional IDs.
     TransactionsTopic,
 }
@@ -126,7 +126,7 @@ pub(crate) struct FetchGather {
     /// The missing shards were asked to respond immediately.
     pub(crate) cancelled: bool,
     /// The bytes available to the sub-fetches so far, if one alone may not reach the minimum.
-    pub(crate) tally: Option<Tally>,
+    pub(crate) progress: Option<FetchProgress>,
     /// The number of shards that returned records.
     pub(crate) giving: usize,
     /// The response's size limit, though it contains at least one batch if there is one.
@@ -154,7 +154,7 @@ pub(crate) struct LocalFetch {
     /// The size limit, though at least one batch is returned if there is one.
     pub(crate) bytes_max: usize,
     /// Set if the gathering shard wants progress reports on the bytes available.
-    pub(crate) telling: Option<Telling>,
+    pub(crate) telling: Option<ProgressReporter>,
     /// When to respond at the latest, unless available records have to wait for memory.
     pub(crate) deadline: Mono,
 }
@@ -184,7 +184,7 @@ pub(crate) struct FetchReading {
     /// The read results, by index in the sub-fetch.
     pub(crate) found: BTreeMap<usize, Result<Bytes, Reason>>,
     /// For each of these partitions, the last aborted transaction that it had discarded when reading began.
-    pub(crate) forgotten: Vec<(usize, Option<Offset>)>,
+    pub(crate) discarded_aborts: Vec<(usize, Option<Offset>)>,
     /// The number of reads in flight.
     pub(crate) missing: usize,
     /// The bytes requested by each read.
@@ -199,7 +199,7 @@ pub(crate) type FetchedParts = Vec<(u32, FetchedPart, Vec<Bytes>)>;
 pub(crate) struct Requests {
     waiting: BTreeMap<RequestNumber, Waiting>,
     /// The sub-fetches among them, by gathering shard and its request.
-    shares: BTreeMap<(ShardId, RequestNumber), RequestNumber>,
+    sub_fetches: BTreeMap<(ShardId, RequestNumber), RequestNumber>,
     next: RequestNumber,
     deadlines: BTreeSet<(Mono, RequestNumber)>,
 }
@@ -241,7 +241,7 @@ impl Requests {
     /// Reinserts a request under its previous number.
     pub(crate) fn put_back(&mut self, number: RequestNumber, waiting: Waiting) {
         if let Some(share) = waiting.share() {
-            self.shares.insert(share, number);
+            self.sub_fetches.insert(share, number);
         }
         self.waiting.insert(number, waiting);
     }
@@ -250,7 +250,7 @@ impl Requests {
     pub(crate) fn remove(&mut self, number: RequestNumber) -> Option<Waiting> {
         let waiting = self.waiting.remove(&number)?;
         if let Some(share) = waiting.share() {
-            self.shares.remove(&share);
+            self.sub_fetches.remove(&share);
         }
         Some(waiting)
     }
@@ -287,7 +287,7 @@ impl Requests {
 
     /// Returns the number of the local sub-fetch that belongs to another shard's fetch.
     pub(crate) fn local_fetch_of(&self, shard: ShardId, request: RequestNumber) -> Option<RequestNumber> {
-        self.shares.get(&(shard, request)).copied()
+        self.sub_fetches.get(&(shard, request)).copied()
     }
 }
 
@@ -298,7 +298,7 @@ pub(crate) fn ticket(request: RequestNumber, part: usize) -> Ticket {
 }
 
 /// The inverse of [`ticket`].
-pub(crate) fn of_ticket(ticket: Ticket) -> (RequestNumber, usize) {
+pub(crate) fn split_ticket(ticket: Ticket) -> (RequestNumber, usize) {
     (ticket.0 >> PART_BITS, (ticket.0 & (PARTS_MAX as u64 - 1)) as usize)
 }
 

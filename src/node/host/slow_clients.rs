@@ -11,17 +11,17 @@ use super::mail::Mail;
 use crate::host::components::Clients;
 
 /// Interval between two checks for unread responses.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum interval between two log lines about oversized requests, since clients keep retrying them.
-const REPEAT_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One shard's state for detecting slow clients.
 #[derive(Debug, Default)]
 pub(crate) struct SlowClients {
     /// When to check for unread responses next; `None` while nothing is being sent.
-    next_look: Option<Mono>,
+    next_check: Option<Mono>,
     /// The number of connections closed so far.
-    cut_off: u64,
+    disconnected: u64,
     /// When an oversized request was last logged.
     logged_at: Option<Mono>,
     /// Oversized requests since then that were not logged.
@@ -30,18 +30,18 @@ pub(crate) struct SlowClients {
 
 impl SlowClients {
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.next_look
+        self.next_check
     }
 
     /// Returns the number of connections closed.
-    pub(crate) fn cut_off(&self) -> u64 {
-        self.cut_off
+    pub(crate) fn disconnected(&self) -> u64 {
+        self.disconnected
     }
 
     /// Counts a connection closed for an oversized request. If it is to be logged now, returns how many others were not.
     pub(crate) fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
-        self.cut_off += 1;
-        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < REPEAT_EVERY) {
+        self.disconnected += 1;
+        if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < LOG_INTERVAL) {
             self.untold += 1;
             return None;
         }
@@ -54,32 +54,32 @@ impl Clients {
     /// Starts a connection's pending send, receive or close.
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
-        connection.poll(now, &mut self.frame_room, effects);
-        if self.slow_clients.next_look.is_none() && connection.is_sending() {
-            self.slow_clients.next_look = Some(now + LOOK_EVERY);
+        connection.poll(now, &mut self.frame_memory_budget, effects);
+        if self.slow_clients.next_check.is_none() && connection.is_sending() {
+            self.slow_clients.next_check = Some(now + CHECK_INTERVAL);
         }
     }
 
     /// Closes connections whose frames arrive too slowly while others wait, and those that have left a response unread for too long.
     pub(crate) fn disconnect_slow_clients(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        while let Some(id) = self.frame_room.poll_overdue(now) {
+        while let Some(id) = self.frame_memory_budget.poll_overdue(now) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 tracing::debug!(?id, "disconnected: a large frame stalled while others wait for memory");
                 connection.abort(effects);
-                self.slow_clients.cut_off += 1;
+                self.slow_clients.disconnected += 1;
             }
         }
-        if self.slow_clients.next_look.is_some_and(|due| due <= now) {
+        if self.slow_clients.next_check.is_some_and(|due| due <= now) {
             let mut is_any_sending = false;
             for (id, connection) in &mut self.connections {
                 if connection.is_untaken(now) {
                     tracing::debug!(?id, "disconnected: the client does not read its responses");
                     connection.abort(effects);
-                    self.slow_clients.cut_off += 1;
+                    self.slow_clients.disconnected += 1;
                 }
                 is_any_sending |= connection.is_sending();
             }
-            self.slow_clients.next_look = is_any_sending.then_some(now + LOOK_EVERY);
+            self.slow_clients.next_check = is_any_sending.then_some(now + CHECK_INTERVAL);
         }
     }
 }
@@ -93,9 +93,9 @@ mod tests {
         let (mut clients, start) = (SlowClients::default(), Mono(7_000_000_000));
         assert_eq!(clients.handle_too_large(start), Some(0));
         for _ in 0..3 {
-            assert_eq!(clients.handle_too_large(start + REPEAT_EVERY / 2), None);
+            assert_eq!(clients.handle_too_large(start + LOG_INTERVAL / 2), None);
         }
-        assert_eq!(clients.handle_too_large(start + REPEAT_EVERY), Some(3));
-        assert_eq!(clients.cut_off(), 5);
+        assert_eq!(clients.handle_too_large(start + LOG_INTERVAL), Some(3));
+        assert_eq!(clients.disconnected(), 5);
     }
 }

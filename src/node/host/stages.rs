@@ -29,21 +29,21 @@ pub(crate) struct Stages {
     reply: Latencies,
     total: Latencies,
     /// When this iteration's first event was handled; all of the iteration's input had arrived by then.
-    turn_began: Option<Mono>,
+    iteration_began: Option<Mono>,
     event_began: Mono,
     /// Batches validated since the current event began.
-    looked_at: u64,
+    batches_validated: u64,
 }
 
 impl Stages {
     /// Records the time at which the next event, or the end of the iteration, is handled.
     pub(crate) fn handle_time(&mut self, now: Mono) {
-        if self.looked_at > 0 {
+        if self.batches_validated > 0 {
             let latency = now.since(self.event_began);
-            self.validate.record(latency, core::mem::take(&mut self.looked_at));
+            self.validate.record(latency, core::mem::take(&mut self.batches_validated));
         }
         self.event_began = now;
-        self.turn_began.get_or_insert(now);
+        self.iteration_began.get_or_insert(now);
     }
 
     /// Returns the time of the current event.
@@ -52,14 +52,14 @@ impl Stages {
     }
 
     /// Returns the time by which this iteration's input had arrived; `now` if the iteration has only just begun.
-    pub(crate) fn turn_began(&self, now: Mono) -> Mono {
-        self.turn_began.unwrap_or(now)
+    pub(crate) fn iteration_began(&self, now: Mono) -> Mono {
+        self.iteration_began.unwrap_or(now)
     }
 
     /// Ends the iteration. Batches validated in its final phase are not measured, because the next iteration may come much later.
     pub(crate) fn finish_turn(&mut self) {
-        self.turn_began = None;
-        self.looked_at = 0;
+        self.iteration_began = None;
+        self.batches_validated = 0;
     }
 
     /// Records the start of handling a request whose bytes arrived at `arrived`.
@@ -69,7 +69,7 @@ impl Stages {
 
     /// Counts a batch that is being validated.
     pub(crate) fn handle_batch(&mut self) {
-        self.looked_at += 1;
+        self.batches_validated += 1;
     }
 
     /// Records the arrival of a batch, or its result, that another shard sent at `sent`.
@@ -126,12 +126,12 @@ mod tests {
         stages.handle_batch();
         stages.handle_batch();
         stages.handle_time(Mono(1_300));
-        assert_eq!(stages.turn_began(Mono(1_300)), Mono(1_000));
+        assert_eq!(stages.iteration_began(Mono(1_300)), Mono(1_000));
         assert_eq!(told(&stages, "validate"), (2, 300));
         stages.handle_batch();
         stages.finish_turn();
         stages.handle_time(Mono(9_000));
-        assert_eq!(stages.turn_began(Mono(9_000)), Mono(9_000));
+        assert_eq!(stages.iteration_began(Mono(9_000)), Mono(9_000));
         assert_eq!(told(&stages, "validate"), (2, 300), "a sleep is no looking at batches");
     }
 

@@ -1,6 +1,6 @@
 //! Gathers statistics and latencies from the shards of this node. Any shard can receive the request and queries the others.
 
-use ringmain_metadata::health::counter_of;
+use ringmain_metadata::health::encode_lag_counter;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
@@ -106,7 +106,7 @@ impl ShardHost {
             missing: wanted.len() + elsewhere,
         }));
         for &shard in &others {
-            self.peers.handle_asked(shard, RequestKind::Request);
+            self.peers.handle_request_sent(shard, RequestKind::Request);
             effects.push(Effect::Mail { to: shard, mail: Mail::AskStats { request: number, question } });
         }
         if others.len() < wanted.len() {
@@ -176,15 +176,15 @@ impl ShardHost {
     fn local_stats(&self) -> ShardStats {
         let owners = [
             self.clients.connection_memory(),
-            self.clients.frame_room.memory(),
+            self.clients.frame_memory_budget.memory(),
             self.data.lending.memory(),
             self.groups.memory(),
             self.transactions.memory(),
             self.data.congestion.memory(),
             self.throttling.memory(),
         ];
-        let distant = self.state.cluster.as_ref().map(|cluster| cluster.distant.memory());
-        let owners = self.state.store.memory().into_iter().chain(owners).chain(distant);
+        let remote_read_cache = self.state.cluster.as_ref().map(|cluster| cluster.remote_read_cache.memory());
+        let owners = self.state.store.memory().into_iter().chain(owners).chain(remote_read_cache);
         let memory = owners.chain(self.access.encryption_memory()).map(|owner| MemoryUse {
             owner: owner.name.to_owned(),
             bytes: owner.bytes as u64,
@@ -223,17 +223,17 @@ impl ShardHost {
         } = self.state.store.counters();
         let counters = [
             ("connections", self.clients.connections.len() as u64),
-            ("connections_cut_off_total", self.clients.slow_clients.cut_off()),
+            ("connections_cut_off_total", self.clients.slow_clients.disconnected()),
             ("logins_failed_total", self.access.login_manager.failed()),
             ("requests_refused_total", self.access.audit.refused()),
             ("throttled_total", self.throttling.throttled()),
             ("throttled_ms", self.throttling.waited_ms()),
             ("groups", self.groups.count() as u64),
-            ("storage_faults_total", self.faults.met()),
+            ("storage_faults_total", self.faults.total()),
             ("fetches_held_back_total", self.data.lending.waits()),
             ("produces_held_back_total", self.data.congestion.waits()),
             ("turn_longest_ms", self.clients.turns.longest_ms()),
-            ("turns_long_total", self.clients.turns.long()),
+            ("turns_long_total", self.clients.turns.long_iterations()),
             ("partitions", partitions),
             ("partitions_damaged", damaged),
             ("without_io_uring", u64::from(self.state.drivers.is_without_uring())),
@@ -249,7 +249,7 @@ impl ShardHost {
             ("partitions_under_replicated", self.state.under_replicated()),
             ("copies_left_sync_total", self.state.isr_shrinks()),
             ("partitions_catching_up", self.state.catching_up()),
-            ("partitions_moving", self.state.moving_here()),
+            ("partitions_moving", self.state.led_move_count()),
             ("moved_bytes_total", self.state.moved_bytes()),
             ("metadata_level", self.state.metadata_level().get().into()),
             ("outside_cluster", u64::from(self.state.is_outside_cluster())),
@@ -295,8 +295,8 @@ impl ShardHost {
             .chain(self.login_counters())
             .chain(self.kafka.disk.counters(self.state.identity.shard))
             .chain(self.node_connection_counters())
-            .chain(self.state.nodes_behind().into_iter().map(counter_of))
-            .chain(self.state.level_held_back())
+            .chain(self.state.nodes_behind().into_iter().map(encode_lag_counter))
+            .chain(self.state.lagging_level_counters())
             .chain(rollout::counters(self))
             .collect()
     }
@@ -328,7 +328,7 @@ impl Clients {
     /// Returns the connection memory that is not counted elsewhere: small frames, and responses without records.
     fn connection_memory(&self) -> MemoryOwner {
         let held = self.connections.iter().map(|(&id, connection)| {
-            let is_in_room = self.frame_room.is_held_by(id);
+            let is_in_room = self.frame_memory_budget.is_held_by(id);
             connection.made_bytes() + if is_in_room { 0 } else { connection.received_bytes() }
         });
         let bytes = held.sum::<usize>() + self.incremental_responses.bytes();

@@ -6,7 +6,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use ringmain_access::quotas::meters::{Account, Meters, Used};
+use ringmain_access::quotas::meters::{Account, Meters, Usage};
 use ringmain_access::quotas::{Key, Quotas};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Listener};
@@ -16,18 +16,18 @@ use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::mail::Mail;
-use super::outbox::{MailEnvelope, Post};
+use super::outbox::{MailEnvelope, Outbox};
 use super::requester::Requester;
 use crate::host::components::{Clients, ShardState};
 
 /// The longest that a new connection waits for its address's quota; beyond that it is closed, as in Kafka.
-const ADMITTED_WITHIN: Duration = Duration::from_secs(1);
+const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The throttling state of one shard. Its meters cover the whole node.
 #[derive(Debug)]
 pub(crate) struct Throttling {
     meters: Meters,
-    post: Post<Used>,
+    quota_outbox: Outbox<Usage>,
     /// Muted connections, ordered by when they are read again.
     muted: BTreeSet<(Mono, ConnectionId)>,
     /// The edition of the quotas under which they were muted.
@@ -39,8 +39,8 @@ pub(crate) struct Throttling {
 impl Throttling {
     /// Creates the state for one of `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
-        let (meters, post, muted) = (Meters::default(), Post::new(shards), BTreeSet::new());
-        Self { meters, post, muted, edition: 0, throttled: 0, waited: Duration::ZERO }
+        let (meters, quota_outbox, muted) = (Meters::default(), Outbox::new(shards), BTreeSet::new());
+        Self { meters, quota_outbox, muted, edition: 0, throttled: 0, waited: Duration::ZERO }
     }
 
     pub(crate) fn meters(&self) -> &Meters {
@@ -74,13 +74,13 @@ impl Throttling {
     }
 
     /// Handles another shard's usage report.
-    pub(crate) fn handle_messages(&mut self, now: Mono, from: ShardId, letter: MailEnvelope<Used>) {
-        self.post.open(from, letter).into_iter().for_each(|used| self.meters.handle_used(now, used));
+    pub(crate) fn handle_messages(&mut self, now: Mono, from: ShardId, letter: MailEnvelope<Usage>) {
+        self.quota_outbox.open(from, letter).into_iter().for_each(|used| self.meters.handle_usage(now, used));
     }
 
     /// Returns when a connection is to be unmuted, or when usage is to be reported to other shards if the outbox is empty.
     pub(crate) fn deadline(&self, quotas: &Quotas) -> Option<Mono> {
-        let report_at = self.meters.deadline().filter(|_| self.post.is_empty());
+        let report_at = self.meters.deadline().filter(|_| self.quota_outbox.is_empty());
         let read = self
             .muted
             .first()
@@ -121,8 +121,8 @@ impl ShardHost {
         let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
         let standing = &mut self.clients.connections.get_mut(&id)?.standing;
         let wait = self.throttling.meters.wait(now, account);
-        standing.is_due_records = !standing.is_due_records && !wait.is_zero();
-        if standing.is_due_records {
+        standing.has_waited_for_fetch = !standing.has_waited_for_fetch && !wait.is_zero();
+        if standing.has_waited_for_fetch {
             self.mute(now, id, wait);
             return None;
         }
@@ -140,7 +140,7 @@ impl ShardHost {
             return Some(Duration::ZERO);
         };
         // The gateway connects this way, on behalf of all its clients.
-        if from.listener == Listener::Native && from.is_of_this_host() {
+        if from.listener == Listener::Native && from.is_local() {
             return Some(Duration::ZERO);
         }
         let Some(quota) = self.state.catalog.quotas().of_address(address) else {
@@ -148,7 +148,8 @@ impl ShardHost {
         };
         let account =
             Account::new(self.state.identity.seed, Key::Connections, quota, ["", "", &address.to_string()]);
-        if self.throttling.meters.owed(now, account) + account.cost(1) > account.burst() + ADMITTED_WITHIN {
+        if self.throttling.meters.owed(now, account) + account.cost(1) > account.burst() + ADMISSION_WAIT_MAX
+        {
             self.throttling.note_refused();
             return None;
         }
@@ -207,16 +208,16 @@ impl ShardHost {
 
     /// Reports this shard's usage to the other shards. While one of them accepts no envelopes, usage accumulates.
     pub(crate) fn poll_quota_outbox(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        let Throttling { meters, post, .. } = &mut self.throttling;
-        if meters.deadline().is_some() && post.is_empty() {
+        let Throttling { meters, quota_outbox, .. } = &mut self.throttling;
+        if meters.deadline().is_some() && quota_outbox.is_empty() {
             let shards = if self.life.is_serving() { self.state.identity.shards } else { 0 };
             for used in meters.poll_unreported(now) {
                 let others = (0..shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
-                others.for_each(|to| post.push(to, used));
+                others.for_each(|to| quota_outbox.push(to, used));
             }
         }
         if self.life.is_serving() {
-            for (to, letter) in post.poll_envelopes() {
+            for (to, letter) in quota_outbox.poll_envelopes() {
                 effects.push(Effect::Mail { to, mail: Mail::Quotas { letter } });
             }
         }

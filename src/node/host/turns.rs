@@ -8,9 +8,9 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 
 /// The target maximum duration of an iteration that does deferrable work.
-const TURN_TIME_MAX: Duration = Duration::from_millis(2);
+const ITERATION_TIME_MAX: Duration = Duration::from_millis(2);
 /// Iterations longer than this are counted.
-const LONG: Duration = Duration::from_millis(10);
+const LONG_ITERATION: Duration = Duration::from_millis(10);
 /// The minimum time for which the longest iteration is reported.
 const REPORTING_PERIOD: Duration = Duration::from_secs(60);
 
@@ -32,12 +32,12 @@ pub(crate) const fn is_large(bytes: usize) -> bool {
 
 /// The iteration statistics and work budget of one shard.
 #[derive(Debug)]
-pub(crate) struct Turns {
-    /// The longest iteration since `since`; `longest_before` is that of the previous period.
+pub(crate) struct Iterations {
+    /// The longest iteration since `since`; `previous_longest` is that of the previous period.
     longest: Duration,
-    longest_before: Duration,
+    previous_longest: Duration,
     since: Mono,
-    long: u64,
+    long_iterations: u64,
     steps: usize,
     /// The steps left in this iteration for large responses.
     left: Allowance,
@@ -45,40 +45,40 @@ pub(crate) struct Turns {
     postponed: Vec<ConnectionId>,
 }
 
-impl Default for Turns {
+impl Default for Iterations {
     fn default() -> Self {
-        let (longest, longest_before, since) = (Duration::ZERO, Duration::ZERO, Mono(0));
+        let (longest, previous_longest, since) = (Duration::ZERO, Duration::ZERO, Mono(0));
         let (left, postponed) = (Allowance::new(STEPS), Vec::new());
-        Self { longest, longest_before, since, long: 0, steps: STEPS, left, postponed }
+        Self { longest, previous_longest, since, long_iterations: 0, steps: STEPS, left, postponed }
     }
 }
 
-impl Turns {
+impl Iterations {
     /// Records a finished iteration. If it was long, for whatever reason, the next one does half as much deferrable work.
     pub(crate) fn handle(&mut self, began: Mono, ended: Mono) {
         let took = ended.since(began);
         if ended.since(self.since) > REPORTING_PERIOD {
-            self.longest_before = core::mem::take(&mut self.longest);
+            self.previous_longest = core::mem::take(&mut self.longest);
             self.since = ended;
         }
         self.longest = self.longest.max(took);
-        self.long += u64::from(took > LONG);
-        if took > TURN_TIME_MAX {
+        self.long_iterations += u64::from(took > LONG_ITERATION);
+        if took > ITERATION_TIME_MAX {
             self.steps = (self.steps / 2).max(STEPS_MIN);
-        } else if took < TURN_TIME_MAX / 2 {
+        } else if took < ITERATION_TIME_MAX / 2 {
             self.steps = (self.steps + self.steps / 8 + 1).min(STEPS);
         }
     }
 
     /// Returns the longest iteration of the last one to two minutes.
     pub(crate) fn longest_ms(&self) -> u64 {
-        let longest = self.longest.max(self.longest_before);
+        let longest = self.longest.max(self.previous_longest);
         u64::try_from(longest.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Returns the number of long iterations since startup.
-    pub(crate) fn long(&self) -> u64 {
-        self.long
+    pub(crate) fn long_iterations(&self) -> u64 {
+        self.long_iterations
     }
 
     /// Returns the budget left in this iteration for large responses.
@@ -87,7 +87,7 @@ impl Turns {
     }
 
     /// Stores the budget that remains after some was spent.
-    pub(crate) fn set_left(&mut self, left: Allowance) {
+    pub(crate) fn set_budget(&mut self, left: Allowance) {
         self.left = left;
     }
 
@@ -135,10 +135,10 @@ mod tests {
 
     #[test]
     fn the_longest_turn_is_told_for_a_minute_or_two() {
-        let mut turns = Turns::default();
+        let mut turns = Iterations::default();
         turns.handle(Mono(0), Mono(30 * MS));
         turns.handle(Mono(40 * MS), Mono(41 * MS));
-        assert_eq!((turns.longest_ms(), turns.long()), (30, 1));
+        assert_eq!((turns.longest_ms(), turns.long_iterations()), (30, 1));
         for minute in 1..=3_u64 {
             let began = minute * 61_000 * MS;
             turns.handle(Mono(began), Mono(began + 2 * MS));
@@ -149,7 +149,7 @@ mod tests {
     #[test]
     fn large_requests_are_read_one_a_turn() {
         let [one, other] = [1, 2].map(|slot| ConnectionId { slot, generation: 0 });
-        let mut turns = Turns::default();
+        let mut turns = Iterations::default();
         assert!(turns.admit_request(one, 1 << 20) && !turns.admit_request(other, 1 << 20));
         assert!(turns.admit_request(one, 100), "a small one does not wait");
         assert_eq!((turns.deadline(), turns.take_postponed()), (Some(Mono(0)), vec![other]));
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn the_longer_turns_take_the_less_they_do_of_what_can_wait() {
-        let mut turns = Turns::default();
+        let mut turns = Iterations::default();
         let mut last = |ms| {
             (0..50).for_each(|_| turns.handle(Mono(0), Mono(ms * MS)));
             turns.steps()

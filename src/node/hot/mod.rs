@@ -25,7 +25,7 @@ use crate::host::ShardHost;
 /// The fraction of the shard's work, in thousandths, from which a partition is reported even if it is not hot.
 const REPORTED_FRACTION_MIN: u16 = 100;
 /// Minimum interval between two log lines about a hot partition.
-const LOGGED_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The hot partition state of one shard.
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl Hot {
     }
 
     /// Applies the throttle rates that a shard has reported.
-    pub(crate) fn handle_paces(&mut self, now: Mono, from: ShardId, paces: &[ThrottleRate]) {
+    pub(crate) fn handle_throttle_rates(&mut self, now: Mono, from: ShardId, paces: &[ThrottleRate]) {
         self.pacing.set(now, from, paces);
     }
 
@@ -144,7 +144,7 @@ fn send_throttle_rate(host: &mut ShardHost, to: Peer) {
 pub(crate) fn handle_peer_throttle_rate(host: &mut ShardHost, now: Mono, from: Peer, frame: &PeerFrame<'_>) {
     let Ok(told) = frame::decode(frame.body) else { return };
     host.hot.peers.handle_told(now, from, &told);
-    host.hot.handle_paces(now, host.state.identity.shard, &host.hot.paces());
+    host.hot.handle_throttle_rates(now, host.state.identity.shard, &host.hot.paces());
 }
 
 /// Charges an authorized batch of `bytes` to its connection, which is muted for a while if the partition is throttled.
@@ -178,7 +178,7 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
     // Any burst fills a window; only one that is full for most of the time shows an overload.
     let is_brief = hot.windows.is_active() && waited - waited_before < HOT_SAMPLE_INTERVAL / 2;
     if waits > waits_before && !is_brief {
-        hot.watch.handle_no_room();
+        hot.watch.handle_capacity_wait();
     }
     if hot.watch.hot_share.is_none() {
         hot.windows.update(
@@ -188,12 +188,12 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
             host.state.store.counters().batches,
         );
     }
-    hot.peers.forget_old(now);
+    hot.peers.remove_expired(now);
     let elsewhere = hot.peers.sending_nodes().filter_map(|node| host.state.links.as_ref()?.shards(node));
     hot.watch.senders_max = elsewhere.chain([host.state.identity.shards]).map(u32::from).sum();
     hot.watch.look(now);
     hot.pace = hot.watch.pace();
-    hot.handle_paces(now, host.state.identity.shard, &hot.paces());
+    hot.handle_throttle_rates(now, host.state.identity.shard, &hot.paces());
     for peer in hot.peers.poll_senders(hot.pace.is_none()) {
         send_throttle_rate(host, peer);
     }
@@ -203,7 +203,7 @@ pub(crate) fn poll_heat(host: &mut ShardHost, now: Mono) {
 /// Logs a partition that has just become hot.
 fn log_heat(host: &mut ShardHost, now: Mono) {
     let hot = &mut host.hot;
-    if hot.logged.is_none_or(|logged| now.since(logged) >= LOGGED_EVERY)
+    if hot.logged.is_none_or(|logged| now.since(logged) >= LOG_INTERVAL)
         && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
         && since == now
         && let Some(topic) = host.state.catalog.topic_of(partition)

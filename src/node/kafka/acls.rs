@@ -23,7 +23,7 @@ use super::errors::{Refused, code_of_decision};
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
@@ -31,11 +31,11 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// Kafka's code for a filter field that matches anything.
-const ANYTHING: i8 = 1;
+const FILTER_ANY: i8 = 1;
 /// Kafka's pattern types: `MATCH`, `LITERAL` and `PREFIXED`.
-const MATCHING: i8 = 2;
-const WHOLE: i8 = 3;
-const BEGINNING: i8 = 4;
+const PATTERN_MATCH: i8 = 2;
+const PATTERN_LITERAL: i8 = 3;
+const PATTERN_PREFIXED: i8 = 4;
 /// Kafka's permission types.
 const DENY: i8 = 2;
 const ALLOW: i8 = 3;
@@ -47,7 +47,7 @@ const SCANNED_PER_STEP: usize = 8;
 const ENCODED_PER_STEP: usize = 4;
 
 /// Maximum number of ACL comparisons for all filters of one request: enough for ten filters over the maximum number of ACLs.
-const STALLED_CHECKS_MAX: usize = 1_000_000;
+const COMPARISONS_MAX: usize = 1_000_000;
 /// Maximum number of ACLs that one request deletes.
 const DELETED_MAX: usize = 10_000;
 
@@ -99,7 +99,7 @@ pub(super) fn kafka_create_acls(
 ) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
     let is_off = host.authorizer().judge().is_authentication_off();
-    let read = |creation| if is_off { Err(no_security()) } else { read_creation(creation) };
+    let read = |creation| if is_off { Err(security_disabled()) } else { read_creation(creation) };
     let (mut creating, mut add) = (Vec::new(), Vec::new());
     for wanted in request.creations.iter().map(read) {
         match wanted {
@@ -113,7 +113,7 @@ pub(super) fn kafka_create_acls(
     let commands = add.chunks(CHANGED_MAX);
     let commands = commands.map(|add| AlterAcls { add: add.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let form = asked.keep(Kept::CreateAcls(Creating(creating)));
+    let form = asked.keep(SavedRequest::CreateAcls(Creating(creating)));
     Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
@@ -125,9 +125,10 @@ pub(super) fn kafka_delete_acls(
     let request: DeleteAclsRequest<'_> = asked.decode()?;
     let is_off = host.authorizer().judge().is_authentication_off();
     let scan_cost = host.state.catalog.permissions().count();
-    let mut left = Left { looks: STALLED_CHECKS_MAX, scan_cost, deletions: DELETED_MAX };
-    let find =
-        |filter| if is_off { Err(no_security()) } else { acls_to_delete(&host.state, filter, &mut left) };
+    let mut left = FilterBudget { comparisons: COMPARISONS_MAX, scan_cost, deletions: DELETED_MAX };
+    let find = |filter| {
+        if is_off { Err(security_disabled()) } else { acls_to_delete(&host.state, filter, &mut left) }
+    };
     let deleting = Deleting(request.filters.iter().map(find).collect());
     // Several filters may match the same ACL.
     let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
@@ -135,21 +136,21 @@ pub(super) fn kafka_delete_acls(
     let commands = remove.chunks(CHANGED_MAX);
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
-    let form = asked.keep(Kept::DeleteAcls(deleting));
+    let form = asked.keep(SavedRequest::DeleteAcls(deleting));
     Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
 fn acls_to_delete(
     state: &ShardState,
     filter: &DeleteAclsFilter<'_>,
-    left: &mut Left,
+    left: &mut FilterBudget,
 ) -> Result<Vec<Acl>, Refused> {
     let filter = read_filter(filter)?;
     let permissions = state.catalog.permissions();
     let found: Vec<Acl> = if let Some(acl) = filter.exact() {
         Some(acl).filter(|acl| permissions.has(acl)).into_iter().collect()
     } else {
-        left.looks = left.looks.checked_sub(left.scan_cost).ok_or_else(|| {
+        left.comparisons = left.comparisons.checked_sub(left.scan_cost).ok_or_else(|| {
             Refused::new(KafkaError::InvalidRequest, "Too many filters in a single request.")
         })?;
         permissions.iter().filter(|acl| filter.matches(acl)).take(left.deletions + 1).cloned().collect()
@@ -162,14 +163,14 @@ fn acls_to_delete(
 }
 
 /// The remaining budget for the filters of one request.
-struct Left {
-    looks: usize,
+struct FilterBudget {
+    comparisons: usize,
     /// The cost of a filter that is not exact.
     scan_cost: usize,
     deletions: usize,
 }
 
-fn no_security() -> Refused {
+fn security_disabled() -> Refused {
     Refused::new(KafkaError::SecurityDisabled, "No Authorizer is configured.")
 }
 
@@ -249,7 +250,7 @@ fn deleted_acl(acl: &Acl) -> DeleteAclsMatchingAcl<'_> {
 }
 
 const fn pattern_type(is_prefix: bool) -> i8 {
-    if is_prefix { BEGINNING } else { WHOLE }
+    if is_prefix { PATTERN_PREFIXED } else { PATTERN_LITERAL }
 }
 
 const fn permission_type(is_allowed: bool) -> i8 {
@@ -262,10 +263,10 @@ fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
     let kind = filter.resource_type_filter;
     let kind = any_or(kind, Kind::of_number(kind.cast_unsigned()));
     let by = match filter.pattern_type_filter {
-        ANYTHING => Some(NamedBy::Either),
-        MATCHING => Some(NamedBy::Matching),
-        WHOLE => Some(NamedBy::Whole),
-        BEGINNING => Some(NamedBy::Beginning),
+        FILTER_ANY => Some(NamedBy::Either),
+        PATTERN_MATCH => Some(NamedBy::Matching),
+        PATTERN_LITERAL => Some(NamedBy::Whole),
+        PATTERN_PREFIXED => Some(NamedBy::Beginning),
         _ => None,
     };
     let operation = any_or(filter.operation, Operation::of_number(filter.operation.cast_unsigned()));
@@ -289,7 +290,7 @@ fn read_filter(filter: &DeleteAclsFilter<'_>) -> Result<AclFilter, Refused> {
 /// Interprets a code in a filter: `None` if it is unknown, `Some(None)` if it matches anything.
 #[expect(clippy::option_option, reason = "the outer one says whether there is such a number")]
 fn any_or<T>(number: i8, known: Option<T>) -> Option<Option<T>> {
-    if number == ANYTHING { Some(None) } else { known.map(Some) }
+    if number == FILTER_ANY { Some(None) } else { known.map(Some) }
 }
 
 fn read_permission(number: i8) -> Option<bool> {
@@ -305,8 +306,8 @@ fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
     let refuse = |message: String| Refused::new(KafkaError::InvalidRequest, message);
     let invalid = |what: &str, number: i8| {
         let word = match number {
-            ANYTHING => "ANY",
-            MATCHING if what == "patternType" => "MATCH",
+            FILTER_ANY => "ANY",
+            PATTERN_MATCH if what == "patternType" => "MATCH",
             _ => "UNKNOWN",
         };
         refuse(format!("Invalid {what} {word}"))
@@ -322,8 +323,8 @@ fn read_creation(creation: &AclCreation<'_>) -> Result<Acl, Refused> {
         return Err(refuse("Invalid empty resource name".to_owned()));
     }
     let is_prefix = match resource_pattern_type {
-        WHOLE => Some(false),
-        BEGINNING => Some(true),
+        PATTERN_LITERAL => Some(false),
+        PATTERN_PREFIXED => Some(true),
         _ => None,
     };
     let acl = Acl {
@@ -356,23 +357,23 @@ struct AclListBuilder {
     filter: AclFilter,
     /// The last ACL that was scanned.
     last: Option<Acl>,
-    has_looked: bool,
+    has_scanned: bool,
     found: BTreeMap<(Kind, String, bool), Vec<Acl>>,
 }
 
 impl AclListBuilder {
     fn new(filter: AclFilter) -> Self {
-        Self { filter, last: None, has_looked: false, found: BTreeMap::new() }
+        Self { filter, last: None, has_scanned: false, found: BTreeMap::new() }
     }
 
-    fn look_on(&mut self, state: &ShardState) {
+    fn continue_scan(&mut self, state: &ShardState) {
         let next = state.catalog.permissions().after(self.last.as_ref()).take(SCAN_BATCH_SIZE);
         let next: Vec<&Acl> = next.collect();
         for acl in next.iter().filter(|acl| self.filter.matches(acl)) {
             let resource = (acl.kind, acl.name.clone(), acl.is_prefix);
             self.found.entry(resource).or_default().push((*acl).clone());
         }
-        self.has_looked = next.len() < SCAN_BATCH_SIZE;
+        self.has_scanned = next.len() < SCAN_BATCH_SIZE;
         self.last = next.last().map(|&acl| acl.clone());
     }
 }
@@ -381,9 +382,9 @@ impl LongList for AclListBuilder {
     type Answer<'a> = DescribeAclsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, written: &mut Written, left: &mut Allowance) -> bool {
-        if !self.has_looked {
+        if !self.has_scanned {
             left.spend(SCAN_BATCH_SIZE / SCANNED_PER_STEP);
-            self.look_on(&host.state);
+            self.continue_scan(&host.state);
             return true;
         }
         let Some((resource, mut acls)) = self.found.pop_first() else { return false };

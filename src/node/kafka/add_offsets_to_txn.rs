@@ -6,15 +6,15 @@ use ringmain_wire::kafka::add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffset
 
 use super::groups::refuse_group;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
+use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
-use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_add_offsets_to_txn(
     host: &mut ShardHost,
@@ -23,7 +23,7 @@ pub(super) fn kafka_add_offsets_to_txn(
 ) -> Result<Flow, Closing> {
     let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
         asked.decode()?;
-    let denied = if may_transact(host.authorizer(), asked, id) {
+    let denied = if is_transactional_id_authorized(host.authorizer(), asked, id) {
         refuse_group(host.authorizer(), asked, group_id).map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
         Some(ID_DENIED)
@@ -35,7 +35,11 @@ pub(super) fn kafka_add_offsets_to_txn(
             &AddOffsetsToTxnResponse { error_code, ..Default::default() },
         ));
     }
-    let question =
-        host.address_group(Reach::Node, (id, incarnation(producer_id, producer_epoch)), group_id, false);
-    Ok(kafka_forward_to_transaction(host, asked, Kept::AddOffsets, question))
+    let question = host.address_add_group(
+        ForwardScope::Node,
+        (id, incarnation(producer_id, producer_epoch)),
+        group_id,
+        false,
+    );
+    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddOffsets, question))
 }

@@ -10,17 +10,17 @@ use ringmain_wire::native::transactions::TransactionTopic;
 use ringmain_wire::peer::TransactionalIdAction as Wish;
 
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
-use super::topics::{PartRefused, Topic, Topics};
+use super::topics::{PartitionRejection, Topic, Topics};
+use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
-use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_add_partitions_to_txn(
     host: &mut ShardHost,
@@ -29,7 +29,7 @@ pub(super) fn kafka_add_partitions_to_txn(
 ) -> Result<Flow, Closing> {
     let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
     let (id, named) = (request.v3_and_below_transactional_id, request.v3_and_below_topics.into_iter());
-    if !may_transact(host.authorizer(), asked, id) {
+    if !is_transactional_id_authorized(host.authorizer(), asked, id) {
         let topics = Topics::new(named.map(|topic| Topic::unknown(topic.name, topic.partitions)));
         return Ok(respond(&mut host.clients, asked, &topics.added(ID_DENIED)));
     }
@@ -60,14 +60,14 @@ pub(super) fn kafka_add_partitions_to_txn(
         topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
         only_checks: false,
     };
-    let question = host.address(Reach::Node, id, wish);
-    Ok(kafka_forward_to_transaction(host, asked, Kept::AddPartitions(topics), question))
+    let question = host.address(ForwardScope::Node, id, wish);
+    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddPartitions(topics), question))
 }
 
 impl Topics {
     /// Builds the response, with `code` for every partition that was not rejected.
     pub(super) fn added(&self, code: KafkaError) -> AddPartitionsToTxnResponse<'_> {
-        let partition = |_: &Topic, partition_index, result: Result<KafkaError, PartRefused>| {
+        let partition = |_: &Topic, partition_index, result: Result<KafkaError, PartitionRejection>| {
             AddPartitionsToTxnPartitionResult {
                 partition_index,
                 partition_error_code: result.unwrap_or_else(|refused| refused.code),

@@ -13,7 +13,7 @@ use ringmain_wire::kafka::alter_client_quotas::{
 
 use super::errors::{Refused, code_of_decision};
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
@@ -39,7 +39,7 @@ pub(super) fn kafka_alter_quotas(
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
     let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
     for entry in &request.entries {
-        let refused = match wanted(entry) {
+        let refused = match parse_change(entry) {
             Ok(alter) if !seen.insert(alter.owner()) => {
                 Some(format!("Ignoring duplicate entity {}", alter.entity))
             }
@@ -53,7 +53,7 @@ pub(super) fn kafka_alter_quotas(
         changing
             .push((named(entry), refused.map(|problem| Refused::new(KafkaError::InvalidRequest, problem))));
     }
-    let form = asked.keep(Kept::AlterQuotas(Changing(changing)));
+    let form = asked.keep(SavedRequest::AlterQuotas(Changing(changing)));
     Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
@@ -76,7 +76,7 @@ impl Changing {
     }
 }
 
-fn wanted(entry: &AlteredEntry<'_>) -> Result<AlterQuota, String> {
+fn parse_change(entry: &AlteredEntry<'_>) -> Result<AlterQuota, String> {
     let entity = Entity::parse(entry.entity.iter().map(|part| (part.entity_type, part.entity_name)))?;
     AlterQuota::new(entity, entry.ops.iter().map(|op| (op.key, (!op.remove).then_some(op.value))))
 }

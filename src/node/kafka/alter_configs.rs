@@ -6,9 +6,9 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::alter_configs::{AlterConfigsRequest, AlterConfigsResource, AlterConfigsResponse};
 
 use super::config_changes::{Change, Changing, Wanted};
-use super::errors::unless_known_elsewhere;
+use super::errors::map_unknown_topic;
 use super::needs::is_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -20,16 +20,16 @@ pub(super) fn kafka_alter_configs(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterConfigsRequest<'_> = asked.decode()?;
-    let wanted = request.resources.iter().map(wanted);
+    let requested_changes = request.resources.iter().map(requested_changes);
     let may = |resource: Resource<'_>| is_permitted(host.authorizer(), asked, resource);
-    let changing = Changing::of(&host.state.catalog, wanted, may, request.validate_only)
-        .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
+    let changing = Changing::of(&host.state.catalog, requested_changes, may, request.validate_only)
+        .map_errors(|refused| map_unknown_topic(&host.state, refused));
     let commands = changing.commands();
-    let form = asked.keep(Kept::AlterConfigs(changing));
+    let form = asked.keep(SavedRequest::AlterConfigs(changing));
     Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
-fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
+fn requested_changes<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
     let changes = resource.configs.iter().map(|config| {
         let change = Change::Set(config.value.unwrap_or_default());
         (config.name, if config.value.is_none() { change.without_value() } else { change })

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ringmain_metadata::controller::{Command, Decision};
-use ringmain_metadata::layout::deciding::{MOVES_MAX, Unmovable, check_move};
+use ringmain_metadata::layout::deciding::{MOVES_MAX, MoveError, check_move};
 use ringmain_metadata::layout::{LayoutChange, Move};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -16,7 +16,7 @@ use ringmain_wire::kafka::alter_partition_reassignments::{
 
 use super::errors::{Refused, code_of_decision};
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -25,12 +25,12 @@ use crate::host::mail::Mail;
 
 /// The partitions of a request, each with the reason why it is not moved, if any.
 #[derive(Debug)]
-pub(super) struct Reassigning {
+pub(super) struct Reassignments {
     allows_factor_change: bool,
-    topics: Vec<(String, Vec<Judged>)>,
+    topics: Vec<(String, Vec<ValidatedMove>)>,
 }
 
-type Judged = (i32, Option<Refused>);
+type ValidatedMove = (i32, Option<Refused>);
 
 pub(super) fn kafka_alter_partition_reassignments(
     host: &mut ShardHost,
@@ -50,7 +50,7 @@ pub(super) fn kafka_alter_partition_reassignments(
     let mut topics = Vec::new();
     for topic in &request.topics {
         let validated = topic.partitions.iter().map(|partition| {
-            let wanted = move_wanted(&host.state, topic.name, partition, allows_factor_change);
+            let wanted = requested_move(&host.state, topic.name, partition, allows_factor_change);
             (partition.partition_index, wanted.map(|wanted| moves.push(wanted)).err())
         });
         topics.push((topic.name.to_owned(), validated.collect()));
@@ -59,11 +59,11 @@ pub(super) fn kafka_alter_partition_reassignments(
         Command::Layout(LayoutChange::Move { moves: moves.to_vec(), throttle: None, is_planned: false })
     };
     let commands = moves.chunks(MOVES_MAX).map(command).collect();
-    let form = asked.keep(Kept::Reassign(Reassigning { allows_factor_change, topics }));
+    let form = asked.keep(SavedRequest::Reassign(Reassignments { allows_factor_change, topics }));
     Ok(host.submit_to_controller(asked.from, form, commands, effects))
 }
 
-fn move_wanted(
+fn requested_move(
     state: &ShardState,
     name: &str,
     wanted: &ReassignablePartition,
@@ -85,20 +85,20 @@ fn move_wanted(
         return Ok(Move { partition, nodes: None });
     };
     let nodes: Vec<NodeId> = brokers.iter().map(|broker| NodeId(broker.cast_unsigned())).collect();
-    if state.is_all_here(&nodes) {
+    if state.is_standalone_only(&nodes) {
         return Ok(Move { partition, nodes: None });
     }
     check_move(&state.catalog, partition, &nodes).map_err(|problem| {
         let broker = |node: NodeId| node.get().cast_signed();
         let message = match problem {
-            Unmovable::Nowhere => {
+            MoveError::Nowhere => {
                 "The manual partition assignment includes an empty replica list.".to_owned()
             }
-            Unmovable::Twice(node) => format!(
+            MoveError::Twice(node) => format!(
                 "The manual partition assignment includes the broker {} more than once.",
                 broker(node)
             ),
-            Unmovable::NoMember(node) => {
+            MoveError::NotMember(node) => {
                 format!(
                     "The manual partition assignment includes broker {}, but no such broker is registered.",
                     broker(node)
@@ -116,7 +116,7 @@ fn move_wanted(
     Ok(Move { partition, nodes: Some(nodes) })
 }
 
-impl Reassigning {
+impl Reassignments {
     pub(super) fn response(&self, decisions: &[Decision]) -> AlterPartitionReassignmentsResponse<'_> {
         let mut response = AlterPartitionReassignmentsResponse {
             allow_replication_factor_change: self.allows_factor_change,

@@ -6,7 +6,7 @@ use ringmain_wire::kafka::api_versions::{
 };
 use ringmain_wire::kafka::{Api, ErrorCode, Response};
 
-use super::registry::{ROWS, Row};
+use super::registry::{APIS, ApiEntry};
 use super::respond;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
@@ -25,7 +25,7 @@ const METADATA_VERSION_MAX: i16 = 27;
 /// Kafka's feature for the supported kinds of groups.
 const GROUP_VERSION: &str = "group.version";
 /// The group version from which coordinators compute assignments (KIP-848).
-const GROUPS_ASSIGNED: i16 = 1;
+const GROUP_VERSION_SERVER_ASSIGNMENT: i16 = 1;
 const VERSION_OF_FEATURES_FROM_0: i16 = 4;
 
 /// Kafka's feature for the transaction protocol.
@@ -57,7 +57,8 @@ pub(super) fn kafka_api_versions(
         min_version: METADATA_VERSION_MIN,
         max_version: METADATA_VERSION_MAX,
     };
-    let from_0 = [(GROUP_VERSION, GROUPS_ASSIGNED), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
+    let from_0 =
+        [(GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
     let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
         name: name.into(),
         min_version: 0,
@@ -73,28 +74,31 @@ pub(super) fn kafka_api_versions(
     // A fenced node may be about to learn that its cluster has authentication.
     let has_logins =
         context.access.login_manager.logins.demand != Demand::Off || context.authorizer().is_fenced();
-    let rows = ROWS.iter().filter(|row| has_logins || !sasl::is_sasl_api(row.api));
+    let rows = APIS.iter().filter(|row| has_logins || !sasl::is_sasl_api(row.api));
     // Transactions are enabled once all nodes support them. Clients use the features with the highest epoch that any node reports.
-    let has_transactions = context.state.has_transactions();
+    let supports_transactions = context.state.supports_transactions();
     context
         .clients
         .connections
         .entry(asked.from.connection)
-        .and_modify(|it| it.has_older_versions = !has_transactions);
-    let told = |row: &Row| {
-        let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !has_transactions);
+        .and_modify(|it| it.has_older_versions = !supports_transactions);
+    let told = |row: &ApiEntry| {
+        let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !supports_transactions);
         ApiVersion::told(
             row.api,
             &(*row.versions.start()..=later.map_or(*row.versions.end(), |(_, version)| version - 1)),
         )
     };
-    let transactions = has_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
-    let always =
-        [finalized(GROUP_VERSION, GROUPS_ASSIGNED), finalized(METADATA_VERSION, METADATA_VERSION_MAX)];
+    let transactions =
+        supports_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
+    let always = [
+        finalized(GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT),
+        finalized(METADATA_VERSION, METADATA_VERSION_MAX),
+    ];
     let response = ApiVersionsResponse {
         api_keys: rows.map(told).collect(),
         supported_features: [metadata].into_iter().chain(from_0).collect(),
-        finalized_features_epoch: i64::from(has_transactions),
+        finalized_features_epoch: i64::from(supports_transactions),
         finalized_features: always.into_iter().chain(transactions).collect(),
         ..Default::default()
     };
@@ -102,9 +106,13 @@ pub(super) fn kafka_api_versions(
 }
 
 /// Handles an unsupported request version. Only ApiVersions gets a response, in the oldest format, which every client can read.
-pub(super) fn refuse_version(clients: &mut Clients, asked: &Asked<'_>, row: &Row) -> Result<Flow, Closing> {
+pub(super) fn refuse_version(
+    clients: &mut Clients,
+    asked: &Asked<'_>,
+    row: &ApiEntry,
+) -> Result<Flow, Closing> {
     if row.api != Api::ApiVersions {
-        return Err(Closing::NotServed);
+        return Err(Closing::Unsupported);
     }
     let response = ApiVersionsResponse::unsupported(&row.versions);
     let bytes = response.encode(asked.header.correlation_id, 0).into_bytes();
@@ -151,7 +159,7 @@ mod tests {
             let response: ApiVersionsResponse<'_> = answer.read();
             assert_eq!(
                 (response.error_code, response.api_keys.len()),
-                (ErrorCode::None, ROWS.len() - 2),
+                (ErrorCode::None, APIS.len() - 2),
                 "nobody logs in"
             );
             // Older librdkafka clients compress only if the broker advertises Produce v0.

@@ -84,7 +84,7 @@ fn advertised_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>
 /// Returns this broker as advertised to the client of a connection.
 pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Broker {
     let (host, port) = kafka.advertised_endpoint(from.listener);
-    let host = match (host, from.dialled()) {
+    let host = match (host, from.broker_address()) {
         (Some(host), _) => host.to_owned().into(),
         (None, Some(address)) => address.to_string().into(),
         (None, None) => Cow::Borrowed("localhost"),
@@ -136,7 +136,7 @@ pub(super) fn controller_id(state: &ShardState, brokers: &Brokers) -> i32 {
 }
 
 /// Returns the leader and replicas of a partition.
-pub(super) fn place_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
+pub(super) fn placement_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
     let copies = topic.copies(id.index);
     let (leader, epoch) = state.known_leader_among(id, &copies);
     // Tools consider a move complete once the new replicas are in sync.
@@ -158,7 +158,7 @@ pub(super) fn place_of(state: &ShardState, topic: &Topic, id: PartitionId, broke
 }
 
 /// Returns a function that gives a partition's leader, if any, and leader epoch; or `None` if this broker leads it or does not know it.
-pub(super) fn led_by_other(
+pub(super) fn remote_leader_lookup(
     state: &ShardState,
 ) -> impl Fn(PartitionId) -> Option<(Option<NodeId>, LeaderEpoch)> {
     // This node may be about to learn that a topic was deleted, whose records must not be read or written any more.
@@ -192,8 +192,8 @@ pub(super) fn refuse_led_elsewhere_unless(
         return;
     }
     let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
-    let led_by_other = led_by_other(state);
-    let refused = |id| led_by_other(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
+    let remote_leader_lookup = remote_leader_lookup(state);
+    let refused = |id| remote_leader_lookup(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
     let elsewhere: Vec<_> =
         ids.enumerate().filter_map(|(position, id)| Some((position, refused(id)?))).collect();
     if elsewhere.is_empty() {
@@ -202,6 +202,6 @@ pub(super) fn refuse_led_elsewhere_unless(
     let brokers = brokers(state, kafka, from);
     for (position, (leader, epoch)) in elsewhere {
         let broker = leader.and_then(|node| brokers.of(node));
-        topics.refuse_for(position, broker.map(|broker| (broker, epoch)));
+        topics.refuse_not_leader(position, broker.map(|broker| (broker, epoch)));
     }
 }

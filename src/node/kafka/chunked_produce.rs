@@ -63,7 +63,7 @@ impl ChunkedProduces {
     }
 
     /// Returns whether the request of `connection` has used up its time to wait for capacity.
-    pub(crate) fn has_waited(&self, now: Mono, connection: ConnectionId) -> bool {
+    pub(crate) fn is_wait_exhausted(&self, now: Mono, connection: ConnectionId) -> bool {
         self.requests.get(&connection).is_some_and(|request| now >= request.began + CAPACITY_WAIT_MAX)
     }
 
@@ -168,7 +168,7 @@ fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
     let ChunkedProduce { topics, answer, version, correlation_id, mut results, .. } = request;
     let accepted = topics.accepted(0..topics.partitions()).len();
-    let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::UNHEARD };
+    let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::PENDING };
     results.resize(accepted, left_out);
     let Some(key) = answer else {
         let has_refused = accepted < topics.partitions();
@@ -349,7 +349,7 @@ mod tests {
             client.node.is_closed(connection)
         });
         assert_eq!(is_closed, [false, true]);
-        assert_eq!(client.node.shard(0).clients.slow_clients.cut_off(), 1);
+        assert_eq!(client.node.shard(0).clients.slow_clients.disconnected(), 1);
 
         // Only record batches can make a request this large.
         let mut metadata = BytesMut::from(&(17_i32 << 20).to_be_bytes()[..]);
@@ -358,6 +358,6 @@ mod tests {
         let connection = client.connection(0);
         client.node.send_at_once([(connection, metadata)]);
         assert!(client.node.is_closed(connection));
-        assert_eq!(client.node.shard(0).clients.slow_clients.cut_off(), 2);
+        assert_eq!(client.node.shard(0).clients.slow_clients.disconnected(), 2);
     }
 }

@@ -2,24 +2,24 @@
 
 use ringmain_access::permissions::{Kind, Operation, Resource};
 
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// The authorizer as it applies to one client.
 #[derive(Clone, Copy)]
 pub(crate) struct ClientAuthorizer<'a> {
-    judge: Judge<'a>,
+    judge: AclEvaluator<'a>,
     from: &'a Requester,
 }
 
 impl<'a> ClientAuthorizer<'a> {
-    pub(crate) fn new(judge: Judge<'a>, from: &'a Requester) -> Self {
+    pub(crate) fn new(judge: AclEvaluator<'a>, from: &'a Requester) -> Self {
         Self { judge, from }
     }
 
     /// Returns whether the client may see a topic.
-    pub(super) fn shows_topic(self, name: &str) -> bool {
+    pub(super) fn is_topic_visible(self, name: &str) -> bool {
         self.judge.shows(self.from, Resource::topic(name))
     }
 

@@ -12,7 +12,7 @@ use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
-use super::config_descriptions::{DescribedSetting, Kind, default_of, is_known, of_topic, read_value};
+use super::config_descriptions::{DescribedSetting, Kind, default_of, describe_topic, is_known, read_value};
 use super::describe_configs::{BROKER, GROUP, TOPIC, acl_resource_of};
 use super::errors::{Refused, code_of_decision};
 use super::throttles;
@@ -54,10 +54,10 @@ pub(super) struct Wanted<'a> {
 
 /// Resources whose settings are being changed, in the order of the request.
 #[derive(Debug)]
-pub(super) struct Changing(Vec<Altered>);
+pub(super) struct Changing(Vec<AlteredResource>);
 
 #[derive(Debug)]
-struct Altered {
+struct AlteredResource {
     kind: i8,
     name: String,
     /// The command for the controller, or `None` if there is nothing to change.
@@ -99,14 +99,17 @@ impl Changing {
                     .map(|()| None)
                     .map_err(|refusal| refuse(code_of_decision(refusal.reason), refusal.message))
             });
-            Altered { kind: wanted.kind, name: wanted.name.to_owned(), wanted: checked }
+            AlteredResource { kind: wanted.kind, name: wanted.name.to_owned(), wanted: checked }
         };
         Self(wanted.iter().map(resource).collect())
     }
 
     /// Maps the error of each rejected resource through `reason`.
-    pub(super) fn refused_as(self, reason: impl Fn(Refused) -> Refused) -> Self {
-        let resource = |resource: Altered| Altered { wanted: resource.wanted.map_err(&reason), ..resource };
+    pub(super) fn map_errors(self, reason: impl Fn(Refused) -> Refused) -> Self {
+        let resource = |resource: AlteredResource| AlteredResource {
+            wanted: resource.wanted.map_err(&reason),
+            ..resource
+        };
         Self(self.0.into_iter().map(resource).collect())
     }
 
@@ -118,7 +121,7 @@ impl Changing {
     /// Returns the result for each resource, given the controller's decisions.
     pub(super) fn responses(&self, decisions: Vec<Decision>) -> Vec<AlterConfigsResourceResponse<'static>> {
         let mut decisions = decisions.into_iter();
-        let response = |Altered { kind, name, wanted }: &Altered| {
+        let response = |AlteredResource { kind, name, wanted }: &AlteredResource| {
             let problem = match wanted {
                 Err(refused) => Some((refused.code, refused.message.clone())),
                 Ok(None) => None,
@@ -160,7 +163,7 @@ impl Wanted<'_> {
     /// Builds the change to a topic. The controller computes the resulting settings, because the local ones may be stale.
     fn change_topic(&self, topic: &Topic) -> Result<Option<AlterTopic>, Refused> {
         self.check()?;
-        let described = of_topic(&topic.configs);
+        let described = describe_topic(&topic.configs);
         let (mut set, mut unset, mut lists) = (Vec::new(), Vec::new(), Vec::new());
         for &(key, change) in &self.changes {
             let known = described.iter().find(|described| described.key == key);
@@ -201,8 +204,8 @@ impl Wanted<'_> {
                     });
                 }
                 Change::Unset if is_known => unset.push(stored_key(key, self.name)),
-                Change::Append(_) => return Err(no_list(key, true)),
-                Change::Subtract(_) => return Err(no_list(key, false)),
+                Change::Append(_) => return Err(not_a_list(key, true)),
+                Change::Subtract(_) => return Err(not_a_list(key, false)),
                 _ => {
                     let message = format!("Unknown group config name: {key}");
                     return Err(refuse(KafkaError::InvalidConfig, message));
@@ -242,7 +245,7 @@ impl Wanted<'_> {
     }
 }
 
-fn no_list(key: &str, adds: bool) -> Refused {
+fn not_a_list(key: &str, adds: bool) -> Refused {
     let operation = if adds { "APPEND" } else { "SUBTRACT" };
     let message = format!("Can't {operation} to key {key} because its type is not LIST.");
     refuse(KafkaError::InvalidConfig, message)
@@ -255,7 +258,7 @@ fn change_list(
     adds: bool,
 ) -> Result<ListChange, Refused> {
     if known.is_none_or(|described| described.kind != Kind::List) {
-        return Err(no_list(key, adds));
+        return Err(not_a_list(key, adds));
     }
     Ok(ListChange {
         key: key.to_owned(),

@@ -84,7 +84,7 @@ pub(super) struct DescribedSetting<'a> {
 }
 
 /// The definition of a topic setting.
-struct Known {
+struct SettingDefinition {
     key: &'static str,
     kind: Kind,
     default: &'static str,
@@ -99,14 +99,14 @@ const fn known(
     default: &'static str,
     broker_key: Option<&'static str>,
     about: &'static str,
-) -> Known {
-    Known { key, kind, default, broker_key, about }
+) -> SettingDefinition {
+    SettingDefinition { key, kind, default, broker_key, about }
 }
 
 /// The topic settings of Kafka 4.3, in Kafka's order, because its tools print some unsorted. The defaults are Kafka's, except for
 /// `message.timestamp.after.max.ms`.
 #[rustfmt::skip]
-const TOPIC_SETTINGS: &[Known] = &[
+const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known("compression.type", Kind::Text, "producer", Some("compression.type"), "How batches are compressed; producer keeps the producer's compression."),
     known("remote.log.delete.on.disable", Kind::Boolean, "false", None, "Whether records in remote storage are deleted when remote storage is switched off."),
     known("leader.replication.throttled.replicas", Kind::List, "", None, "Replicas whose leader sends to them at a limited rate."),
@@ -143,7 +143,7 @@ const TOPIC_SETTINGS: &[Known] = &[
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
-impl Known {
+impl SettingDefinition {
     /// Returns the source of the default, as a broker started with the configuration shipped with Kafka would report it.
     fn default_source(&self) -> Source {
         match self.key {
@@ -210,8 +210,9 @@ fn trim(value: &str) -> &str {
 }
 
 /// Describes all settings of a topic whose overrides are `configs`.
-pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
-    let is_listed = |known: &&Known| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
+pub(super) fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
+    let is_listed =
+        |known: &&SettingDefinition| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
     let known = TOPIC_SETTINGS
         .iter()
         .filter(is_listed)
@@ -230,23 +231,26 @@ pub(super) fn of_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetti
 }
 
 /// Describes a consumer group setting. Its value is `set` if the group overrides it, and otherwise comes from the broker-wide `settings`.
-pub(super) fn of_group<'a>(
+pub(super) fn describe_group<'a>(
     setting: &GroupSetting,
     set: Option<&'a str>,
     settings: &GroupSettings,
 ) -> DescribedSetting<'a> {
-    let milliseconds = |settings: &GroupSettings| (setting.of_all)(settings).as_millis().to_string();
-    let of_all = milliseconds(settings);
-    let source =
-        if of_all == milliseconds(&GroupSettings::default()) { Source::Default } else { Source::Broker };
+    let milliseconds = |settings: &GroupSettings| (setting.default_value)(settings).as_millis().to_string();
+    let default_value = milliseconds(settings);
+    let source = if default_value == milliseconds(&GroupSettings::default()) {
+        Source::Default
+    } else {
+        Source::Broker
+    };
     let broker_key = format!("group.{}", setting.key);
-    let mut synonyms = vec![(Cow::Owned(broker_key), Cow::Owned(of_all.clone()), source)];
+    let mut synonyms = vec![(Cow::Owned(broker_key), Cow::Owned(default_value.clone()), source)];
     if let Some(value) = set {
         synonyms.insert(0, (Cow::Borrowed(setting.key), Cow::Borrowed(value), Source::Group));
     }
     DescribedSetting {
         key: Cow::Borrowed(setting.key),
-        value: set.map_or(Cow::Owned(of_all), Cow::Borrowed),
+        value: set.map_or(Cow::Owned(default_value), Cow::Borrowed),
         kind: Kind::Int,
         source: if set.is_some() { Source::Group } else { source },
         read_only: false,
@@ -256,7 +260,9 @@ pub(super) fn of_group<'a>(
 }
 
 /// Describes the broker's startup settings that have a Kafka key, and the settings that provide topic defaults.
-pub(super) fn of_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> Vec<DescribedSetting<'a>> {
+pub(super) fn describe_broker<'a>(
+    started_with: Vec<(&'a str, Kind, Cow<'a, str>)>,
+) -> Vec<DescribedSetting<'a>> {
     let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting {
         key: key.into(),
         value: value.clone(),
@@ -360,7 +366,7 @@ mod tests {
             ("moon.phase".to_owned(), "full".to_owned()),
             ("retention.bytes".to_owned(), "5".to_owned()),
         ]);
-        let descriptions = of_topic(&configs);
+        let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
             TOPIC_SETTINGS.len(),

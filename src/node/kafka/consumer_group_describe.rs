@@ -39,7 +39,7 @@ pub(super) fn seen<'a>(
     let assignments =
         description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
     let topics: BTreeSet<&str> = assignments.map(|assigned_topic| &*assigned_topic.topic).collect();
-    let is_seen = topics.into_iter().all(|topic| sight.shows_topic(topic));
+    let is_seen = topics.into_iter().all(|topic| sight.is_topic_visible(topic));
     if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
 }
 

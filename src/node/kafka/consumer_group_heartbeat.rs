@@ -14,7 +14,7 @@ use super::groups::code_of;
 use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -22,7 +22,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// From this version on, members choose their own IDs.
-const VERSION_OF_OWN_IDS: i16 = 1;
+const VERSION_OF_CLIENT_MEMBER_IDS: i16 = 1;
 
 pub(super) fn kafka_consumer_group_heartbeat(
     host: &mut ShardHost,
@@ -38,8 +38,8 @@ pub(super) fn kafka_consumer_group_heartbeat(
     });
     let owned = |text: Option<&str>| text.map(str::to_owned);
     let mut member = request.member_id.to_owned();
-    if asked.header.version < VERSION_OF_OWN_IDS && member.is_empty() && request.member_epoch == 0 {
-        member = host.draw_member_id(asked.header.client_id.as_ref());
+    if asked.header.version < VERSION_OF_CLIENT_MEMBER_IDS && member.is_empty() && request.member_epoch == 0 {
+        member = host.generate_member_id(asked.header.client_id.as_ref());
     }
     let partitions = request.topic_partitions.map(|topics| {
         let partition =
@@ -70,7 +70,7 @@ pub(super) fn kafka_consumer_group_heartbeat(
         host,
         refusal,
         asked,
-        Kept::Member,
+        SavedRequest::Member,
         Request::ConsumerHeartbeat(beat),
         effects,
     )

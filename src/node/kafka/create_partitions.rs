@@ -12,10 +12,10 @@ use ringmain_wire::kafka::create_partitions::{
 };
 
 use super::errors::admit_topic;
-use super::errors::unless_known_elsewhere;
+use super::errors::map_unknown_topic;
 use super::errors::{Refused, code_of_decision};
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::settings::kafka_node_id;
 use super::topics::duplicates;
 use super::{Asked, Closing};
@@ -29,7 +29,7 @@ const VERSION_OF_QUOTAS: i16 = 3;
 
 /// The topics that are to get more partitions, in request order.
 #[derive(Debug)]
-pub(super) struct Raising {
+pub(super) struct PartitionIncreases {
     topics: Vec<(String, Result<u32, Refused>)>,
     /// The request is only validated, so there are no decisions.
     validate_only: bool,
@@ -48,26 +48,26 @@ pub(super) fn kafka_create_partitions(
         } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
             Err(Refused::denied(Kind::Topic))
         } else {
-            partitions_wanted(&host.state, topic)
+            requested_partitions(&host.state, topic)
         };
-        (topic.name.to_owned(), wanted.map_err(|refused| unless_known_elsewhere(&host.state, refused)))
+        (topic.name.to_owned(), wanted.map_err(|refused| map_unknown_topic(&host.state, refused)))
     };
     let validate_only = request.validate_only;
     // A topic that is listed twice gets one response entry.
     let mut seen = BTreeSet::new();
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
-    let mut raising = Raising { topics: topics.map(wanted).collect(), validate_only };
+    let mut raising = PartitionIncreases { topics: topics.map(wanted).collect(), validate_only };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
     let command = |(name, wanted): &mut (String, Result<u32, _>)| {
         let command = |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
         admit_topic(&host.state, &mut mutations, wanted, command)
     };
     let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
-    let form = asked.keep(Kept::CreatePartitions(raising));
+    let form = asked.keep(SavedRequest::CreatePartitions(raising));
     Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
-fn partitions_wanted(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
+fn requested_partitions(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
     let Some(known) = state.catalog.by_name(topic.name) else {
         let message = "This server does not host this topic-partition.";
         return Err(Refused::new(KafkaError::UnknownTopicOrPartition, message));
@@ -102,7 +102,7 @@ fn partitions_wanted(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> R
     Ok(wanted)
 }
 
-impl Raising {
+impl PartitionIncreases {
     pub(super) fn response(&self, decisions: Vec<Decision>) -> CreatePartitionsResponse<'_> {
         let mut decisions = decisions.into_iter();
         let result = |(name, wanted): &'_ (String, Result<u32, Refused>)| {

@@ -18,12 +18,12 @@ use ringmain_wire::kafka::create_topics::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::config_descriptions::{DescribedSetting, is_known, of_topic, read_value};
+use super::config_descriptions::{DescribedSetting, describe_topic, is_known, read_value};
 use super::errors::admit_topic;
 use super::errors::{Refused, code_of_decision};
 use super::long_lists::LongList;
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::settings::kafka_node_id;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
@@ -68,7 +68,7 @@ pub(super) fn kafka_create_topics(
         } else if !is_topic_permitted(host.authorizer(), asked, topic.name) {
             Err(Refused::new(KafkaError::TopicAuthorizationFailed, "Authorization failed."))
         } else {
-            topic_wanted(&host.state, &host.kafka, topic, request.validate_only)
+            requested_topic(&host.state, &host.kafka, topic, request.validate_only)
         };
         (topic.name.to_owned(), wanted)
     };
@@ -81,11 +81,11 @@ pub(super) fn kafka_create_topics(
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Create))
         .collect();
-    let form = asked.keep(Kept::CreateTopics(creating));
+    let form = asked.keep(SavedRequest::CreateTopics(creating));
     Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
-fn topic_wanted(
+fn requested_topic(
     state: &ShardState,
     kafka: &KafkaSettings,
     topic: &CreatableTopic<'_>,
@@ -237,7 +237,7 @@ fn decided(
     match decision {
         Ok(decided) => {
             let id = if let Decided::Topic(id) = decided { id } else { NO_TOPIC };
-            if shows_settings { created(name, id, wanted) } else { created_unseen(name, id) }
+            if shows_settings { created(name, id, wanted) } else { created_without_configs(name, id) }
         }
         Err(refusal) if refusal.reason == Reason::TopicExists => {
             let message = format!("Topic '{name}' already exists.");
@@ -249,7 +249,7 @@ fn decided(
 
 fn created(name: String, topic_id: TopicId, wanted: CreateTopic) -> CreatableTopicResult<'static> {
     let configs = wanted.configs.into_iter().map(|entry| (entry.key, entry.value)).collect();
-    let configs = of_topic(&configs).into_iter().map(DescribedSetting::created);
+    let configs = describe_topic(&configs).into_iter().map(DescribedSetting::created);
     CreatableTopicResult {
         name: Cow::Owned(name),
         topic_id,
@@ -261,7 +261,7 @@ fn created(name: String, topic_id: TopicId, wanted: CreateTopic) -> CreatableTop
 }
 
 /// Builds the result for a client that may create the topic but not see its settings.
-fn created_unseen(name: String, topic_id: TopicId) -> CreatableTopicResult<'static> {
+fn created_without_configs(name: String, topic_id: TopicId) -> CreatableTopicResult<'static> {
     CreatableTopicResult {
         name: Cow::Owned(name),
         topic_id,

@@ -12,9 +12,9 @@ use ringmain_wire::kafka::delete_records::{
 use super::brokers::refuse_led_elsewhere;
 use super::errors::code_of;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
-use super::topics::{PartRefused, Topic, Topics};
+use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
@@ -22,7 +22,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// The offset that means the high watermark.
-const ALL: i64 = -1;
+const HIGH_WATERMARK: i64 = -1;
 
 pub(super) fn kafka_delete_records(
     host: &mut ShardHost,
@@ -53,13 +53,13 @@ pub(super) fn kafka_delete_records(
             topics.refuse(position, KafkaError::InvalidTopic);
         } else if is_compact_only {
             topics.refuse(position, KafkaError::PolicyViolation);
-        } else if part.offset < ALL {
+        } else if part.offset < HIGH_WATERMARK {
             topics.refuse(position, KafkaError::OffsetOutOfRange);
         }
     }
     let tasks = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
         wanted.partitions.iter().map(|part| {
-            let before = (part.offset != ALL).then_some(Offset(part.offset));
+            let before = (part.offset != HIGH_WATERMARK).then_some(Offset(part.offset));
             (topic.partition(part.partition_index), PartitionTask::DeleteBefore(before))
         })
     });
@@ -67,13 +67,13 @@ pub(super) fn kafka_delete_records(
     if tasks.is_empty() {
         return Ok(respond(&mut host.clients, asked, &topics.deleted(Vec::new())));
     }
-    let form = asked.keep(Kept::DeleteRecords(topics));
+    let form = asked.keep(SavedRequest::DeleteRecords(topics));
     Ok(host.run_partition_tasks(asked.from, form, tasks, effects))
 }
 
 impl Topics {
     pub(super) fn deleted(&self, results: Vec<TaskResult>) -> DeleteRecordsResponse<'_> {
-        let partition = |_: &Topic, partition_index, result: Result<TaskResult, PartRefused>| {
+        let partition = |_: &Topic, partition_index, result: Result<TaskResult, PartitionRejection>| {
             let (low_watermark, error_code) = match result {
                 Ok(Ok(TaskDone::LogStart(offset))) => (offset.get(), KafkaError::None),
                 Ok(Ok(other)) => unreachable!("records were to be deleted: {other:?}"),
@@ -138,8 +138,11 @@ mod tests {
         let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
         let created: CreateTopicsResponse<'_> = answer.read();
         assert!(created.topics.iter().all(|topic| topic.error_code == KafkaError::None), "{created:?}");
-        assert_eq!(delete(&mut client, "table", 0, ALL), (KafkaError::PolicyViolation, -1));
-        assert_eq!(delete(&mut client, "table", 1, ALL), (KafkaError::UnknownTopicOrPartition, -1));
-        assert_eq!(delete(&mut client, "both", 0, ALL), (KafkaError::None, 0));
+        assert_eq!(delete(&mut client, "table", 0, HIGH_WATERMARK), (KafkaError::PolicyViolation, -1));
+        assert_eq!(
+            delete(&mut client, "table", 1, HIGH_WATERMARK),
+            (KafkaError::UnknownTopicOrPartition, -1)
+        );
+        assert_eq!(delete(&mut client, "both", 0, HIGH_WATERMARK), (KafkaError::None, 0));
     }
 }

@@ -13,10 +13,10 @@ use ringmain_wire::kafka::delete_topics::{DeletableTopicResult, DeleteTopicsRequ
 
 use super::client_authorizer::sight;
 use super::errors::admit_topic;
-use super::errors::unless_known_elsewhere;
+use super::errors::map_unknown_topic;
 use super::errors::{Refused, code_of_decision};
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -49,10 +49,10 @@ pub(super) fn kafka_delete_topics(
     let names = request.topic_names.iter().map(|&name| (Some(name), NO_TOPIC));
     let states = request.topics.iter().map(|topic| (topic.name, topic.topic_id));
     let topics: Vec<_> = names.chain(states).collect();
-    let twice = duplicates(topics.iter().copied().filter(is_named));
+    let twice = duplicates(topics.iter().copied().filter(has_name_xor_id));
     // A topic that is listed twice gets one response entry.
     let mut seen = BTreeSet::new();
-    let topics = topics.iter().filter(|topic| !is_named(topic) || seen.insert(*topic));
+    let topics = topics.iter().filter(|topic| !has_name_xor_id(topic) || seen.insert(*topic));
     let wanted = topics.map(|topic| topic_to_delete(host.authorizer(), asked, topic, twice.contains(topic)));
     let mut deleting = Deleting(wanted.collect());
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
@@ -60,7 +60,7 @@ pub(super) fn kafka_delete_topics(
     let commands = wanted
         .filter_map(|wanted| admit_topic(&host.state, &mut mutations, wanted, Command::Delete))
         .collect();
-    let form = asked.keep(Kept::DeleteTopics(deleting));
+    let form = asked.keep(SavedRequest::DeleteTopics(deleting));
     Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
@@ -73,7 +73,7 @@ fn topic_to_delete(
     let refuse = |code, message: &str| Named {
         name: name.map(str::to_owned),
         id,
-        wanted: Err(unless_known_elsewhere(authorizer.state, Refused::new(code, message))),
+        wanted: Err(map_unknown_topic(authorizer.state, Refused::new(code, message))),
     };
     if is_twice {
         let message = if name.is_some() { "Duplicate topic name." } else { "Duplicate topic id." };
@@ -92,7 +92,7 @@ fn topic_to_delete(
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
         let may_delete = is_topic_permitted(authorizer, asked, known);
         let is_seen = authorizer.judge().allows(asked.from, Operation::Delete, Resource::CLUSTER)
-            || sight(authorizer, asked.from).shows_topic(known);
+            || sight(authorizer, asked.from).is_topic_visible(known);
         if !is_seen || topic.is_some() && !may_delete {
             let name = name.or_else(|| is_seen.then_some(known)).map(str::to_owned);
             return Named { name, id, wanted: Err(Refused::denied(Kind::Topic)) };
@@ -112,7 +112,7 @@ fn topic_to_delete(
 }
 
 /// Whether a topic is identified by exactly one of name and ID, as required.
-fn is_named(&(name, id): &(Option<&str>, TopicId)) -> bool {
+fn has_name_xor_id(&(name, id): &(Option<&str>, TopicId)) -> bool {
     name.is_some() != (id != NO_TOPIC)
 }
 

@@ -45,7 +45,7 @@ pub(super) fn kafka_describe_quotas(
 ) -> Result<Flow, Closing> {
     Ok(match Filter::of(&asked.decode()?) {
         Ok(filter) => {
-            let form = asked.form(super::response_context::Kept::Nothing);
+            let form = asked.form(super::response_context::SavedRequest::Nothing);
             host.respond_incrementally(
                 asked.from,
                 QuotaListBuilder { form, filter, last: None, entries: Vec::new() },
@@ -105,7 +105,7 @@ impl Filter {
         Ok(Self { names, is_strict: request.strict })
     }
 
-    fn takes(&self, entity: &Entity) -> bool {
+    fn accepts(&self, entity: &Entity) -> bool {
         Subject::ALL.into_iter().all(|subject| match (self.names.get(&subject), entity.name(subject)) {
             (Some(wanted), Some(name)) => wanted.as_ref().is_none_or(|wanted| wanted == name),
             (Some(_), None) => false,
@@ -124,7 +124,7 @@ impl IncrementalResponse for QuotaListBuilder {
                     self.form.encode_long(&DescribeClientQuotasResponse { entries, ..Default::default() }),
                 );
             };
-            if self.filter.takes(entity) {
+            if self.filter.accepts(entity) {
                 self.entries.push(described(entity, host.state.catalog.quotas()));
             }
             self.last = Some(entity.clone());

@@ -6,7 +6,7 @@ use std::vec;
 
 use ringmain_access::permissions;
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::controller::replicas_by_default;
+use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GROUP_SETTINGS;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::describe_configs::{
@@ -20,14 +20,14 @@ use super::config_descriptions::{self, DescribedSetting, Kind};
 use super::errors::Refused;
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
-use super::needs::Needs;
+use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
 use super::settings::kafka_node_id;
 use super::{Asked, Closing, throttles};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::host::permissions::internal_topics::shows_setting;
+use crate::host::permissions::internal_topics::is_setting_visible;
 use crate::host::protocol::REQUEST_BYTES_MAX;
 use crate::host::requester::Requester;
 
@@ -71,7 +71,7 @@ impl Resource {
 struct Told {
     from: Requester,
     left: vec::IntoIter<Resource>,
-    needs: Needs,
+    needs: RequiredAcls,
     /// A resource that is listed twice gets one entry, because an entry is far larger than its request.
     answered: BTreeSet<(i8, String)>,
     synonyms: bool,
@@ -148,8 +148,10 @@ fn visible_settings<'a>(
     match resource.kind {
         TOPIC => match host.state.topic_named(name) {
             Some(topic) => {
-                let mut settings = config_descriptions::of_topic(&topic.configs);
-                settings.retain(|setting| shows_setting(host.authorizer().judge(), from, name, &setting.key));
+                let mut settings = config_descriptions::describe_topic(&topic.configs);
+                settings.retain(|setting| {
+                    is_setting_visible(host.authorizer().judge(), from, name, &setting.key)
+                });
                 Ok(settings)
             }
             None => match host.state.refuse_if_metadata_stale() {
@@ -165,13 +167,13 @@ fn visible_settings<'a>(
         GROUP => {
             let told = GROUP_SETTINGS.iter().map(|setting| {
                 let set = host.state.catalog.group_setting(name, setting);
-                config_descriptions::of_group(setting, set, host.groups.settings())
+                config_descriptions::describe_group(setting, set, host.groups.settings())
             });
             Ok(told.collect())
         }
         BROKER if name == kafka_node_id(&host.state).to_string() => {
             let throttles = throttles::told(&host.state.catalog, Some(host.state.identity.node));
-            Ok(config_descriptions::of_broker(started_with(host, from))
+            Ok(config_descriptions::describe_broker(startup_settings(host, from))
                 .into_iter()
                 .chain(throttles)
                 .collect())
@@ -186,11 +188,11 @@ fn visible_settings<'a>(
     }
 }
 
-fn started_with(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
+fn startup_settings(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
     let node = kafka_node_id(&host.state).to_string();
     let Broker { host: address, port, rack, .. } = this_broker(&host.state, &host.kafka, from);
     let listener = format!("PLAINTEXT://{address}:{port}");
-    let replicas = replicas_by_default(&host.state.catalog);
+    let replicas = default_replication_factor(&host.state.catalog);
     let mut settings = vec![
         ("advertised.listeners", Kind::List, listener.into()),
         ("auto.create.topics.enable", Kind::Boolean, host.kafka.auto_create_topics.to_string().into()),

@@ -14,7 +14,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// From this version on, an unknown group is an error; before, it is a group without members.
-const VERSION_OF_NO_GROUP: i16 = 6;
+const VERSION_OF_GROUP_NOT_FOUND: i16 = 6;
 
 pub(super) fn kafka_describe_groups(
     host: &mut ShardHost,
@@ -60,7 +60,11 @@ fn state(state: GroupState) -> GroupState {
 fn refused(version: i16, name: &str, error: &GroupError) -> DescribedGroup<'static> {
     let is_gone = *error == GroupError::UnknownGroup;
     DescribedGroup {
-        error_code: if is_gone && version < VERSION_OF_NO_GROUP { KafkaError::None } else { code_of(error) },
+        error_code: if is_gone && version < VERSION_OF_GROUP_NOT_FOUND {
+            KafkaError::None
+        } else {
+            code_of(error)
+        },
         // Uses Kafka's wording, which its tools print.
         error_message: match error {
             GroupError::UnknownGroup => Some(format!("Group {name} not found.").into()),

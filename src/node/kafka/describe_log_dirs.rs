@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Topic;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::kafka::describe_log_dirs::{
@@ -16,7 +16,7 @@ use ringmain_wire::kafka::{Elements, Written};
 
 use super::long_lists::complete_with_list;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::AnswerKey;
@@ -29,15 +29,15 @@ pub(super) struct Wanted(Option<BTreeMap<String, BTreeSet<i32>>>);
 
 /// The state of a response that is built incrementally.
 #[derive(Debug)]
-struct Told {
+struct ResponseBuilder {
     wanted: Wanted,
     /// Iterates over all topics if the request names none.
-    walk: TopicWalk,
+    walk: TopicCursor,
     /// The size of each partition in bytes, sorted by partition.
     sizes: Vec<(PartitionId, u64)>,
 }
 
-impl Told {
+impl ResponseBuilder {
     /// Returns the sizes of a topic's partitions. Partitions not stored on this broker are omitted.
     fn partitions(&self, topic: &Topic, wanted: Option<&BTreeSet<i32>>) -> Vec<DescribeLogDirsPartition> {
         let first = self.sizes.partition_point(|(id, _)| id.topic < topic.id);
@@ -54,7 +54,7 @@ impl Told {
     }
 }
 
-impl LongList for Told {
+impl LongList for ResponseBuilder {
     type Answer<'a> = DescribeLogDirsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
@@ -102,7 +102,7 @@ pub(super) fn kafka_describe_log_dirs(
         (topic.topic.to_owned(), topic.partitions.iter().copied().collect())
     };
     let wanted = Wanted(request.topics.map(|topics| topics.iter().map(of).collect()));
-    let form = context.keep(Kept::LogDirs(wanted));
+    let form = context.keep(SavedRequest::LogDirs(wanted));
     let shards: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
     Ok(host.stats(context.from, form, Question::Sizes, &shards, effects))
 }
@@ -116,7 +116,13 @@ pub(super) fn respond_with_sizes(
     mut sizes: Vec<(PartitionId, u64)>,
 ) {
     sizes.sort_unstable();
-    complete_with_list(host, key, version, correlation_id, Told { wanted, walk: TopicWalk::new(), sizes });
+    complete_with_list(
+        host,
+        key,
+        version,
+        correlation_id,
+        ResponseBuilder { wanted, walk: TopicCursor::new(), sizes },
+    );
 }
 
 #[cfg(test)]

@@ -12,9 +12,9 @@ use ringmain_wire::kafka::describe_producers::{
 use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
-use super::topics::{PartRefused, Topic, Topics};
+use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::partition_tasks::{ActiveProducerState, PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
@@ -44,13 +44,13 @@ pub(super) fn kafka_describe_producers(
     if tasks.is_empty() {
         return Ok(respond(&mut host.clients, context, &topics.producers(Vec::new())));
     }
-    let form = context.keep(Kept::DescribeProducers(topics));
+    let form = context.keep(SavedRequest::DescribeProducers(topics));
     Ok(host.run_partition_tasks(context.from, form, tasks, effects))
 }
 
 impl Topics {
     pub(super) fn producers(&self, results: Vec<TaskResult>) -> DescribeProducersResponse<'_> {
-        let partition = |_: &Topic, partition_index, result: Result<TaskResult, PartRefused>| {
+        let partition = |_: &Topic, partition_index, result: Result<TaskResult, PartitionRejection>| {
             let (active_producers, error_code) = match result {
                 Ok(Ok(TaskDone::Producers(producers))) => (producers, KafkaError::None),
                 Ok(Ok(other)) => unreachable!("producers were to be told: {other:?}"),

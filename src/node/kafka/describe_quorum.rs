@@ -13,7 +13,7 @@ use ringmain_wire::native::cluster::ReplicaStatus;
 use super::brokers::brokers;
 use super::brokers::{Broker, Brokers, broker_id};
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -41,7 +41,7 @@ pub(super) fn kafka_describe_quorum(
         };
         return Ok(respond(&mut host.clients, context, &response));
     }
-    let form = context.keep(Kept::Quorum(brokers(&host.state, &host.kafka, context.from)));
+    let form = context.keep(SavedRequest::Quorum(brokers(&host.state, &host.kafka, context.from)));
     Ok(host.stats(context.from, form, Question::Quorum, &[ShardId(0)], effects))
 }
 
@@ -51,7 +51,7 @@ pub(super) fn quorum(
     brokers: &Brokers,
     log: &MetadataLog,
 ) -> DescribeQuorumResponse<'static> {
-    let members = state.nodes_with(PartitionId::METADATA);
+    let members = state.replica_nodes(PartitionId::METADATA);
     let (leader, epoch) = state.leader_among(PartitionId::METADATA, &members);
     // Without a cluster or without a leader, only the replicas' node ids are reported.
     let unknown_status = |node| ReplicaStatus { node, in_sync: false, lag: -1 };

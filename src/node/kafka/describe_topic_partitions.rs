@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Topic;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::describe_topic_partitions::{
@@ -17,7 +17,7 @@ use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::Brokers;
 use super::brokers::brokers;
-use super::brokers::place_of;
+use super::brokers::placement_of;
 use super::client_authorizer::sight;
 use super::long_lists::respond_with_list;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
@@ -58,12 +58,12 @@ pub(super) fn kafka_describe_topic_partitions(
         .cloned()
         .collect();
     let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
-    let told = Told {
+    let told = ResponseBuilder {
         from: context.from.clone(),
         names,
         denied,
         first: (first_name.to_owned(), first_partition),
-        walk: TopicWalk::from(first_name.to_owned()),
+        walk: TopicCursor::from(first_name.to_owned()),
         partitions_left: partitions_left.clamp(1, PARTITIONS_MAX),
         next: None,
         brokers: brokers(&host.state, &host.kafka, context.from),
@@ -77,7 +77,7 @@ fn described_partition(
     id: PartitionId,
     brokers: &Brokers,
 ) -> DescribeTopicPartitionsResponsePartition {
-    let placement = place_of(state, topic, id, brokers);
+    let placement = placement_of(state, topic, id, brokers);
     DescribeTopicPartitionsResponsePartition {
         error_code: placement.error(),
         partition_index: id.index.get().cast_signed(),
@@ -93,7 +93,7 @@ fn described_partition(
 
 /// The state of a response that is built incrementally.
 #[derive(Debug)]
-struct Told {
+struct ResponseBuilder {
     from: Requester,
     /// `None`: all topics.
     names: Option<BTreeSet<String>>,
@@ -102,14 +102,14 @@ struct Told {
     /// The topic and partition at which this page begins.
     first: (String, u32),
     /// Iterates over all topics if the request names none.
-    walk: TopicWalk,
+    walk: TopicCursor,
     partitions_left: u32,
     /// Where the next page begins.
     next: Option<(String, u32)>,
     brokers: Brokers,
 }
 
-impl LongList for Told {
+impl LongList for ResponseBuilder {
     type Answer<'a> = DescribeTopicPartitionsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
@@ -121,7 +121,7 @@ impl LongList for Told {
         let Some(name) = name else { return false };
         left.spend(1);
         let sight = sight(host.authorizer(), &self.from);
-        if self.names.is_none() && !sight.shows_topic(&name) {
+        if self.names.is_none() && !sight.is_topic_visible(&name) {
             return true;
         }
         if self.denied.contains(&name) {

@@ -11,13 +11,13 @@ use ringmain_wire::native::transactions::{TransactionDescription, TransactionTop
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::needs::is_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::transactions::{ID_DENIED, code_of};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_describe_transactions(
     host: &mut ShardHost,
@@ -32,14 +32,14 @@ pub(super) fn kafka_describe_transactions(
     for id in ids {
         kept.push(id.to_owned());
         requests.push(if is_permitted(host.authorizer(), context, Resource::transactional_id(id)) {
-            host.address(Reach::Node, id, Wish::Describe)
+            host.address(ForwardScope::Node, id, Wish::Describe)
         } else {
             Err(Answer::Described(Vec::new()))
         });
     }
     Ok(host.send_transaction_requests(
         context.from,
-        context.keep(Kept::DescribeTransactions(kept)),
+        context.keep(SavedRequest::DescribeTransactions(kept)),
         requests,
         None,
     ))

@@ -16,9 +16,9 @@ use ringmain_wire::kafka::elect_leaders::{
 };
 
 use super::errors::Refused;
-use super::errors::unless_known_elsewhere;
+use super::errors::map_unknown_topic;
 use super::respond;
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -30,7 +30,7 @@ use crate::host::mail::Mail;
 /// The preferred election type. The other type, an unclean election, would choose a replica that lacks records.
 const PREFERRED: i8 = 0;
 /// An eligible replica becomes leader within this time.
-const ELECTED_WITHIN: Duration = Duration::from_secs(3);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A request that is waiting for leadership to move.
 #[derive(Debug)]
@@ -104,18 +104,18 @@ pub(super) fn kafka_elect_leaders(
     let Some(connection) = host.clients.connections.get_mut(&asked.from.connection) else {
         return Ok(Flow::Next);
     };
-    let (key, form) = (connection.reserve_answer(), asked.form(Kept::Nothing));
+    let (key, form) = (connection.reserve_answer(), asked.form(SavedRequest::Nothing));
     let timeout = Duration::from_millis(u64::try_from(request.timeout_ms).unwrap_or(0));
     let change = PendingChange::begin(host, asked.from, || {
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
         Some(Description::list("preferred leaders elected".to_owned(), names))
     });
-    host.kafka_work.electing.push(PendingElection {
+    host.kafka_work.pending_elections.push(PendingElection {
         key,
         form,
         outcomes,
         change,
-        until: asked.now.mono + timeout.min(ELECTED_WITHIN),
+        until: asked.now.mono + timeout.min(ELECTION_TIMEOUT),
     });
     host.request_preferred_leaders(&partitions);
     Ok(Flow::Next)
@@ -123,18 +123,20 @@ pub(super) fn kafka_elect_leaders(
 
 /// Responds to waiting requests once their preferred replicas lead or their timeout has expired.
 pub(crate) fn poll_pending_elections(host: &mut ShardHost, now: Mono) {
-    for electing in core::mem::take(&mut host.kafka_work.electing) {
-        let is_waiting = awaited(&electing.outcomes).any(|id| !is_led_by_preferred(&host.state, id));
-        if is_waiting && now < electing.until && host.life.is_serving() {
-            host.kafka_work.electing.push(electing);
+    for pending_elections in core::mem::take(&mut host.kafka_work.pending_elections) {
+        let is_waiting = awaited(&pending_elections.outcomes).any(|id| !is_led_by_preferred(&host.state, id));
+        if is_waiting && now < pending_elections.until && host.life.is_serving() {
+            host.kafka_work.pending_elections.push(pending_elections);
         } else {
             // A leader that has not handed over yet may still do so.
             let outcome =
                 |id| if is_led_by_preferred(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
-            let elected: Vec<Outcome> = awaited(&electing.outcomes).map(outcome).collect();
-            host.access.audit.finish_each(electing.change, elected);
-            let bytes = electing.form.encode(&elect_leaders_response(&host.state, electing.outcomes));
-            host.clients.respond_owned(electing.key, bytes);
+            let elected: Vec<Outcome> = awaited(&pending_elections.outcomes).map(outcome).collect();
+            host.access.audit.finish_each(pending_elections.change, elected);
+            let bytes = pending_elections
+                .form
+                .encode(&elect_leaders_response(&host.state, pending_elections.outcomes));
+            host.clients.respond_owned(pending_elections.key, bytes);
         }
     }
 }
@@ -150,10 +152,7 @@ fn election(state: &ShardState, topic: &str, partition_id: i32, kind: i8) -> Res
     let Some(id) = id.filter(|&id| state.catalog.topic_of(id).is_some()) else {
         // Omit the topic name: it can be 32 KiB long and would be repeated for up to 100,000 partitions.
         let message = "This server does not host this topic-partition.";
-        return Err(unless_known_elsewhere(
-            state,
-            Refused::new(KafkaError::UnknownTopicOrPartition, message),
-        ));
+        return Err(map_unknown_topic(state, Refused::new(KafkaError::UnknownTopicOrPartition, message)));
     };
     if is_led_by_preferred(state, id) || kind != PREFERRED && state.known_leader(id).0.is_some() {
         return Err(Refused::new(

@@ -5,16 +5,16 @@ use ringmain_wire::kafka::end_txn::{EndTxnRequest, EndTxnResponse};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::transactions::check_versions;
+use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
-use super::transactions::may_transact;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 /// From this version on, each transaction has its own producer epoch (KIP-890).
 pub(super) const VERSION_OF_EPOCHS: i16 = 5;
@@ -26,7 +26,7 @@ pub(super) fn kafka_end_txn(
 ) -> Result<Flow, Closing> {
     let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = context.decode()?;
     check_versions(&host.state, &host.clients, context)?;
-    if !may_transact(host.authorizer(), context, id) {
+    if !is_transactional_id_authorized(host.authorizer(), context, id) {
         return Ok(respond(
             &mut host.clients,
             context,
@@ -35,8 +35,8 @@ pub(super) fn kafka_end_txn(
     }
     let (holder, raises_epoch) =
         (incarnation(producer_id, producer_epoch), context.header.version >= VERSION_OF_EPOCHS);
-    let routed = host.address(Reach::Node, id, Wish::End { holder, commits: committed, raises_epoch });
-    Ok(kafka_forward_to_transaction(host, context, Kept::EndTxn, routed))
+    let routed = host.address(ForwardScope::Node, id, Wish::End { holder, commits: committed, raises_epoch });
+    Ok(kafka_forward_to_transaction(host, context, SavedRequest::EndTxn, routed))
 }
 
 pub(super) fn response(version: i16, answer: &Answer) -> EndTxnResponse {

@@ -103,7 +103,7 @@ pub(super) fn admit_topic<T: Clone>(
 }
 
 /// Replaces an unknown-topic error if the controller may know the topic, so that the client looks for the controller and retries.
-pub(super) fn unless_known_elsewhere(state: &ShardState, refused: Refused) -> Refused {
+pub(super) fn map_unknown_topic(state: &ShardState, refused: Refused) -> Refused {
     let is_unknown = matches!(refused.code, KafkaError::UnknownTopicOrPartition | KafkaError::UnknownTopicId);
     match state.refuse_if_metadata_stale() {
         Some(refusal) if is_unknown => Refused::new(code_of_decision(refusal.reason), refusal.message),

@@ -16,14 +16,14 @@ use ringmain_wire::kafka::{ErrorCode as KafkaError, Records};
 use super::brokers::Broker;
 use super::brokers::refuse_led_elsewhere_unless;
 use super::errors::code_of;
-use super::follower_fetch::Server;
-use super::follower_fetch::choose_servers;
-use super::follower_fetch::is_near;
+use super::follower_fetch::ServingReplica;
+use super::follower_fetch::choose_replicas;
+use super::follower_fetch::serves_rack;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::requested_topic_by_id;
-use super::topics::{PartRefused, Topic, Topics};
+use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
@@ -43,7 +43,7 @@ pub(super) fn kafka_fetch(
     context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    if !host.clients.may_fetch(context.from.connection) {
+    if !host.clients.can_fetch(context.from.connection) {
         return Ok(Flow::Wait);
     }
     let request: KafkaRequest<'_> = context.decode()?;
@@ -70,7 +70,7 @@ pub(super) fn kafka_fetch(
     };
     let mut topics = Topics::new(request.topics.iter().map(of));
     refuse_led_elsewhere_unless(&host.state, &host.kafka, context.from, &mut topics, |id| {
-        is_near(&host.state, id, request.rack_id)
+        serves_rack(&host.state, id, request.rack_id)
     });
     let parts = topics.iter().zip(&request.topics).flat_map(|(topic, wanted)| {
         wanted.partitions.iter().map(|part| FetchPart {
@@ -83,12 +83,12 @@ pub(super) fn kafka_fetch(
         })
     });
     let mut parts: Vec<FetchPart> = topics.accepted(parts);
-    topics.servers = choose_servers(&host.state, context.from, request.rack_id, &mut parts);
+    topics.servers = choose_replicas(&host.state, context.from, request.rack_id, &mut parts);
     if parts.is_empty() {
         return Ok(respond(&mut host.clients, context, &topics.fetched(&[], false)));
     }
     // Errors and redirects to another broker are returned immediately.
-    let is_redirected = topics.servers.iter().any(|server| matches!(server, Server::Other(_)));
+    let is_redirected = topics.servers.iter().any(|server| matches!(server, ServingReplica::Other(_)));
     let wait_max = if parts.len() < topics.partitions() || is_redirected { 0 } else { request.max_wait_ms };
     let wanted = FetchRequest {
         wait_max: Duration::from_millis(u64::try_from(wait_max).unwrap_or(0)),
@@ -97,7 +97,7 @@ pub(super) fn kafka_fetch(
         parts,
     };
     let committed_only = isolation(request.isolation_level) == Isolation::Stable;
-    let form = context.keep(Kept::Fetch { topics, committed_only });
+    let form = context.keep(SavedRequest::Fetch { topics, committed_only });
     Ok(host.fetch(context.now.mono, context.from, form, wanted, effects))
 }
 
@@ -105,18 +105,20 @@ impl Topics {
     /// Builds the response without the records, which are sent from their own buffers.
     pub(super) fn fetched<'a>(&'a self, parts: &[FetchedPart], committed_only: bool) -> FetchResponse<'a> {
         let partition =
-            |topic: &Topic, partition_index, part: Result<(&FetchedPart, Server), PartRefused>| match part {
+            |topic: &Topic,
+             partition_index,
+             part: Result<(&FetchedPart, ServingReplica), PartitionRejection>| match part {
                 Ok((part, server)) => PartitionData {
                     partition_index,
                     error_code: match (part.error, server) {
                         (Some(reason), _) => fetch_error(topic, reason),
-                        (None, Server::Follower(offset)) if offset > part.high_watermark => {
+                        (None, ServingReplica::Follower(offset)) if offset > part.high_watermark => {
                             KafkaError::OffsetNotAvailable
                         }
                         (None, _) => KafkaError::None,
                     },
                     preferred_read_replica: match (part.error, server) {
-                        (None, Server::Other(broker)) => broker,
+                        (None, ServingReplica::Other(broker)) => broker,
                         _ => -1,
                     },
                     high_watermark: part.high_watermark.get(),
@@ -128,7 +130,7 @@ impl Topics {
                     ),
                     ..Default::default()
                 },
-                Err(PartRefused { code, leader: (leader_id, leader_epoch) }) => PartitionData {
+                Err(PartitionRejection { code, leader: (leader_id, leader_epoch) }) => PartitionData {
                     partition_index,
                     error_code: code,
                     high_watermark: -1,
@@ -148,7 +150,7 @@ impl Topics {
             port: broker.port,
             rack: broker.rack.clone(),
         };
-        let servers = self.servers.iter().copied().chain(core::iter::repeat(Server::Leader));
+        let servers = self.servers.iter().copied().chain(core::iter::repeat(ServingReplica::Leader));
         FetchResponse {
             responses: self.answers(parts.iter().zip(servers), partition, topic),
             node_endpoints: self.leaders().map(endpoint).collect(),

@@ -20,7 +20,7 @@ use crate::host::mail::Mail;
 use crate::host::views::Authorizer;
 
 /// From this version on, a request may name several groups.
-const VERSION_OF_MANY: i16 = 4;
+const VERSION_OF_BATCHING: i16 = 4;
 /// Kafka's coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -41,7 +41,7 @@ pub(super) fn kafka_find_coordinator(
             (-1, "".into(), -1, code)
         }
     };
-    let response = if context.header.version >= VERSION_OF_MANY {
+    let response = if context.header.version >= VERSION_OF_BATCHING {
         let coordinator = |key: &&str| {
             let (node_id, host, port, error_code) = find(key);
             let key = (*key).to_owned().into();
@@ -55,10 +55,10 @@ pub(super) fn kafka_find_coordinator(
     };
     if is_unknown && request.key_type == GROUP && host.state.cluster.is_some() {
         // The coordinator is only known once the offsets topic exists.
-        host.groups.want_topic();
+        host.groups.request_topic();
     }
-    if is_unknown && request.key_type == TRANSACTION && host.state.coordinating("").is_none() {
-        host.want_transactions_topic();
+    if is_unknown && request.key_type == TRANSACTION && host.state.coordinator_partition("").is_none() {
+        host.request_transactions_topic();
     }
     Ok(respond(&mut host.clients, context, &response))
 }
@@ -90,7 +90,7 @@ fn coordinator<'a>(
         TRANSACTION => {
             let leader = authorizer
                 .state
-                .coordinating(key)
+                .coordinator_partition(key)
                 .and_then(|partition| authorizer.state.known_leader(partition).0);
             leader.and_then(|node| brokers.of(node)).ok_or(KafkaError::CoordinatorNotAvailable)
         }

@@ -4,14 +4,14 @@
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 
 use super::brokers::broker_id;
-use super::brokers::led_by_other;
+use super::brokers::remote_leader_lookup;
 use crate::data::FetchPart;
 use crate::host::components::ShardState;
 use crate::host::requester::Requester;
 
 /// The replica that serves a partition to a rack-aware consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Server {
+pub(super) enum ServingReplica {
     /// This broker, as the leader.
     Leader,
     /// The given broker, provided that the leader finds the request valid.
@@ -21,7 +21,7 @@ pub(super) enum Server {
 }
 
 /// Returns whether the local replica of a partition serves consumers in `rack`, whichever node is the leader.
-pub(super) fn is_near(state: &ShardState, id: PartitionId, rack: &str) -> bool {
+pub(super) fn serves_rack(state: &ShardState, id: PartitionId, rack: &str) -> bool {
     let here = state.identity.node;
     state.rack_of(here) == Some(rack)
         && state.catalog.has_copy(here, id)
@@ -30,28 +30,28 @@ pub(super) fn is_near(state: &ShardState, id: PartitionId, rack: &str) -> bool {
 
 /// Chooses the serving replica of each part for a consumer in `rack` and adjusts the parts accordingly. Returns an empty list if the leader
 /// always serves.
-pub(super) fn choose_servers(
+pub(super) fn choose_replicas(
     state: &ShardState,
     from: &Requester,
     rack: &str,
     parts: &mut [FetchPart],
-) -> Vec<Server> {
+) -> Vec<ServingReplica> {
     if rack.is_empty() || state.cluster.is_none() {
         return Vec::new();
     }
-    let (here, led_by_other) = (state.identity.node, led_by_other(state));
+    let (here, remote_leader_lookup) = (state.identity.node, remote_leader_lookup(state));
     let server = |part: &mut FetchPart| {
-        if led_by_other(part.partition).is_some() {
+        if remote_leader_lookup(part.partition).is_some() {
             (part.from_leader, part.leader_epoch) = (false, LeaderEpoch(-1));
-            return Server::Follower(part.offset);
+            return ServingReplica::Follower(part.offset);
         }
         let mut near =
             state.replicas_in_rack(part.partition, rack).filter(|_| state.rack_of(here) != Some(rack));
         let Some(other) = near.find(|&node| state.kafka_address(node, from.listener).is_some()) else {
-            return Server::Leader;
+            return ServingReplica::Leader;
         };
         part.bytes_max = 0;
-        Server::Other(broker_id(other))
+        ServingReplica::Other(broker_id(other))
     };
     parts.iter_mut().map(server).collect()
 }

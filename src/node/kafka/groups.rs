@@ -11,7 +11,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use super::client_authorizer::ClientAuthorizer;
 use super::client_authorizer::sight;
 use super::needs::is_permitted;
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{
     Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
 };
@@ -68,7 +68,7 @@ pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 pub(super) fn kafka_forward_to_group(
     host: &mut ShardHost,
     context: &Asked<'_>,
-    kept: Kept,
+    kept: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
@@ -90,12 +90,19 @@ pub(super) fn kafka_forward_unless_refused(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
     context: &Asked<'_>,
-    kept: Kept,
+    kept: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let Some(refusal) = refusal else {
-        return Ok(host.ask_group(context.now, context.from, context.keep(kept), request, None, effects));
+        return Ok(host.send_group_request(
+            context.now,
+            context.from,
+            context.keep(kept),
+            request,
+            None,
+            effects,
+        ));
     };
     let bytes = context
         .form(kept)
@@ -108,27 +115,29 @@ impl Form {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
     pub(crate) fn encode_group_response(self, answer: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
         match (&self.kept, answer) {
-            (Kept::Member, Answer::Join(joined)) => {
+            (SavedRequest::Member, Answer::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))
             }
-            (Kept::Member, Answer::Sync(synced)) => self.encode(&sync_group::response(synced.as_ref())),
-            (Kept::Member, Answer::Heartbeat(result)) => self.encode(&heartbeat::response(&result)),
-            (Kept::Member, Answer::ConsumerHeartbeat(heard)) => {
+            (SavedRequest::Member, Answer::Sync(synced)) => {
+                self.encode(&sync_group::response(synced.as_ref()))
+            }
+            (SavedRequest::Member, Answer::Heartbeat(result)) => self.encode(&heartbeat::response(&result)),
+            (SavedRequest::Member, Answer::ConsumerHeartbeat(heard)) => {
                 self.encode(&consumer_group_heartbeat::response(&heard))
             }
-            (Kept::LeaveGroup(leaving), Answer::Leave(results)) => {
+            (SavedRequest::LeaveGroup(leaving), Answer::Leave(results)) => {
                 self.encode(&leave_group::response(self.version, leaving, &results))
             }
-            (Kept::OffsetCommit(named), Answer::Commit(results)) => {
+            (SavedRequest::OffsetCommit(named), Answer::Commit(results)) => {
                 self.encode(&named.committed(self.version, &results))
             }
-            (Kept::TxnOffsetCommit(named), Answer::Commit(results)) => {
-                self.encode(&named.committed_in_transaction(&results))
+            (SavedRequest::TxnOffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.encode_txn_committed(&results))
             }
-            (Kept::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
+            (SavedRequest::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
                 self.encode(&named.deleted(&results))
             }
-            (&Kept::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
+            (&SavedRequest::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
                 let seen = offset_fetch::Seen { sight, names_topics };
                 self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
             }

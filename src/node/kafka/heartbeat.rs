@@ -6,7 +6,7 @@ use ringmain_wire::kafka::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -24,7 +24,7 @@ pub(super) fn kafka_heartbeat(
         instance: request.group_instance_id.map(str::to_owned),
         generation: request.generation_id,
     };
-    kafka_forward_to_group(host, context, Kept::Member, Request::Heartbeat(caller), effects)
+    kafka_forward_to_group(host, context, SavedRequest::Member, Request::Heartbeat(caller), effects)
 }
 
 pub(super) fn response(result: &Result<(), GroupError>) -> HeartbeatResponse {

@@ -8,9 +8,9 @@ use ringmain_wire::kafka::incremental_alter_configs::{
 };
 
 use super::config_changes::{Change, Changing, Wanted};
-use super::errors::unless_known_elsewhere;
+use super::errors::map_unknown_topic;
 use super::needs::is_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -22,16 +22,16 @@ pub(super) fn kafka_incremental_alter_configs(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: IncrementalAlterConfigsRequest<'_> = context.decode()?;
-    let wanted = request.resources.iter().map(wanted);
+    let requested_changes = request.resources.iter().map(requested_changes);
     let is_authorized = |resource: Resource<'_>| is_permitted(host.authorizer(), context, resource);
-    let changing = Changing::of(&host.state.catalog, wanted, is_authorized, request.validate_only)
-        .refused_as(|refused| unless_known_elsewhere(&host.state, refused));
+    let changing = Changing::of(&host.state.catalog, requested_changes, is_authorized, request.validate_only)
+        .map_errors(|refused| map_unknown_topic(&host.state, refused));
     let commands = changing.commands();
-    let form = context.keep(Kept::IncrementalAlterConfigs(changing));
+    let form = context.keep(SavedRequest::IncrementalAlterConfigs(changing));
     Ok(host.submit_to_controller(context.from, form, commands, effects))
 }
 
-fn wanted<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
+fn requested_changes<'a>(resource: &AlterConfigsResource<'a>) -> Wanted<'a> {
     let change = |config: &AlterableConfig<'a>| {
         let value = config.value.unwrap_or_default();
         let change = match config.config_operation {

@@ -10,16 +10,16 @@ use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as W
 
 use super::errors::code_of;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::transactions::check_versions;
+use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
-use super::transactions::may_transact;
 use super::transactions::{self, ID_DENIED, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 /// From this version on, a fenced producer gets a dedicated error code.
 const VERSION_OF_FENCING: i16 = 4;
@@ -34,21 +34,21 @@ pub(super) fn kafka_init_producer_id(
     let request: InitProducerIdRequest<'_> = context.decode()?;
     if let Some(id) = request.transactional_id {
         check_versions(&host.state, &host.clients, context)?;
-        if !may_transact(host.authorizer(), context, id) {
+        if !is_transactional_id_authorized(host.authorizer(), context, id) {
             return Ok(respond(
                 &mut host.clients,
                 context,
                 &InitProducerIdResponse { error_code: ID_DENIED, ..Default::default() },
             ));
         }
-        if context.header.version <= VERSION_OF_KAFKAJS && host.state.has_transactions() {
-            host.groups.want_topic();
+        if context.header.version <= VERSION_OF_KAFKAJS && host.state.supports_transactions() {
+            host.groups.request_topic();
         }
         let held =
             (request.producer_id >= 0).then(|| incarnation(request.producer_id, request.producer_epoch));
         let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or(0);
-        let routed = host.address(Reach::Node, id, Wish::Init { timeout_ms, held });
-        return Ok(kafka_forward_to_transaction(host, context, Kept::ProducerId, routed));
+        let routed = host.address(ForwardScope::Node, id, Wish::Init { timeout_ms, held });
+        return Ok(kafka_forward_to_transaction(host, context, SavedRequest::ProducerId, routed));
     }
     if !host.authorizer().permits_producer(context.from, &context.header.api) {
         let error_code = KafkaError::ClusterAuthorizationFailed;
@@ -59,7 +59,7 @@ pub(super) fn kafka_init_producer_id(
         ));
     }
     // As in Kafka, a producer that requests a newer epoch for its existing id gets a new id instead.
-    Ok(host.init_producer(context.from, context.keep(Kept::ProducerId), effects))
+    Ok(host.init_producer(context.from, context.keep(SavedRequest::ProducerId), effects))
 }
 
 pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerIdResponse {

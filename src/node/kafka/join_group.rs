@@ -10,7 +10,7 @@ use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, Join
 
 use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::settings::client_host;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -20,9 +20,9 @@ use crate::host::mail::Mail;
 /// From this version on, clients rejoin with a member id assigned by the broker (KIP-394).
 const VERSION_OF_MEMBER_IDS: i16 = 4;
 /// From this version on, the protocol name may be null.
-const VERSION_OF_NO_PROTOCOL: i16 = 7;
+const VERSION_OF_NULL_PROTOCOL: i16 = 7;
 /// From this version on, a leader may be told to skip the assignment (KIP-814).
-const VERSION_OF_SKIPPING: i16 = 9;
+const VERSION_OF_SKIP_ASSIGNMENT: i16 = 9;
 
 pub(super) fn kafka_join_group(
     host: &mut ShardHost,
@@ -54,10 +54,10 @@ pub(super) fn kafka_join_group(
         session_timeout: milliseconds(request.session_timeout_ms),
         rebalance_timeout: milliseconds(rebalance_timeout_ms),
         takes_member_id: version >= VERSION_OF_MEMBER_IDS,
-        can_skip_assignment: version >= VERSION_OF_SKIPPING,
+        can_skip_assignment: version >= VERSION_OF_SKIP_ASSIGNMENT,
         reason: request.reason.map(str::to_owned),
     };
-    kafka_forward_to_group(host, context, Kept::Member, Request::Join(join), effects)
+    kafka_forward_to_group(host, context, SavedRequest::Member, Request::Join(join), effects)
 }
 
 /// Converts a timeout. A negative one becomes zero, which the coordinator rejects.
@@ -69,7 +69,7 @@ pub(super) fn response<'a>(
     version: i16,
     joined: Result<&'a Joined, &'a GroupError>,
 ) -> JoinGroupResponse<'a> {
-    let no_protocol = (version < VERSION_OF_NO_PROTOCOL).then_some("");
+    let no_protocol = (version < VERSION_OF_NULL_PROTOCOL).then_some("");
     match joined {
         Ok(joined) => JoinGroupResponse {
             generation_id: joined.generation,

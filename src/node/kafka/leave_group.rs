@@ -6,14 +6,14 @@ use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, M
 
 use super::groups::kafka_forward_to_group;
 use super::groups::{code, codes};
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// From this version on, a request may name several members.
-const VERSION_OF_MANY: i16 = 3;
+const VERSION_OF_BATCHING: i16 = 3;
 
 pub(super) fn kafka_leave_group(
     host: &mut ShardHost,
@@ -21,7 +21,7 @@ pub(super) fn kafka_leave_group(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: LeaveGroupRequest<'_> = context.decode()?;
-    let members: Vec<Leaving> = if context.header.version < VERSION_OF_MANY {
+    let members: Vec<Leaving> = if context.header.version < VERSION_OF_BATCHING {
         vec![Leaving { member: request.member_id.to_owned(), instance: None }]
     } else {
         let members = request.members.iter();
@@ -32,7 +32,7 @@ pub(super) fn kafka_leave_group(
         leaving.collect()
     };
     let leave = LeaveGroup { group: request.group_id.to_owned(), members: members.clone() };
-    kafka_forward_to_group(host, context, Kept::LeaveGroup(members), Request::Leave(leave), effects)
+    kafka_forward_to_group(host, context, SavedRequest::LeaveGroup(members), Request::Leave(leave), effects)
 }
 
 pub(super) fn response<'a>(
@@ -40,7 +40,7 @@ pub(super) fn response<'a>(
     leaving: &'a [Leaving],
     results: &Result<Vec<Result<(), GroupError>>, GroupError>,
 ) -> LeaveGroupResponse<'a> {
-    if version < VERSION_OF_MANY {
+    if version < VERSION_OF_BATCHING {
         let error_code = codes(results).next().unwrap_or_default();
         return LeaveGroupResponse { error_code, ..Default::default() };
     }

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::vec;
 
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::list_config_resources::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
@@ -22,9 +22,9 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// Kafka's other resource types. None of them has settings here.
-const OTHERS: &[i8] = &[8, 16];
+const OTHER_RESOURCE_TYPES: &[i8] = &[8, 16];
 /// From this version on, a request names its resource types. Earlier versions always list client metrics.
-const VERSION_OF_KINDS: i16 = 1;
+const VERSION_OF_RESOURCE_TYPES: i16 = 1;
 
 pub(super) fn kafka_list_config_resources(
     host: &mut ShardHost,
@@ -33,7 +33,7 @@ pub(super) fn kafka_list_config_resources(
 ) -> Result<Flow, Closing> {
     let request: ListConfigResourcesRequest = context.decode()?;
     let kinds = request.resource_types;
-    let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHERS.contains(kind);
+    let is_known = |kind: &i8| matches!(*kind, TOPIC | BROKER | GROUP) || OTHER_RESOURCE_TYPES.contains(kind);
     if !kinds.iter().all(is_known) {
         let error_code = KafkaError::UnsupportedVersion;
         return Ok(respond(
@@ -42,8 +42,9 @@ pub(super) fn kafka_list_config_resources(
             &ListConfigResourcesResponse { error_code, ..Default::default() },
         ));
     }
-    let is_wanted =
-        |kind| context.header.version >= VERSION_OF_KINDS && (kinds.is_empty() || kinds.contains(&kind));
+    let is_wanted = |kind| {
+        context.header.version >= VERSION_OF_RESOURCE_TYPES && (kinds.is_empty() || kinds.contains(&kind))
+    };
     if is_wanted(TOPIC) && host.state.must_wait_for_topics(context.now.mono, context.from.connection) {
         return Ok(Flow::Wait);
     }
@@ -56,20 +57,21 @@ pub(super) fn kafka_list_config_resources(
         let groups = host.state.catalog.groups_with_settings();
         others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
     }
-    let told = Told { topics: is_wanted(TOPIC).then(TopicWalk::new), others: others.into_iter() };
+    let told =
+        ResponseBuilder { topics: is_wanted(TOPIC).then(TopicCursor::new), others: others.into_iter() };
     Ok(respond_with_list(host, context, told))
 }
 
 /// The state of a response that is built incrementally.
 #[derive(Debug)]
-struct Told {
+struct ResponseBuilder {
     /// Iterates over the topics, if they were requested.
-    topics: Option<TopicWalk>,
+    topics: Option<TopicCursor>,
     /// The resources listed after the topics.
     others: vec::IntoIter<ConfigResource<'static>>,
 }
 
-impl LongList for Told {
+impl LongList for ResponseBuilder {
     type Answer<'a> = ListConfigResourcesResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {

@@ -7,7 +7,7 @@ use ringmain_wire::kafka::{Elements, Written};
 
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
@@ -20,7 +20,7 @@ pub(super) struct Filter {
     /// Matched case-insensitively. Empty matches all.
     states: Vec<String>,
     types: Vec<String>,
-    told: Written,
+    encoded: Written,
 }
 
 pub(super) fn kafka_list_groups(
@@ -33,23 +33,23 @@ pub(super) fn kafka_list_groups(
     let filter = Filter {
         states: own(&request.states_filter),
         types: own(&request.types_filter),
-        told: Written::new(context.header.api, context.header.version),
+        encoded: Written::new(context.header.api, context.header.version),
     };
     let all = Request::List(ListGroups::default());
-    kafka_forward_to_group(host, context, Kept::ListGroups(filter), all, effects)
+    kafka_forward_to_group(host, context, SavedRequest::ListGroups(filter), all, effects)
 }
 
 impl Form {
     /// Adds the next group, in name order, to the response if it passes the filters.
     pub(crate) fn list(&mut self, group: &GroupSummary) {
-        let Kept::ListGroups(Filter { states, types, told }) = &mut self.kept else {
+        let SavedRequest::ListGroups(Filter { states, types, encoded }) = &mut self.kept else {
             unreachable!("groups are listed for a list")
         };
         let has = |wanted: &[String], name: &str| {
             wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
         if has(types, group.kind.name()) && has(states, group.state.name()) {
-            told.push(&ListedGroup {
+            encoded.push(&ListedGroup {
                 group_id: (&*group.group).into(),
                 protocol_type: group.protocol_type.as_deref().unwrap_or_default().into(),
                 group_state: group.state.name().into(),
@@ -61,7 +61,7 @@ impl Form {
     /// Encodes the response once all groups have been listed or the listing has failed.
     pub(crate) fn listing(mut self, result: Result<(), GroupError>) -> Vec<Segment> {
         let groups = match self.take_saved_request() {
-            Kept::ListGroups(Filter { told, .. }) if result.is_ok() => Elements::Written(told),
+            SavedRequest::ListGroups(Filter { encoded, .. }) if result.is_ok() => Elements::Written(encoded),
             _ => Elements::default(),
         };
         self.encode_long(&ListGroupsResponse { error_code: code(&result), groups, ..Default::default() })

@@ -8,10 +8,10 @@ use ringmain_wire::kafka::list_offsets::{
 };
 
 use super::errors::code_of;
-use super::offset_lookup::seek;
+use super::offset_lookup::look_up_offsets;
 use super::offset_lookup::{Place, Sought};
-use super::response_context::Kept;
-use super::topics::{PartRefused, Topic, Topics};
+use super::response_context::SavedRequest;
+use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Asked, Closing};
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, Position};
@@ -24,7 +24,7 @@ pub(super) fn kafka_list_offsets(
     context: &Asked<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    seek(host, context, read, Kept::ListOffsets, effects)
+    look_up_offsets(host, context, read, SavedRequest::ListOffsets, effects)
 }
 
 fn read(context: &Asked<'_>) -> Result<Sought, Closing> {
@@ -57,7 +57,7 @@ fn position(timestamp: i64) -> Position {
 
 impl Topics {
     pub(super) fn listed<'a>(&'a self, parts: &[Listed]) -> ListOffsetsResponse<'a> {
-        let found = |listed: Result<&Listed, PartRefused>| match listed {
+        let found = |listed: Result<&Listed, PartitionRejection>| match listed {
             Ok(listed) => listed.map_err(code_of),
             Err(refused) => Err(refused.code),
         };

@@ -13,13 +13,13 @@ use ringmain_wire::native::transactions::{TransactionDescription, TransactionErr
 use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::transactions::code_of;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::Reach;
+use crate::transactions::ForwardScope;
 
 /// Kafka transaction states that never occur here.
 const OTHER_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -59,17 +59,17 @@ pub(super) fn kafka_list_transactions(
         open_for_ms: u64::try_from(request.duration_filter).ok(),
         pattern,
     };
-    let requests = host.state.address_all(Reach::Node, filter.open_for_ms.is_some());
+    let requests = host.state.address_all_coordinators(ForwardScope::Node, filter.open_for_ms.is_some());
     Ok(host.send_transaction_requests(
         context.from,
-        context.keep(Kept::ListTransactions(Box::new(filter))),
+        context.keep(SavedRequest::ListTransactions(Box::new(filter))),
         requests,
         None,
     ))
 }
 
 impl Filter {
-    fn takes(&self, description: &TransactionDescription) -> bool {
+    fn accepts(&self, description: &TransactionDescription) -> bool {
         (self.states.is_empty() || self.states.contains(&description.state))
             && (self.producers.is_empty() || self.producers.contains(&description.holder.producer.get()))
             && self.open_for_ms.is_none_or(|ms| description.open_ms.is_some_and(|open_ms| open_ms > ms))
@@ -82,7 +82,7 @@ impl Filter {
             match answer {
                 Answer::Described(all) => {
                     transaction_states.extend(
-                        all.into_iter().filter(|description| self.takes(description)).map(|description| {
+                        all.into_iter().filter(|description| self.accepts(description)).map(|description| {
                             TransactionState {
                                 transactional_id: description.id.into(),
                                 producer_id: description.holder.producer.get(),

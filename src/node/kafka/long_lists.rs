@@ -20,24 +20,25 @@ pub(super) trait LongList: Debug + 'static {
 
     /// Encodes the next element from the current state and deducts its cost, at least one step, from `left`. Returns false at the end of
     /// the list.
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool;
+    fn encode_next(&mut self, host: &ShardHost, encoded_elements: &mut Written, left: &mut Allowance)
+    -> bool;
 
     /// Builds the response once all elements are encoded.
-    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> Self::Answer<'a>;
+    fn answer<'a>(&self, host: &'a ShardHost, encoded_elements: Written) -> Self::Answer<'a>;
 }
 
 /// A list response that is being built.
 #[derive(Debug)]
-struct Listing<L> {
+struct ListResponseBuilder<L> {
     list: L,
     version: i16,
     correlation_id: i32,
-    told: Written,
+    encoded_elements: Written,
 }
 
-impl<L: LongList> Listing<L> {
+impl<L: LongList> ListResponseBuilder<L> {
     fn new(version: i16, correlation_id: i32, list: L) -> Self {
-        Self { list, version, correlation_id, told: Self::written(version) }
+        Self { list, version, correlation_id, encoded_elements: Self::written(version) }
     }
 
     fn written(version: i16) -> Written {
@@ -45,11 +46,11 @@ impl<L: LongList> Listing<L> {
     }
 }
 
-impl<L: LongList> IncrementalResponse for Listing<L> {
+impl<L: LongList> IncrementalResponse for ListResponseBuilder<L> {
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>> {
         while left.is_left() {
-            if !self.list.encode_next(host, &mut self.told, left) {
-                let encoded = core::mem::replace(&mut self.told, Self::written(self.version));
+            if !self.list.encode_next(host, &mut self.encoded_elements, left) {
+                let encoded = core::mem::replace(&mut self.encoded_elements, Self::written(self.version));
                 let answer = self.list.answer(host, encoded).encode(self.correlation_id, self.version);
                 return Some(answer.into_pieces().into_iter().map(Segment::made).collect());
             }
@@ -58,14 +59,14 @@ impl<L: LongList> IncrementalResponse for Listing<L> {
     }
 
     fn bytes(&self) -> usize {
-        self.told.bytes()
+        self.encoded_elements.bytes()
     }
 }
 
 /// Responds to a request with a list.
 pub(super) fn respond_with_list(host: &mut ShardHost, context: &Asked<'_>, list: impl LongList) -> Flow {
     let RequestHeader { version, correlation_id, .. } = context.header;
-    host.respond_incrementally(context.from, Listing::new(version, correlation_id, list))
+    host.respond_incrementally(context.from, ListResponseBuilder::new(version, correlation_id, list))
 }
 
 /// Responds with a list in a response slot that is already reserved.
@@ -76,7 +77,7 @@ pub(super) fn complete_with_list(
     correlation_id: i32,
     list: impl LongList,
 ) {
-    host.build_incremental_response(key, Listing::new(version, correlation_id, list));
+    host.build_incremental_response(key, ListResponseBuilder::new(version, correlation_id, list));
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use ringmain_wire::kafka::metadata::MetadataRequest;
 use super::errors::code_of;
 use super::metadata_listing::{Topics, Wanted};
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::NO_TOPIC;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -65,7 +65,7 @@ pub(super) fn kafka_metadata(
             };
             wanted.created = others.into_iter().filter(is_creatable).cloned().collect();
             if own.iter().any(|name| *name == OFFSETS_TOPIC) {
-                host.groups.want_topic();
+                host.groups.request_topic();
             }
         }
         wanted.topics = Some(by);
@@ -93,7 +93,7 @@ pub(super) fn kafka_metadata(
         .map(create)
         .filter(|create| mutations.admit(&host.state.catalog, create))
         .collect();
-    let form = context.keep(Kept::Metadata(Box::new(wanted)));
+    let form = context.keep(SavedRequest::Metadata(Box::new(wanted)));
     Ok(host.submit_mutations(context.from, form, commands, &mutations, effects))
 }
 

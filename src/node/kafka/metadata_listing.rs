@@ -7,7 +7,7 @@ use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::Decision;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::metadata::{
@@ -18,7 +18,7 @@ use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use super::brokers::brokers;
 use super::brokers::controller_id;
 use super::brokers::fallback_brokers;
-use super::brokers::place_of;
+use super::brokers::placement_of;
 use super::brokers::{Broker, Brokers};
 use super::client_authorizer::sight;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
@@ -89,8 +89,8 @@ pub(super) struct Told {
 
 #[derive(Debug)]
 enum Left {
-    All(TopicWalk),
-    These(Topics),
+    All(TopicCursor),
+    Requested(Topics),
 }
 
 impl Told {
@@ -103,7 +103,7 @@ impl Told {
     ) -> Self {
         let refused = wanted.created.into_iter().zip(decisions);
         Self {
-            left: wanted.topics.map_or(Left::All(TopicWalk::new()), Left::These),
+            left: wanted.topics.map_or(Left::All(TopicCursor::new()), Left::Requested),
             topic_operations: wanted.topic_operations,
             cluster_operations: wanted.cluster_operations,
             refused: refused.filter_map(|(name, decision)| Some((name, decision.err()?.reason))).collect(),
@@ -119,10 +119,10 @@ impl Told {
         Some(match &mut self.left {
             Left::All(walk) => {
                 let topic = walk.next(&host.state.catalog)?;
-                let is_shown = sight(host.authorizer(), &self.from).shows_topic(&topic.name);
+                let is_shown = sight(host.authorizer(), &self.from).is_topic_visible(&topic.name);
                 is_shown.then(|| self.describe_named(host.authorizer(), topic))
             }
-            Left::These(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
+            Left::Requested(Topics { names, ids }) => Some(if let Some(name) = names.pop_first() {
                 self.by_name(host, name)
             } else if let Some(id) = ids.pop_first() {
                 self.by_id(host.authorizer(), id)
@@ -141,9 +141,13 @@ impl Told {
         }
     }
 
-    fn tell<'a>(&mut self, authorizer: Authorizer<'_>, topic: &'a Topic) -> MetadataResponseTopic<'a> {
+    fn encode_topic<'a>(
+        &mut self,
+        authorizer: Authorizer<'_>,
+        topic: &'a Topic,
+    ) -> MetadataResponseTopic<'a> {
         let partition = |id: PartitionId| {
-            let placement = place_of(authorizer.state, topic, id, &self.brokers);
+            let placement = placement_of(authorizer.state, topic, id, &self.brokers);
             MetadataResponsePartition {
                 error_code: placement.error(),
                 partition_index: id.index.get().cast_signed(),
@@ -172,7 +176,7 @@ impl Told {
         authorizer: Authorizer<'_>,
         topic: &'a Topic,
     ) -> MetadataResponseTopic<'a> {
-        let told = self.tell(authorizer, topic);
+        let told = self.encode_topic(authorizer, topic);
         match authorizer.state.knowledge() {
             MetadataFreshness::Recent => told,
             knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
@@ -196,7 +200,7 @@ impl Told {
     fn by_id<'a>(&mut self, authorizer: Authorizer<'a>, id: TopicId) -> MetadataResponseTopic<'a> {
         let topic = authorizer.state.catalog.by_id(id);
         if let Some(topic) = topic.filter(|_| !authorizer.state.knowledge().is_stale()) {
-            return self.tell(authorizer, topic);
+            return self.encode_topic(authorizer, topic);
         }
         self.note_undescribed(authorizer.state, topic);
         let unknown = if authorizer.state.may_lack_topics() {

@@ -101,10 +101,10 @@ use crate::host::requester::Requester;
 use crate::kafka::api_versions::refuse_version;
 use crate::kafka::fence::fence_kafka;
 use crate::kafka::needs::is_permitted;
-use crate::kafka::sasl::handle_bare_sasl;
+use crate::kafka::sasl::handle_raw_sasl;
 use chunked_produce::ChunkedProduces;
 use elect_leaders::PendingElection;
-use needs::Needs;
+use needs::RequiredAcls;
 use offset_lookup::SuspendedLookups;
 
 pub use crate::host::disk_space::DiskSpaceGauge;
@@ -116,9 +116,9 @@ pub(crate) use response_context::Form;
 #[derive(Debug, Default)]
 pub(crate) struct KafkaWork {
     pub(crate) portions: ChunkedProduces,
-    pub(crate) seeking: SuspendedLookups,
+    pub(crate) suspended_lookups: SuspendedLookups,
     /// Kafka clients that wait for the leader elections they requested.
-    electing: Vec<PendingElection>,
+    pending_elections: Vec<PendingElection>,
 }
 
 /// A Kafka request that is being processed.
@@ -128,7 +128,7 @@ struct Asked<'a> {
     header: RequestHeader<'a>,
     body: &'a [u8],
     repaired: RepairedTexts,
-    needs: Needs,
+    needs: RequiredAcls,
 }
 
 impl Asked<'_> {
@@ -147,11 +147,11 @@ enum Closing {
     /// The request cannot be decoded.
     Malformed(DecodeError),
     /// An API, or a version of one, that is not advertised.
-    NotServed,
+    Unsupported,
     /// A request that needs authentication, before the client has logged in.
     NotLoggedIn,
     /// A request that needs authentication, after the client's session has expired.
-    NotLoggedInAgain,
+    SessionExpired,
     /// A transaction request from a client that received the API versions from before transactions were supported.
     OlderVersions,
     /// This node lacks the current metadata, and cannot authorize the request.
@@ -230,8 +230,8 @@ fn handle_kafka_frame(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let connection = host.clients.connections.get(&from.connection);
-    if connection.is_some_and(|connection| connection.admission.speaks_bare_sasl) {
-        return Ok(handle_bare_sasl(&mut host.context(), now.mono, from, frame, effects));
+    if connection.is_some_and(|connection| connection.admission.uses_raw_sasl) {
+        return Ok(handle_raw_sasl(&mut host.context(), now.mono, from, frame, effects));
     }
     let is_unauthenticated = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
     let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
@@ -241,7 +241,7 @@ fn handle_kafka_frame(
         return Err(Closing::NotLoggedIn);
     }
     if is_over && !sasl::is_sasl_api(header.api) {
-        return Err(Closing::NotLoggedInAgain);
+        return Err(Closing::SessionExpired);
     }
     if fence_kafka(host, now.mono, from, header.api)? {
         return Ok(Flow::Wait);
@@ -250,12 +250,12 @@ fn handle_kafka_frame(
     if api != Api::Produce && bytes > bytes_max as usize {
         return Err(Closing::TooLarge { api, bytes, bytes_max });
     }
-    let is_admitted =
-        matches!(api, Api::Produce | Api::Fetch) || host.kafka_work.seeking.has_begun(from.connection);
+    let is_admitted = matches!(api, Api::Produce | Api::Fetch)
+        || host.kafka_work.suspended_lookups.has_begun(from.connection);
     if !is_admitted && !host.clients.turns.admit_request(from.connection, bytes) {
         return Ok(Flow::Wait);
     }
-    let row = registry::find(header.api).ok_or(Closing::NotServed)?;
+    let row = registry::find(header.api).ok_or(Closing::Unsupported)?;
     if host.state.has_quotas() {
         host.clients.set_client_id(from.connection, &header.client_id);
     }
@@ -264,7 +264,7 @@ fn handle_kafka_frame(
         return refuse_version(&mut host.clients, &asked, row);
     }
     match row.needs {
-        Needs::Cluster(_, refuse) if !is_permitted(host.authorizer(), &asked, Resource::CLUSTER) => {
+        RequiredAcls::Cluster(_, refuse) if !is_permitted(host.authorizer(), &asked, Resource::CLUSTER) => {
             refuse(&mut host.clients, &asked)
         }
         _ => (row.handle)(host, &asked, effects),
@@ -284,9 +284,9 @@ impl Closing {
             Self::Frame(error) => error.is_size(),
             Self::TooLarge { .. } => true,
             Self::Malformed(_)
-            | Self::NotServed
+            | Self::Unsupported
             | Self::NotLoggedIn
-            | Self::NotLoggedInAgain
+            | Self::SessionExpired
             | Self::Fenced
             | Self::OlderVersions => false,
         }
@@ -303,9 +303,9 @@ impl fmt::Display for Closing {
             Self::Malformed(error) => error.fmt(out),
             Self::OlderVersions => out.write_str("its client has to learn that there are transactions now"),
             Self::Fenced => out.write_str("this node does not have the current metadata"),
-            Self::NotServed => out.write_str("it requested an API or version that is not advertised"),
+            Self::Unsupported => out.write_str("it requested an API or version that is not advertised"),
             Self::NotLoggedIn => out.write_str("its client has not logged in"),
-            Self::NotLoggedInAgain => out.write_str("its client has not logged in again in time"),
+            Self::SessionExpired => out.write_str("its client has not logged in again in time"),
         }
     }
 }

@@ -15,15 +15,15 @@ use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
 use ringmain_wire::kafka::{Api, Elements, Written};
 
 use super::client_authorizer::ClientAuthorizer;
-use super::needs::Needs;
+use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::host::permissions::Judge;
+use crate::host::permissions::AclEvaluator;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -44,20 +44,20 @@ pub(super) struct SeveralGroups {
     /// The client, the API and the ACLs that the API requires.
     from: Requester,
     api: Api,
-    needs: Needs,
+    needs: RequiredAcls,
     /// Whether the client requested its authorized operations on each group.
     includes_operations: bool,
     /// The groups not yet queried, with their positions in the request.
     groups: Enumerate<IntoIter<String>>,
     /// The groups queried so far. Duplicates are skipped, because a response entry can be far larger than a request entry.
-    asked: BTreeSet<String>,
+    queried: BTreeSet<String>,
     /// The groups that have been queried but not yet added to the response.
-    under_way: VecDeque<UnderWay>,
+    under_way: VecDeque<InFlightGroup>,
     told: Written,
 }
 
 #[derive(Debug)]
-struct UnderWay {
+struct InFlightGroup {
     group: String,
     /// The request lists its topics for this group explicitly.
     names_topics: bool,
@@ -66,7 +66,7 @@ struct UnderWay {
 /// Queries the coordinator of each of these groups.
 pub(super) fn kafka_query_groups(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    queried: &Asked<'_>,
     wish: Wish,
     includes_operations: bool,
     groups: impl Iterator<Item = String>,
@@ -74,17 +74,17 @@ pub(super) fn kafka_query_groups(
 ) -> Result<Flow, Closing> {
     let groups = SeveralGroups {
         wish,
-        from: asked.from.clone(),
-        api: asked.header.api,
-        needs: asked.needs,
+        from: queried.from.clone(),
+        api: queried.header.api,
+        needs: queried.needs,
         includes_operations,
         groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
-        asked: BTreeSet::new(),
+        queried: BTreeSet::new(),
         under_way: VecDeque::new(),
-        told: Written::new(asked.header.api, asked.header.version),
+        told: Written::new(queried.header.api, queried.header.version),
     };
-    let form = asked.keep(Kept::SeveralGroups(Box::new(groups)));
-    Ok(host.begin_multi_group_request(asked.now, asked.from, form, effects))
+    let form = queried.keep(SavedRequest::SeveralGroups(Box::new(groups)));
+    Ok(host.begin_multi_group_request(queried.now, queried.from, form, effects))
 }
 
 impl SeveralGroups {
@@ -100,18 +100,18 @@ impl SeveralGroups {
                     Request::FetchOffsets(fetches.remove(&position).unwrap_or_else(all))
                 }
             };
-            if self.asked.insert(group.clone()) {
+            if self.queried.insert(group.clone()) {
                 let names_topics =
                     matches!(request, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
-                self.under_way.push_back(UnderWay { group, names_topics });
+                self.under_way.push_back(InFlightGroup { group, names_topics });
                 return Some(request);
             }
         }
     }
 
-    fn tell(&mut self, version: i16, answer: &Answer, judge: Judge<'_>) {
-        let asked = self.under_way.pop_front().expect("only what was asked is answered");
-        let UnderWay { group, names_topics } = asked;
+    fn tell(&mut self, version: i16, answer: &Answer, judge: AclEvaluator<'_>) {
+        let queried = self.under_way.pop_front().expect("only what was asked is answered");
+        let InFlightGroup { group, names_topics } = queried;
         let sight = ClientAuthorizer::new(judge, &self.from);
         let operations =
             || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
@@ -136,16 +136,16 @@ impl SeveralGroups {
 }
 
 impl Form {
-    fn several_groups(&mut self) -> &mut SeveralGroups {
+    fn multi_group_request(&mut self) -> &mut SeveralGroups {
         match &mut self.kept {
-            Kept::SeveralGroups(groups) => groups,
+            SavedRequest::SeveralGroups(groups) => groups,
             kept => unreachable!("{kept:?} is not about several groups"),
         }
     }
 
     /// Returns the coordinator request for the next group, if any.
     pub(crate) fn next_group_request(&mut self) -> Option<Request> {
-        self.several_groups().next_request()
+        self.multi_group_request().next_request()
     }
 
     /// Returns an error if the client is not authorized for this coordinator request.
@@ -154,21 +154,23 @@ impl Form {
         authorizer: Authorizer<'_>,
         request: &Request,
     ) -> Option<GroupError> {
-        let (Kept::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else { return None };
+        let (SavedRequest::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else {
+            return None;
+        };
         let SeveralGroups { from, api, needs, .. } = &**groups;
         (!has_required_acls(authorizer, *needs, from, api, Resource::group(group)))
             .then_some(GroupError::NotPermitted)
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn record_group_response(&mut self, answer: &Answer, judge: Judge<'_>) {
+    pub(crate) fn record_group_response(&mut self, answer: &Answer, judge: AclEvaluator<'_>) {
         let version = self.version;
-        self.several_groups().tell(version, answer, judge);
+        self.multi_group_request().tell(version, answer, judge);
     }
 
     /// Encodes the response once all groups have been added.
     pub(crate) fn finish_group_responses(mut self) -> Vec<Segment> {
-        let Kept::SeveralGroups(groups) = self.take_saved_request() else {
+        let SavedRequest::SeveralGroups(groups) = self.take_saved_request() else {
             unreachable!("only those are told of one by one")
         };
         let SeveralGroups { wish, told: encoded, .. } = *groups;

@@ -21,15 +21,15 @@ use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// Responds to a client that is not authorized to use an API at all.
-pub(super) type Refuse = fn(&mut Clients, &Asked<'_>) -> Result<Flow, Closing>;
+pub(super) type DenialHandler = fn(&mut Clients, &Asked<'_>) -> Result<Flow, Closing>;
 
 /// The ACLs that an API requires.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Needs {
+pub(super) enum RequiredAcls {
     /// No ACL is required.
     Nothing,
     /// This operation on the cluster. Without it, the request never reaches its handler.
-    Cluster(Operation, Refuse),
+    Cluster(Operation, DenialHandler),
     /// This operation on each topic.
     Topics(Operation),
     /// The first operation on each topic, or the second one on the cluster.
@@ -44,7 +44,7 @@ pub(super) enum Needs {
     Each(Operation),
 }
 
-impl Needs {
+impl RequiredAcls {
     /// Returns whether the required operation creates, alters or deletes something.
     pub(super) const fn is_mutating(self) -> bool {
         match self {
@@ -81,7 +81,7 @@ pub(super) fn is_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, reso
 /// Like `is_permitted`, for a request that was received earlier.
 pub(super) fn has_required_acls(
     authorizer: Authorizer<'_>,
-    needs: Needs,
+    needs: RequiredAcls,
     from: &Requester,
     api: &Api,
     resource: Resource<'_>,
@@ -90,7 +90,7 @@ pub(super) fn has_required_acls(
     if judge.is_open() {
         return true;
     }
-    if let Needs::TopicsOrCluster(of_topic, operation) = needs
+    if let RequiredAcls::TopicsOrCluster(of_topic, operation) = needs
         && GrantedBy::of(of_topic, resource) == GrantedBy::Any
         && judge.allows(from, operation, Resource::CLUSTER)
     {

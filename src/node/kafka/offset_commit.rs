@@ -14,7 +14,7 @@ use super::groups::refuse_group;
 use super::groups::{Named, Results};
 use super::needs::is_topic_permitted;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -68,18 +68,18 @@ pub(super) fn kafka_offset_commit(
         host,
         refusal,
         context,
-        Kept::OffsetCommit(named),
+        SavedRequest::OffsetCommit(named),
         Request::Commit(commit),
         effects,
     )
 }
 
 /// From this version on, clients handle an unknown group. Older clients rejoin only after a stale generation error.
-const VERSION_OF_NO_GROUP: i16 = 9;
+const VERSION_OF_GROUP_NOT_FOUND: i16 = 9;
 
 impl Named {
     pub(super) fn committed(&self, version: i16, results: &Results) -> OffsetCommitResponse<'_> {
-        let is_over = version < VERSION_OF_NO_GROUP && *results == Err(GroupError::UnknownGroup);
+        let is_over = version < VERSION_OF_GROUP_NOT_FOUND && *results == Err(GroupError::UnknownGroup);
         let results = if is_over { &Err(GroupError::StaleGeneration) } else { results };
         let mut codes = self.codes(results);
         let topic = |(name, partitions): &'_ (String, Vec<i32>)| OffsetCommitResponseTopic {

@@ -13,7 +13,7 @@ use super::groups::kafka_forward_unless_refused;
 use super::groups::refuse_group;
 use super::groups::{Named, Results, code};
 use super::needs::is_topic_permitted;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -45,7 +45,7 @@ pub(super) fn kafka_offset_delete(
     }
     let delete = DeleteOffsets { group: request.group_id.to_owned(), partitions };
     let delete = Request::DeleteOffsets(delete);
-    kafka_forward_unless_refused(host, refusal, asked, Kept::OffsetDelete(named), delete, effects)
+    kafka_forward_unless_refused(host, refusal, asked, SavedRequest::OffsetDelete(named), delete, effects)
 }
 
 impl Named {

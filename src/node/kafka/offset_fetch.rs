@@ -17,7 +17,7 @@ use super::groups::kafka_forward_to_group;
 use super::groups::{Named, code_of};
 use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -27,7 +27,7 @@ use crate::host::mail::Mail;
 /// From this version on, the response has an error code for the whole group.
 const VERSION_OF_ERRORS: i16 = 2;
 /// From this version on, a request may name several groups.
-const VERSION_OF_MANY: i16 = 8;
+const VERSION_OF_BATCHING: i16 = 8;
 
 pub(super) fn kafka_offset_fetch(
     host: &mut ShardHost,
@@ -36,7 +36,7 @@ pub(super) fn kafka_offset_fetch(
 ) -> Result<Flow, Closing> {
     let request: OffsetFetchRequest<'_> = context.decode()?;
     let wants_stable = request.require_stable;
-    if context.header.version < VERSION_OF_MANY {
+    if context.header.version < VERSION_OF_BATCHING {
         let topics = request
             .topics
             .as_ref()
@@ -47,7 +47,7 @@ pub(super) fn kafka_offset_fetch(
         for topic in request.topics.iter().flatten().filter(|_| context.header.version < VERSION_OF_ERRORS) {
             named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
         }
-        let kept = Kept::OffsetFetch { named, names_topics };
+        let kept = SavedRequest::OffsetFetch { named, names_topics };
         return kafka_forward_to_group(host, context, kept, Request::FetchOffsets(fetch), effects);
     }
     let fetch = |group: &OffsetFetchRequestGroup<'_>| {
@@ -90,7 +90,7 @@ pub(super) struct Seen<'a> {
 impl Seen<'_> {
     /// Returns the topics to report, each with whether it is denied.
     fn topics(self, topics: &[TopicOffsets]) -> impl Iterator<Item = (&TopicOffsets, bool)> {
-        let seen = topics.iter().map(move |topic| (topic, !self.sight.shows_topic(&topic.topic)));
+        let seen = topics.iter().map(move |topic| (topic, !self.sight.is_topic_visible(&topic.topic)));
         seen.filter(move |(_, is_hidden)| self.names_topics || !is_hidden)
     }
 }
@@ -139,7 +139,7 @@ fn refused((name, partitions): &(String, Vec<i32>), error_code: KafkaError) -> O
 fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchResponseTopic<'a> {
     let partition = |(index, committed): &'a (PartitionIndex, Option<Committed>)| {
         let ((committed_offset, committed_leader_epoch, metadata), error_code) =
-            told(committed.as_ref(), refusal(offsets, *index, is_hidden));
+            offset_fields(committed.as_ref(), refusal(offsets, *index, is_hidden));
         OffsetFetchResponsePartition {
             partition_index: index.0.cast_signed(),
             committed_offset,
@@ -163,7 +163,7 @@ pub(super) fn group<'a>(
     let partition =
         |(index, committed): &'a (PartitionIndex, Option<Committed>), offsets: &TopicOffsets, is_hidden| {
             let ((committed_offset, committed_leader_epoch, metadata), error_code) =
-                told(committed.as_ref(), refusal(offsets, *index, is_hidden));
+                offset_fields(committed.as_ref(), refusal(offsets, *index, is_hidden));
             OffsetFetchResponsePartitions {
                 partition_index: index.0.cast_signed(),
                 committed_offset,
@@ -197,7 +197,10 @@ fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Op
 }
 
 /// Returns the offset, leader epoch and metadata (-1 if nothing was committed), and the error code.
-fn told(committed: Option<&Committed>, refusal: Option<KafkaError>) -> ((i64, i32, &str), KafkaError) {
+fn offset_fields(
+    committed: Option<&Committed>,
+    refusal: Option<KafkaError>,
+) -> ((i64, i32, &str), KafkaError) {
     match committed.filter(|_| refusal.is_none()) {
         None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),
         Some(committed) => {
@@ -214,7 +217,7 @@ mod tests {
     use ringmain_shard::event::{ConnectionId, Listener};
 
     use super::*;
-    use crate::host::permissions::Judge;
+    use crate::host::permissions::AclEvaluator;
     use crate::host::requester::Requester;
 
     #[test]
@@ -230,7 +233,7 @@ mod tests {
             user: None,
             is_node_itself: false,
         };
-        let sight = ClientAuthorizer::new(Judge::new(&catalog, Demand::Off), &from);
+        let sight = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);
         let (seen, refusal) = (Seen { sight, names_topics: true }, GroupError::Unavailable);
         assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
         let response = response(&named, Err(&refusal), seen);

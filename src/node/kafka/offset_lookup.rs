@@ -14,8 +14,8 @@ use ringmain_shard::partition::Isolation;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
-use super::brokers::led_by_other;
-use super::response_context::Kept;
+use super::brokers::remote_leader_lookup;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Asked, Closing};
@@ -46,7 +46,7 @@ pub(super) struct Sought {
     left: vec::IntoIter<(String, Vec<Place>)>,
     /// The current topic and its remaining partitions.
     topic: TopicId,
-    places: vec::IntoIter<Place>,
+    lookups: vec::IntoIter<Place>,
     topics: Topics,
     wanted: Vec<OffsetLookup>,
     /// The partitions seen so far, for rejecting duplicates. `None` if duplicates are allowed.
@@ -76,7 +76,7 @@ impl Sought {
         Self {
             left: topics.into_iter(),
             topic: NO_TOPIC,
-            places: Vec::new().into_iter(),
+            lookups: Vec::new().into_iter(),
             topics: Topics::default(),
             wanted: Vec::new(),
             seen: refuses_duplicates.then(Seen::default),
@@ -86,9 +86,9 @@ impl Sought {
 
     /// Resolves the next partitions as far as the allowance permits. Returns whether all are resolved.
     fn go_on(&mut self, authorizer: Authorizer<'_>, context: &Asked<'_>, left: &mut Allowance) -> bool {
-        let led_by_other = led_by_other(authorizer.state);
+        let remote_leader_lookup = remote_leader_lookup(authorizer.state);
         while left.is_left() {
-            if let Some(Place { partition: index, leader_epoch, position }) = self.places.next() {
+            if let Some(Place { partition: index, leader_epoch, position }) = self.lookups.next() {
                 left.spend(PARTITION_STEPS);
                 let (place, partition) =
                     (self.wanted.len(), PartitionId::new(self.topic, PartitionIndex(index.cast_unsigned())));
@@ -98,7 +98,7 @@ impl Sought {
                     position,
                     isolation: self.isolation,
                 });
-                if led_by_other(partition).is_some() {
+                if remote_leader_lookup(partition).is_some() {
                     // The client contacts the leader itself.
                     self.topics.refuse(place, KafkaError::NotLeaderOrFollower);
                 }
@@ -106,16 +106,16 @@ impl Sought {
                     self.topics.refuse(first, KafkaError::InvalidRequest);
                     self.topics.refuse(place, KafkaError::InvalidRequest);
                 }
-            } else if let Some((name, places)) = self.left.next() {
+            } else if let Some((name, lookups)) = self.left.next() {
                 left.spend(TOPIC_STEPS);
-                let indexes = places.iter().map(|place| place.partition).collect();
+                let indexes = lookups.iter().map(|place| place.partition).collect();
                 let topic = requested_topic(authorizer, context, name, indexes);
                 if let Some(seen) = &mut self.seen {
                     seen.begin(&topic);
                 }
                 self.topic = topic.id;
                 self.topics.push(topic);
-                self.places = places.into_iter();
+                self.lookups = lookups.into_iter();
             } else {
                 return true;
             }
@@ -126,24 +126,24 @@ impl Sought {
 
 /// Looks up the offsets that `read` decodes from a request, or resumes the lookup suspended in an earlier iteration. `keep` creates the
 /// response context.
-pub(super) fn seek(
+pub(super) fn look_up_offsets(
     host: &mut ShardHost,
     context: &Asked<'_>,
     read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
-    keep: fn(Topics) -> Kept,
+    keep: fn(Topics) -> SavedRequest,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let begun = host.kafka_work.seeking.0.remove(&context.from.connection);
+    let begun = host.kafka_work.suspended_lookups.0.remove(&context.from.connection);
     let mut lookup = begun.map_or_else(|| read(context), Ok)?;
     // Small requests are never suspended.
     let mut left =
         if is_large(context.body.len()) { host.clients.turns.left() } else { Allowance::new(usize::MAX) };
     let is_whole = lookup.go_on(host.authorizer(), context, &mut left);
     if is_large(context.body.len()) {
-        host.clients.turns.set_left(left);
+        host.clients.turns.set_budget(left);
     }
     if !is_whole {
-        host.kafka_work.seeking.0.insert(context.from.connection, lookup);
+        host.kafka_work.suspended_lookups.0.insert(context.from.connection, lookup);
         host.clients.turns.postpone(context.from.connection);
         return Ok(Flow::Wait);
     }

@@ -17,12 +17,12 @@ use super::chunked_produce::needs_chunking;
 use super::chunked_produce::produce_chunks;
 use super::errors::code_of;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::requested_topic;
-use super::topics::{PartRefused, Topic, Topics};
+use super::topics::{PartitionRejection, Topic, Topics};
 use super::transactions::ID_DENIED;
 use super::transactions::check_versions;
-use super::transactions::may_transact;
+use super::transactions::is_transactional_id_authorized;
 use super::{Asked, Closing};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart, RefusedRecord};
@@ -36,7 +36,7 @@ use crate::transactions::Sender;
 /// From this version on, batches may be compressed with zstd, which older consumers cannot read (KIP-110).
 const VERSION_OF_ZSTD: i16 = 7;
 /// From this version on, a producer can be told to abort its transaction and continue.
-const VERSION_OF_ABORTING: i16 = 11;
+const VERSION_OF_ABORTABLE_ERRORS: i16 = 11;
 /// From this version on, a batch implicitly adds its partition to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
@@ -70,7 +70,7 @@ pub(super) fn kafka_produce(
             return Ok(respond_all_refused(host, context, Acks::All, &topics));
         }
     };
-    topics.refuse_unknown(code_of(host.state.why_unknown()));
+    topics.refuse_unknown(code_of(host.state.unknown_topic_error()));
     refuse_led_elsewhere(&host.state, &host.kafka, context.from, &mut topics);
     if context.header.version < VERSION_OF_ZSTD {
         let parts = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
@@ -79,7 +79,10 @@ pub(super) fn kafka_produce(
         });
         compressed.for_each(|(place, _)| topics.refuse(place, KafkaError::UnsupportedCompressionType));
     }
-    if request.transactional_id.is_some_and(|id| !may_transact(host.authorizer(), context, id)) {
+    if request
+        .transactional_id
+        .is_some_and(|id| !is_transactional_id_authorized(host.authorizer(), context, id))
+    {
         (0..topics.partitions()).for_each(|place| topics.refuse(place, ID_DENIED));
     }
     keep_order(&mut host.data, context, &mut topics, &request);
@@ -93,7 +96,7 @@ pub(super) fn kafka_produce(
         return Ok(produce_chunks(host, context, &request, effects));
     }
     let has_refused = parts.len() < topics.partitions();
-    let form = context.keep(Kept::Produce(topics));
+    let form = context.keep(SavedRequest::Produce(topics));
     let flow = host.produce(context.now, context.from, Some(form), acks, parts.into_iter(), effects);
     if flow == Flow::Next {
         host.charge_produced(context.now.mono, context.from.connection, context.body.len());
@@ -114,7 +117,7 @@ fn keep_order(data: &mut DataPath, context: &Asked<'_>, topics: &mut Topics, req
         if topics.is_refused(place) || is_too_large(batch) {
             data.refusals.note(context.now.mono, context.from.connection, named, batch);
         } else if data.refusals.is_behind(context.now.mono, context.from.connection, named, batch) {
-            topics.note_behind_refused(place);
+            topics.mark_after_refused(place);
         }
     }
 }
@@ -144,8 +147,8 @@ pub(super) fn sender_of(context: &Asked<'_>, request: &ProduceRequest<'_>) -> Op
     let version = context.header.version;
     request.transactional_id.map(|id| Sender {
         id: id.into(),
-        enrols: version >= VERSION_OF_ENROLLING,
-        can_abort: version >= VERSION_OF_ABORTING,
+        adds_partitions: version >= VERSION_OF_ENROLLING,
+        can_abort: version >= VERSION_OF_ABORTABLE_ERRORS,
     })
 }
 
@@ -159,7 +162,7 @@ pub(super) fn accepted_parts<'a>(
         data.partition_data.iter().map(|part| (topic.partition(part.index), batch_of(part)))
     });
     let part = |(place, (partition, batch))| {
-        let order = Order::ByBroker { is_behind: topics.is_behind_refused(place) };
+        let order = Order::ByBroker { is_behind: topics.is_after_refused(place) };
         ProducePart { partition, order, sender, batch }
     };
     topics.accepted(sent.enumerate().map(part))
@@ -185,10 +188,10 @@ impl Topics {
         parts: impl IntoIterator<Item = ProducedPart>,
         throttle_time_ms: i32,
     ) -> ProduceResponse<'a> {
-        let partition = |_: &Topic, index, part: Result<ProducedPart, PartRefused>| {
+        let partition = |_: &Topic, index, part: Result<ProducedPart, PartitionRejection>| {
             let part = match part {
                 Ok(part) => part,
-                Err(PartRefused { code, leader: (leader_id, leader_epoch) }) => {
+                Err(PartitionRejection { code, leader: (leader_id, leader_epoch) }) => {
                     return PartitionProduceResponse {
                         index,
                         error_code: code,

@@ -9,7 +9,7 @@ use ringmain_access::permissions::Operation::{
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::Api;
 
-use super::needs::{self, Needs};
+use super::needs::{self, RequiredAcls};
 use super::{
     Asked, Closing, acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
     alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
@@ -41,392 +41,392 @@ macro_rules! with_context {
 }
 
 /// A supported API.
-pub(super) struct Row {
+pub(super) struct ApiEntry {
     pub(super) api: Api,
     /// The versions of Kafka 4.1, unless a comment on the row explains a difference.
     pub(super) versions: RangeInclusive<i16>,
-    pub(super) needs: Needs,
+    pub(super) needs: RequiredAcls,
     impact: Impact,
     pub(super) handle: Handler,
 }
 
 /// All supported APIs, ordered by API key.
-pub(super) const ROWS: &[Row] = &[
+pub(super) const APIS: &[ApiEntry] = &[
     // Version 13 uses topic ids.
-    Row {
+    ApiEntry {
         api: Api::Produce,
         versions: 3..=12,
-        needs: Needs::Topics(Write),
+        needs: RequiredAcls::Topics(Write),
         impact: Traffic,
         handle: produce::kafka_produce,
     },
-    Row {
+    ApiEntry {
         api: Api::Fetch,
         versions: 4..=18,
-        needs: Needs::Topics(Read),
+        needs: RequiredAcls::Topics(Read),
         impact: ReadOnly,
         handle: fetch::kafka_fetch,
     },
-    Row {
+    ApiEntry {
         api: Api::ListOffsets,
         versions: 1..=10,
-        needs: Needs::Topics(Describe),
+        needs: RequiredAcls::Topics(Describe),
         impact: ReadOnly,
         handle: list_offsets::kafka_list_offsets,
     },
-    Row {
+    ApiEntry {
         api: Api::Metadata,
         versions: 0..=13,
-        needs: Needs::Topics(Describe),
+        needs: RequiredAcls::Topics(Describe),
         impact: Audited,
         handle: metadata::kafka_metadata,
     },
     // From version 10 on, OffsetCommit and OffsetFetch use topic ids.
-    Row {
+    ApiEntry {
         api: Api::OffsetCommit,
         versions: 2..=9,
-        needs: Needs::GroupsAndTopics(Read, Read),
+        needs: RequiredAcls::GroupsAndTopics(Read, Read),
         impact: Audited,
         handle: offset_commit::kafka_offset_commit,
     },
-    Row {
+    ApiEntry {
         api: Api::OffsetFetch,
         versions: 1..=9,
-        needs: Needs::GroupsAndTopics(Describe, Describe),
+        needs: RequiredAcls::GroupsAndTopics(Describe, Describe),
         impact: ReadOnly,
         handle: offset_fetch::kafka_offset_fetch,
     },
-    Row {
+    ApiEntry {
         api: Api::FindCoordinator,
         versions: 0..=6,
-        needs: Needs::Each(Describe),
+        needs: RequiredAcls::Each(Describe),
         impact: ReadOnly,
         handle: find_coordinator::kafka_find_coordinator,
     },
-    Row {
+    ApiEntry {
         api: Api::JoinGroup,
         versions: 0..=9,
-        needs: Needs::Groups(Read),
+        needs: RequiredAcls::Groups(Read),
         impact: Traffic,
         handle: join_group::kafka_join_group,
     },
-    Row {
+    ApiEntry {
         api: Api::Heartbeat,
         versions: 0..=4,
-        needs: Needs::Groups(Read),
+        needs: RequiredAcls::Groups(Read),
         impact: Traffic,
         handle: heartbeat::kafka_heartbeat,
     },
-    Row {
+    ApiEntry {
         api: Api::LeaveGroup,
         versions: 0..=5,
-        needs: Needs::Groups(Read),
+        needs: RequiredAcls::Groups(Read),
         impact: Audited,
         handle: leave_group::kafka_leave_group,
     },
-    Row {
+    ApiEntry {
         api: Api::SyncGroup,
         versions: 0..=5,
-        needs: Needs::Groups(Read),
+        needs: RequiredAcls::Groups(Read),
         impact: Traffic,
         handle: sync_group::kafka_sync_group,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeGroups,
         versions: 0..=6,
-        needs: Needs::Groups(Describe),
+        needs: RequiredAcls::Groups(Describe),
         impact: ReadOnly,
         handle: describe_groups::kafka_describe_groups,
     },
     // A client that may describe the cluster sees all groups.
-    Row {
+    ApiEntry {
         api: Api::ListGroups,
         versions: 0..=5,
-        needs: Needs::Groups(Describe),
+        needs: RequiredAcls::Groups(Describe),
         impact: ReadOnly,
         handle: list_groups::kafka_list_groups,
     },
-    Row {
+    ApiEntry {
         api: Api::SaslHandshake,
         versions: 0..=1,
-        needs: Needs::Nothing,
+        needs: RequiredAcls::Nothing,
         impact: ReadOnly,
         handle: with_context!(sasl::kafka_sasl_handshake),
     },
     // Clients of Kafka 4.4 begin with version 5.
-    Row {
+    ApiEntry {
         api: Api::ApiVersions,
         versions: 0..=5,
-        needs: Needs::Nothing,
+        needs: RequiredAcls::Nothing,
         impact: ReadOnly,
         handle: with_context!(api_versions::kafka_api_versions),
     },
-    Row {
+    ApiEntry {
         api: Api::CreateTopics,
         versions: 2..=7,
-        needs: Needs::TopicsOrCluster(Create, Create),
+        needs: RequiredAcls::TopicsOrCluster(Create, Create),
         impact: Audited,
         handle: create_topics::kafka_create_topics,
     },
-    Row {
+    ApiEntry {
         api: Api::DeleteTopics,
         versions: 1..=6,
-        needs: Needs::TopicsOrCluster(Delete, Delete),
+        needs: RequiredAcls::TopicsOrCluster(Delete, Delete),
         impact: Audited,
         handle: delete_topics::kafka_delete_topics,
     },
-    Row {
+    ApiEntry {
         api: Api::DeleteRecords,
         versions: 0..=2,
-        needs: Needs::Topics(Delete),
+        needs: RequiredAcls::Topics(Delete),
         impact: Audited,
         handle: delete_records::kafka_delete_records,
     },
     // Write on any topic, or IdempotentWrite on the cluster, is sufficient.
-    Row {
+    ApiEntry {
         api: Api::InitProducerId,
         versions: 0..=5,
-        needs: Needs::Each(Write),
+        needs: RequiredAcls::Each(Write),
         impact: Audited,
         handle: init_producer_id::kafka_init_producer_id,
     },
-    Row {
+    ApiEntry {
         api: Api::OffsetForLeaderEpoch,
         versions: 2..=4,
-        needs: Needs::TopicsOrCluster(Describe, ClusterAction),
+        needs: RequiredAcls::TopicsOrCluster(Describe, ClusterAction),
         impact: ReadOnly,
         handle: offset_for_leader_epoch::kafka_offset_for_leader_epoch,
     },
     // Later versions are only used between Kafka brokers.
-    Row {
+    ApiEntry {
         api: Api::AddPartitionsToTxn,
         versions: 0..=3,
-        needs: Needs::Transaction(Write),
+        needs: RequiredAcls::Transaction(Write),
         impact: Traffic,
         handle: add_partitions_to_txn::kafka_add_partitions_to_txn,
     },
-    Row {
+    ApiEntry {
         api: Api::AddOffsetsToTxn,
         versions: 0..=4,
-        needs: Needs::Transaction(Read),
+        needs: RequiredAcls::Transaction(Read),
         impact: Traffic,
         handle: add_offsets_to_txn::kafka_add_offsets_to_txn,
     },
-    Row {
+    ApiEntry {
         api: Api::EndTxn,
         versions: 0..=5,
-        needs: Needs::Transaction(Write),
+        needs: RequiredAcls::Transaction(Write),
         impact: Traffic,
         handle: end_txn::kafka_end_txn,
     },
     // ClusterAction on the cluster is also sufficient.
-    Row {
+    ApiEntry {
         api: Api::WriteTxnMarkers,
         versions: 1..=1,
-        needs: Needs::Each(Alter),
+        needs: RequiredAcls::Each(Alter),
         impact: Audited,
         handle: write_txn_markers::kafka_write_txn_markers,
     },
-    Row {
+    ApiEntry {
         api: Api::TxnOffsetCommit,
         versions: 0..=5,
-        needs: Needs::Transaction(Read),
+        needs: RequiredAcls::Transaction(Read),
         impact: Audited,
         handle: txn_offset_commit::kafka_txn_offset_commit,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeAcls,
         versions: 1..=3,
-        needs: Needs::Cluster(Describe, needs::refuse_acls),
+        needs: RequiredAcls::Cluster(Describe, needs::refuse_acls),
         impact: ReadOnly,
         handle: acls::kafka_describe_acls,
     },
-    Row {
+    ApiEntry {
         api: Api::CreateAcls,
         versions: 1..=3,
-        needs: Needs::Cluster(Alter, acls::refuse_creations),
+        needs: RequiredAcls::Cluster(Alter, acls::refuse_creations),
         impact: Audited,
         handle: acls::kafka_create_acls,
     },
-    Row {
+    ApiEntry {
         api: Api::DeleteAcls,
         versions: 1..=3,
-        needs: Needs::Cluster(Alter, acls::refuse_deletions),
+        needs: RequiredAcls::Cluster(Alter, acls::refuse_deletions),
         impact: Audited,
         handle: acls::kafka_delete_acls,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeConfigs,
         versions: 1..=4,
-        needs: Needs::Each(DescribeConfigs),
+        needs: RequiredAcls::Each(DescribeConfigs),
         impact: ReadOnly,
         handle: describe_configs::kafka_describe_configs,
     },
-    Row {
+    ApiEntry {
         api: Api::AlterConfigs,
         versions: 0..=2,
-        needs: Needs::Each(AlterConfigs),
+        needs: RequiredAcls::Each(AlterConfigs),
         impact: Audited,
         handle: alter_configs::kafka_alter_configs,
     },
-    Row {
+    ApiEntry {
         api: Api::AlterReplicaLogDirs,
         versions: 1..=2,
-        needs: Needs::Cluster(Alter, alter_replica_log_dirs::refuse),
+        needs: RequiredAcls::Cluster(Alter, alter_replica_log_dirs::refuse),
         impact: ReadOnly,
         handle: with_context!(alter_replica_log_dirs::kafka_alter_replica_log_dirs),
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeLogDirs,
         versions: 1..=4,
-        needs: Needs::Cluster(Describe, needs::refuse_log_dirs),
+        needs: RequiredAcls::Cluster(Describe, needs::refuse_log_dirs),
         impact: ReadOnly,
         handle: describe_log_dirs::kafka_describe_log_dirs,
     },
-    Row {
+    ApiEntry {
         api: Api::SaslAuthenticate,
         versions: 0..=2,
-        needs: Needs::Nothing,
+        needs: RequiredAcls::Nothing,
         impact: ReadOnly,
         handle: with_context!(sasl::kafka_sasl_authenticate, effects),
     },
-    Row {
+    ApiEntry {
         api: Api::CreatePartitions,
         versions: 0..=3,
-        needs: Needs::Topics(Alter),
+        needs: RequiredAcls::Topics(Alter),
         impact: Audited,
         handle: create_partitions::kafka_create_partitions,
     },
-    Row {
+    ApiEntry {
         api: Api::DeleteGroups,
         versions: 0..=2,
-        needs: Needs::Groups(Delete),
+        needs: RequiredAcls::Groups(Delete),
         impact: Audited,
         handle: delete_groups::kafka_delete_groups,
     },
-    Row {
+    ApiEntry {
         api: Api::ElectLeaders,
         versions: 0..=2,
-        needs: Needs::Cluster(Alter, elect_leaders::refuse),
+        needs: RequiredAcls::Cluster(Alter, elect_leaders::refuse),
         impact: Audited,
         handle: elect_leaders::kafka_elect_leaders,
     },
-    Row {
+    ApiEntry {
         api: Api::IncrementalAlterConfigs,
         versions: 0..=1,
-        needs: Needs::Each(AlterConfigs),
+        needs: RequiredAcls::Each(AlterConfigs),
         impact: Audited,
         handle: incremental_alter_configs::kafka_incremental_alter_configs,
     },
-    Row {
+    ApiEntry {
         api: Api::AlterPartitionReassignments,
         versions: 0..=1,
-        needs: Needs::Cluster(Alter, needs::refuse_moves),
+        needs: RequiredAcls::Cluster(Alter, needs::refuse_moves),
         impact: Audited,
         handle: alter_partition_reassignments::kafka_alter_partition_reassignments,
     },
-    Row {
+    ApiEntry {
         api: Api::ListPartitionReassignments,
         versions: 0..=0,
-        needs: Needs::Cluster(Describe, needs::refuse_reassignments),
+        needs: RequiredAcls::Cluster(Describe, needs::refuse_reassignments),
         impact: ReadOnly,
         handle: with_context!(list_partition_reassignments::kafka_list_partition_reassignments),
     },
-    Row {
+    ApiEntry {
         api: Api::OffsetDelete,
         versions: 0..=0,
-        needs: Needs::GroupsAndTopics(Delete, Read),
+        needs: RequiredAcls::GroupsAndTopics(Delete, Read),
         impact: Audited,
         handle: offset_delete::kafka_offset_delete,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeClientQuotas,
         versions: 0..=1,
-        needs: Needs::Cluster(DescribeConfigs, needs::refuse_quotas),
+        needs: RequiredAcls::Cluster(DescribeConfigs, needs::refuse_quotas),
         impact: ReadOnly,
         handle: describe_client_quotas::kafka_describe_quotas,
     },
-    Row {
+    ApiEntry {
         api: Api::AlterClientQuotas,
         versions: 0..=1,
-        needs: Needs::Cluster(AlterConfigs, alter_client_quotas::refuse),
+        needs: RequiredAcls::Cluster(AlterConfigs, alter_client_quotas::refuse),
         impact: Audited,
         handle: alter_client_quotas::kafka_alter_quotas,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeUserScramCredentials,
         versions: 0..=0,
-        needs: Needs::Cluster(Describe, needs::refuse_users),
+        needs: RequiredAcls::Cluster(Describe, needs::refuse_users),
         impact: ReadOnly,
         handle: with_context!(users::kafka_describe_users),
     },
-    Row {
+    ApiEntry {
         api: Api::AlterUserScramCredentials,
         versions: 0..=0,
-        needs: Needs::Cluster(Alter, users::refuse),
+        needs: RequiredAcls::Cluster(Alter, users::refuse),
         impact: Audited,
         handle: users::kafka_alter_users,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeQuorum,
         versions: 0..=2,
-        needs: Needs::Cluster(Describe, needs::refuse_quorum),
+        needs: RequiredAcls::Cluster(Describe, needs::refuse_quorum),
         impact: ReadOnly,
         handle: describe_quorum::kafka_describe_quorum,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeCluster,
         versions: 0..=2,
-        needs: Needs::Nothing,
+        needs: RequiredAcls::Nothing,
         impact: ReadOnly,
         handle: with_context!(describe_cluster::kafka_describe_cluster),
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeProducers,
         versions: 0..=0,
-        needs: Needs::Topics(Read),
+        needs: RequiredAcls::Topics(Read),
         impact: ReadOnly,
         handle: describe_producers::kafka_describe_producers,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeTransactions,
         versions: 0..=0,
-        needs: Needs::Each(Describe),
+        needs: RequiredAcls::Each(Describe),
         impact: ReadOnly,
         handle: describe_transactions::kafka_describe_transactions,
     },
-    Row {
+    ApiEntry {
         api: Api::ListTransactions,
         versions: 0..=2,
-        needs: Needs::Each(Describe),
+        needs: RequiredAcls::Each(Describe),
         impact: ReadOnly,
         handle: list_transactions::kafka_list_transactions,
     },
-    Row {
+    ApiEntry {
         api: Api::ConsumerGroupHeartbeat,
         versions: 0..=1,
-        needs: Needs::GroupsAndTopics(Read, Describe),
+        needs: RequiredAcls::GroupsAndTopics(Read, Describe),
         impact: Traffic,
         handle: consumer_group_heartbeat::kafka_consumer_group_heartbeat,
     },
-    Row {
+    ApiEntry {
         api: Api::ConsumerGroupDescribe,
         versions: 0..=1,
-        needs: Needs::GroupsAndTopics(Describe, Describe),
+        needs: RequiredAcls::GroupsAndTopics(Describe, Describe),
         impact: ReadOnly,
         handle: consumer_group_describe::kafka_consumer_group_describe,
     },
-    Row {
+    ApiEntry {
         api: Api::ListConfigResources,
         versions: 0..=1,
-        needs: Needs::Cluster(DescribeConfigs, needs::refuse_config_resources),
+        needs: RequiredAcls::Cluster(DescribeConfigs, needs::refuse_config_resources),
         impact: ReadOnly,
         handle: list_config_resources::kafka_list_config_resources,
     },
-    Row {
+    ApiEntry {
         api: Api::DescribeTopicPartitions,
         versions: 0..=0,
-        needs: Needs::Topics(Describe),
+        needs: RequiredAcls::Topics(Describe),
         impact: ReadOnly,
         handle: describe_topic_partitions::kafka_describe_topic_partitions,
     },
@@ -435,8 +435,8 @@ pub(super) const ROWS: &[Row] = &[
 // Compile-time check: every API that requires a mutating ACL must be audited.
 const _: () = {
     let mut index = 0;
-    while index < ROWS.len() {
-        let Row { api, needs, impact, .. } = &ROWS[index];
+    while index < APIS.len() {
+        let ApiEntry { api, needs, impact, .. } = &APIS[index];
         // A broker has one log directory, so that request has nothing to change.
         let is_exempt = matches!(api, Api::AlterReplicaLogDirs);
         assert!(!needs.is_mutating() || is_exempt || matches!(impact, Audited));
@@ -445,8 +445,8 @@ const _: () = {
 };
 
 /// Returns the row of an API, if it is supported.
-pub(super) fn find(api: Api) -> Option<&'static Row> {
-    ROWS.iter().find(|row| row.api == api)
+pub(super) fn find(api: Api) -> Option<&'static ApiEntry> {
+    APIS.iter().find(|row| row.api == api)
 }
 
 #[cfg(test)]

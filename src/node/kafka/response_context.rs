@@ -8,10 +8,10 @@ use ringmain_wire::kafka::Response;
 use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
 use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
 
-use super::alter_partition_reassignments::Reassigning;
+use super::alter_partition_reassignments::Reassignments;
 use super::brokers::Brokers;
 use super::config_changes::Changing;
-use super::create_partitions::Raising;
+use super::create_partitions::PartitionIncreases;
 use super::create_topics::Creating;
 use super::delete_topics::Deleting;
 use super::describe_log_dirs::respond_with_sizes;
@@ -37,12 +37,12 @@ use crate::host::stats::ShardReports;
 pub(crate) struct Form {
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    pub(super) kept: Kept,
+    pub(super) kept: SavedRequest,
 }
 
 /// The saved request state, by request type.
 #[derive(Debug)]
-pub(super) enum Kept {
+pub(super) enum SavedRequest {
     Produce(Topics),
     Fetch {
         topics: Topics,
@@ -56,17 +56,17 @@ pub(super) enum Kept {
     Metadata(Box<metadata_listing::Wanted>),
     CreateTopics(Creating),
     DeleteTopics(Deleting),
-    CreatePartitions(Raising),
+    CreatePartitions(PartitionIncreases),
     AlterConfigs(Changing),
     IncrementalAlterConfigs(Changing),
-    Reassign(Reassigning),
+    Reassign(Reassignments),
     AlterUsers(users::Changing),
     AlterQuotas(alter_client_quotas::Changing),
     CreateAcls(acls::Creating),
     DeleteAcls(acls::Deleting),
     /// A password is being verified. The result is sent either as raw bytes or inside a Kafka response.
     Login {
-        is_bare: bool,
+        is_raw_sasl: bool,
     },
     DeleteRecords(Topics),
     DescribeProducers(Topics),
@@ -99,11 +99,11 @@ pub(super) enum Kept {
 
 impl Asked<'_> {
     /// Returns the response context for this request, with `kept` as its saved state.
-    pub(super) fn keep(&self, kept: Kept) -> crate::host::reply::Form {
+    pub(super) fn keep(&self, kept: SavedRequest) -> crate::host::reply::Form {
         crate::host::reply::Form::Kafka(self.form(kept))
     }
 
-    pub(super) fn form(&self, kept: Kept) -> Form {
+    pub(super) fn form(&self, kept: SavedRequest) -> Form {
         Form { version: self.header.version, correlation_id: self.header.correlation_id, kept }
     }
 }
@@ -120,17 +120,19 @@ impl Form {
     }
 
     /// Takes the saved request state, leaving none.
-    pub(super) fn take_saved_request(&mut self) -> Kept {
-        core::mem::replace(&mut self.kept, Kept::Nothing)
+    pub(super) fn take_saved_request(&mut self) -> SavedRequest {
+        core::mem::replace(&mut self.kept, SavedRequest::Nothing)
     }
 
     pub(crate) fn produced(self, parts: Vec<ProducedPart>, throttle_time_ms: i32) -> Bytes {
-        let Kept::Produce(topics) = &self.kept else { unreachable!("batches are settled for a produce") };
+        let SavedRequest::Produce(topics) = &self.kept else {
+            unreachable!("batches are settled for a produce")
+        };
         self.encode(&topics.produced(parts, throttle_time_ms))
     }
 
     pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
-        let Kept::Fetch { topics, committed_only } = &self.kept else {
+        let SavedRequest::Fetch { topics, committed_only } = &self.kept else {
             unreachable!("partitions are read for a fetch")
         };
         let (parts, records): (Vec<FetchedPart>, Vec<Vec<Segment>>) = parts.into_iter().unzip();
@@ -141,16 +143,16 @@ impl Form {
 
     pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
         match &self.kept {
-            Kept::ListOffsets(topics) => self.encode(&topics.listed(&parts)),
-            Kept::EpochEnds(topics) => self.encode(&topics.epoch_ends(&parts)),
+            SavedRequest::ListOffsets(topics) => self.encode(&topics.listed(&parts)),
+            SavedRequest::EpochEnds(topics) => self.encode(&topics.epoch_ends(&parts)),
             kept => unreachable!("offsets are not looked for by {kept:?}"),
         }
     }
 
     pub(crate) fn tasks(self, results: Vec<TaskResult>) -> Bytes {
         match &self.kept {
-            Kept::DeleteRecords(topics) => self.encode(&topics.deleted(results)),
-            Kept::DescribeProducers(topics) => self.encode(&topics.producers(results)),
+            SavedRequest::DeleteRecords(topics) => self.encode(&topics.deleted(results)),
+            SavedRequest::DescribeProducers(topics) => self.encode(&topics.producers(results)),
             kept => unreachable!("partitions have nothing to do for {kept:?}"),
         }
     }
@@ -168,10 +170,10 @@ pub(crate) fn respond_with_kafka_reports(
     reports: ShardReports,
 ) {
     match form.take_saved_request() {
-        Kept::LogDirs(wanted) => {
+        SavedRequest::LogDirs(wanted) => {
             respond_with_sizes(host, key, (form.version, form.correlation_id), wanted, reports.sizes);
         }
-        Kept::Quorum(brokers) => {
+        SavedRequest::Quorum(brokers) => {
             let mut log = reports.metadata;
             log.replicas.extend(reports.replicas);
             let bytes = form.encode(&quorum(&host.state, &brokers, &log));
@@ -190,11 +192,11 @@ pub(crate) fn respond_with_kafka_decisions(
 ) {
     let Form { version, correlation_id, kept } = form;
     let kept = match kept {
-        Kept::Metadata(wanted) => {
+        SavedRequest::Metadata(wanted) => {
             let told = metadata_listing::Told::new(&host.state, &host.kafka, *wanted, decisions);
             return complete_with_list(host, key, version, correlation_id, told);
         }
-        Kept::CreateTopics(creating) => {
+        SavedRequest::CreateTopics(creating) => {
             return complete_with_list(host, key, version, correlation_id, creating.told(decisions));
         }
         kept => kept,
@@ -202,21 +204,21 @@ pub(crate) fn respond_with_kafka_decisions(
     let form = Form { version, correlation_id, kept };
     let throttle_time_ms = host.throttle_time_ms(key.connection);
     let bytes = match &form.kept {
-        Kept::DeleteTopics(deleting) => {
+        SavedRequest::DeleteTopics(deleting) => {
             form.encode(&DeleteTopicsResponse { throttle_time_ms, ..deleting.response(decisions) })
         }
-        Kept::CreatePartitions(raising) => {
+        SavedRequest::CreatePartitions(raising) => {
             form.encode(&CreatePartitionsResponse { throttle_time_ms, ..raising.response(decisions) })
         }
-        Kept::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
-        Kept::IncrementalAlterConfigs(changing) => {
+        SavedRequest::AlterConfigs(changing) => form.encode(&alter_configs::response(changing, decisions)),
+        SavedRequest::IncrementalAlterConfigs(changing) => {
             form.encode(&incremental_alter_configs::response(changing, decisions))
         }
-        Kept::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
-        Kept::AlterUsers(changing) => form.encode(&changing.response(decisions)),
-        Kept::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
-        Kept::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
-        Kept::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
+        SavedRequest::Reassign(reassigning) => form.encode(&reassigning.response(&decisions)),
+        SavedRequest::AlterUsers(changing) => form.encode(&changing.response(decisions)),
+        SavedRequest::AlterQuotas(changing) => form.encode(&changing.response(decisions)),
+        SavedRequest::CreateAcls(creating) => form.encode(&creating.response(&decisions)),
+        SavedRequest::DeleteAcls(deleting) => form.encode(&deleting.response(&decisions)),
         kept => unreachable!("no decision is asked for by {kept:?}"),
     };
     host.clients.respond_owned(key, bytes);

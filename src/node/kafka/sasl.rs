@@ -12,7 +12,7 @@ use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeRe
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::respond;
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{Asked, Closing};
 use crate::host::components::AccessControl;
 use crate::host::connection::{AnswerKey, Connection};
@@ -40,7 +40,7 @@ pub(super) fn kafka_sasl_handshake(
     asked: &Asked<'_>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
-        return Err(Closing::NotServed);
+        return Err(Closing::Unsupported);
     }
     let request: SaslHandshakeRequest<'_> = asked.decode()?;
     let offered = || Way::offered(asked.from.is_encrypted());
@@ -58,7 +58,7 @@ pub(super) fn kafka_sasl_handshake(
         && asked.header.version == 0
         && let Some(connection) = context.clients.connections.get_mut(&asked.from.connection)
     {
-        connection.admission.speaks_bare_sasl = true;
+        connection.admission.uses_raw_sasl = true;
     }
     Ok(flow)
 }
@@ -69,7 +69,7 @@ pub(super) fn kafka_sasl_authenticate(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
-        return Err(Closing::NotServed);
+        return Err(Closing::Unsupported);
     }
     let request: SaslAuthenticateRequest<'_> = asked.decode()?;
     let has_begun = context
@@ -101,7 +101,12 @@ pub(super) fn kafka_sasl_authenticate(
             Ok(respond(context.clients, asked, &authenticated_response(context.access, message.as_bytes())))
         }
         Ok(Step::Check(check)) => {
-            context.check_password(asked.from, asked.keep(Kept::Login { is_bare: false }), check, effects);
+            context.check_password(
+                asked.from,
+                asked.keep(SavedRequest::Login { is_raw_sasl: false }),
+                check,
+                effects,
+            );
             Ok(Flow::Next)
         }
         // Clients reconnect if they get no response, but fail permanently if they are rejected.
@@ -122,7 +127,7 @@ fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> S
 }
 
 /// Handles a raw SASL message that is not wrapped in a Kafka request.
-pub(super) fn handle_bare_sasl(
+pub(super) fn handle_raw_sasl(
     context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,
@@ -130,9 +135,9 @@ pub(super) fn handle_bare_sasl(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let answer = match context.continue_login(now, from, message) {
-        Ok(Step::Challenge(answer) | Step::Known(_, answer)) => bare(answer.as_bytes()),
+        Ok(Step::Challenge(answer) | Step::Known(_, answer)) => length_prefixed(answer.as_bytes()),
         Ok(Step::Check(check)) => {
-            let kept = Kept::Login { is_bare: true };
+            let kept = SavedRequest::Login { is_raw_sasl: true };
             let form = Form { version: 0, correlation_id: 0, kept };
             context.check_password(from, reply::Form::Kafka(form), check, effects);
             return Flow::Next;
@@ -155,11 +160,11 @@ pub(crate) fn complete_kafka_login(
     form: Form,
     known: Result<(), Refusal>,
 ) {
-    let Kept::Login { is_bare } = form.kept else { unreachable!("only logins wait for that") };
+    let SavedRequest::Login { is_raw_sasl } = form.kept else { unreachable!("only logins wait for that") };
     match known {
-        Ok(()) if is_bare => host.clients.respond_owned(key, bare(&[])),
+        Ok(()) if is_raw_sasl => host.clients.respond_owned(key, length_prefixed(&[])),
         Ok(()) => host.clients.respond_owned(key, form.encode(&authenticated_response(&host.access, &[]))),
-        Err(refusal) if !is_bare && refusal != Refusal::NotNow => {
+        Err(refusal) if !is_raw_sasl && refusal != Refusal::NotNow => {
             host.clients.respond_owned(key, form.encode(&refused()));
         }
         // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
@@ -179,7 +184,7 @@ fn refused() -> SaslAuthenticateResponse<'static> {
 }
 
 /// Prefixes a message with its length.
-fn bare(message: &[u8]) -> Bytes {
+fn length_prefixed(message: &[u8]) -> Bytes {
     let mut bytes = BytesMut::with_capacity(4 + message.len());
     bytes.put_u32(u32::try_from(message.len()).expect("messages are short"));
     bytes.put_slice(message);
@@ -212,7 +217,7 @@ mod tests {
     /// Returns a client of a node that requires authentication and has one user.
     fn client() -> Client {
         let (mut client, voucher) = (Client::new(1), ImpersonationAuth::new([9; 32]));
-        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(voucher.clone());
+        let logins = || Logins::new(Demand::Required, &[7; 32]).with_impersonation(voucher.clone());
         client.node = TestNode::new(2, |host| host.with_logins(logins()));
         let mechanism = Mechanism::Sha512;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
@@ -447,7 +452,7 @@ mod tests {
         let mut client = client();
         let old = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, old, 0, "PLAIN"), KafkaError::None);
-        let message = bare(b"\0ann\0pencil");
+        let message = length_prefixed(b"\0ann\0pencil");
         client.node.send(old, &message);
         assert_eq!(client.node.take_sent(old), [0; frame::SIZE_BYTES]);
         assert!(is_served(&mut client, old));

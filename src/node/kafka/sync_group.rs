@@ -7,7 +7,7 @@ use ringmain_wire::kafka::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -33,7 +33,7 @@ pub(super) fn kafka_sync_group(
             .map(|given| (given.member_id.to_owned(), Bytes::copy_from_slice(given.assignment)))
             .collect(),
     };
-    kafka_forward_to_group(host, context, Kept::Member, Request::Sync(sync), effects)
+    kafka_forward_to_group(host, context, SavedRequest::Member, Request::Sync(sync), effects)
 }
 
 pub(super) fn response<'a>(synced: Result<&'a Synced, &'a GroupError>) -> SyncGroupResponse<'a> {

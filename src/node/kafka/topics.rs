@@ -8,7 +8,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::Asked;
 use super::brokers::Broker;
-use super::follower_fetch::Server;
+use super::follower_fetch::ServingReplica;
 use super::needs::is_topic_permitted;
 use crate::host::views::Authorizer;
 
@@ -24,18 +24,18 @@ pub(super) struct Topics {
     /// The total number of partitions.
     partitions: usize,
     /// The partitions rejected locally, by position among all partitions of the request.
-    refused: BTreeMap<usize, PartRefused>,
+    refused: BTreeMap<usize, PartitionRejection>,
     /// The positions of batches that follow a rejected batch.
-    behind_refused: BTreeSet<usize>,
+    after_refused: BTreeSet<usize>,
     /// The leaders of rejected partitions, without duplicates.
     leaders: Vec<Broker>,
     /// For a fetch: the serving replica of each accepted partition. Empty if the leader serves them all.
-    pub(super) servers: Vec<Server>,
+    pub(super) servers: Vec<ServingReplica>,
 }
 
 /// The error for a partition that was rejected locally.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct PartRefused {
+pub(super) struct PartitionRejection {
     pub(super) code: KafkaError,
     /// The leader and its epoch, so that the client can switch immediately (KIP-951). -1 if unknown or if the partition was rejected for
     /// another reason.
@@ -112,7 +112,7 @@ impl Topics {
     /// Rejects the partition at this position among all partitions of the request.
     pub(super) fn refuse(&mut self, position: usize, code: KafkaError) {
         if !self.is_denied(position) {
-            self.refused.insert(position, PartRefused { code, leader: (-1, -1) });
+            self.refused.insert(position, PartitionRejection { code, leader: (-1, -1) });
         }
     }
 
@@ -127,7 +127,7 @@ impl Topics {
         for topic in &self.topics {
             let next = position + topic.partitions.len();
             if topic.id == NO_TOPIC && !topic.is_denied {
-                let refused = PartRefused { code, leader: (-1, -1) };
+                let refused = PartitionRejection { code, leader: (-1, -1) };
                 self.refused.extend((position..next).map(|position| (position, refused)));
             }
             position = next;
@@ -135,14 +135,14 @@ impl Topics {
     }
 
     /// Rejects the partition at this position because another broker, or none, is its leader.
-    pub(super) fn refuse_for(&mut self, position: usize, leader: Option<(&Broker, LeaderEpoch)>) {
+    pub(super) fn refuse_not_leader(&mut self, position: usize, leader: Option<(&Broker, LeaderEpoch)>) {
         if self.is_denied(position) {
             return;
         }
         let code = KafkaError::NotLeaderOrFollower;
         let known = leader.filter(|(_, epoch)| *epoch >= LeaderEpoch(0));
         let leader = known.map_or((-1, -1), |(broker, epoch)| (broker.id, epoch.get()));
-        self.refused.insert(position, PartRefused { code, leader });
+        self.refused.insert(position, PartitionRejection { code, leader });
         if let Some((broker, _)) = known
             && !self.leaders.contains(broker)
         {
@@ -161,13 +161,13 @@ impl Topics {
     }
 
     /// Records that the batch at this position follows a rejected batch.
-    pub(super) fn note_behind_refused(&mut self, position: usize) {
-        self.behind_refused.insert(position);
+    pub(super) fn mark_after_refused(&mut self, position: usize) {
+        self.after_refused.insert(position);
     }
 
     /// Returns whether the batch at this position follows a rejected batch.
-    pub(super) fn is_behind_refused(&self, position: usize) -> bool {
-        self.behind_refused.contains(&position)
+    pub(super) fn is_after_refused(&self, position: usize) -> bool {
+        self.after_refused.contains(&position)
     }
 
     /// Filters per-partition items, given in request order, down to those of the accepted partitions.
@@ -181,7 +181,7 @@ impl Topics {
     pub(super) fn answers<'a, R, P, T>(
         &'a self,
         results: impl IntoIterator<Item = R>,
-        partition: impl Fn(&'a Topic, i32, Result<R, PartRefused>) -> P,
+        partition: impl Fn(&'a Topic, i32, Result<R, PartitionRejection>) -> P,
         topic: impl Fn(&'a Topic, Vec<P>) -> T,
     ) -> Vec<T> {
         let mut results = results.into_iter();
@@ -214,7 +214,7 @@ pub(super) struct Seen {
     topics: BTreeMap<(TopicId, String), usize>,
     /// The number of the current topic.
     topic: usize,
-    places: BTreeMap<(usize, i32), usize>,
+    positions: BTreeMap<(usize, i32), usize>,
 }
 
 impl Seen {
@@ -227,7 +227,7 @@ impl Seen {
 
     /// Records a partition at this position. Returns its previous position if it is a duplicate.
     pub(super) fn note(&mut self, partition: i32, position: usize) -> Option<usize> {
-        self.places.insert((self.topic, partition), position)
+        self.positions.insert((self.topic, partition), position)
     }
 }
 

@@ -8,13 +8,13 @@ use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::response_context::{Form, Kept};
+use super::response_context::{Form, SavedRequest};
 use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
 use crate::host::views::Authorizer;
-use crate::transactions::Addressed;
+use crate::transactions::RoutedRequest;
 
 /// The error for a client that is not authorized to use a transactional id.
 pub(super) const ID_DENIED: KafkaError = KafkaError::TransactionalIdAuthorizationFailed;
@@ -27,7 +27,11 @@ pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
 }
 
 /// Returns whether a client is authorized to produce with a transactional id.
-pub(super) fn may_transact(authorizer: Authorizer<'_>, context: &Asked<'_>, id: &str) -> bool {
+pub(super) fn is_transactional_id_authorized(
+    authorizer: Authorizer<'_>,
+    context: &Asked<'_>,
+    id: &str,
+) -> bool {
     authorizer.permits(context.from, &context.header.api, Operation::Write, Resource::transactional_id(id))
 }
 
@@ -41,15 +45,15 @@ pub(super) fn check_versions(
 ) -> Result<(), Closing> {
     let is_outdated =
         clients.connections.get(&context.from.connection).is_some_and(|it| it.has_older_versions);
-    if is_outdated && state.has_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
+    if is_outdated && state.supports_transactions() { Err(Closing::OlderVersions) } else { Ok(()) }
 }
 
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_forward_to_transaction(
     host: &mut ShardHost,
     context: &Asked<'_>,
-    kept: Kept,
-    routed: Addressed,
+    kept: SavedRequest,
+    routed: RoutedRequest,
 ) -> Flow {
     host.send_transaction_requests(context.from, context.keep(kept), vec![routed], None)
 }
@@ -69,16 +73,20 @@ impl Form {
         let version = self.version;
         let code = || code_of(&answers[0], version >= VERSION_OF_FENCING);
         match &self.kept {
-            Kept::ProducerId => self.encode(&init_producer_id::of_coordinator(version, &answers[0])),
-            Kept::AddPartitions(topics) => self.encode(&topics.added(code())),
-            Kept::AddOffsets => {
+            SavedRequest::ProducerId => self.encode(&init_producer_id::of_coordinator(version, &answers[0])),
+            SavedRequest::AddPartitions(topics) => self.encode(&topics.added(code())),
+            SavedRequest::AddOffsets => {
                 self.encode(&AddOffsetsToTxnResponse { error_code: code(), ..Default::default() })
             }
-            Kept::EndTxn => self.encode(&end_txn::response(version, &answers[0])),
-            Kept::TxnOffsetCommit(named) => self.encode(&named.not_enrolled(version, &answers[0])),
-            Kept::Markers(markers) => self.encode(&write_txn_markers::response(markers, &answers)),
-            Kept::DescribeTransactions(ids) => self.encode(&describe_transactions::response(ids, answers)),
-            Kept::ListTransactions(filter) => self.encode(&filter.response(answers)),
+            SavedRequest::EndTxn => self.encode(&end_txn::response(version, &answers[0])),
+            SavedRequest::TxnOffsetCommit(named) => {
+                self.encode(&named.encode_txn_rejected(version, &answers[0]))
+            }
+            SavedRequest::Markers(markers) => self.encode(&write_txn_markers::response(markers, &answers)),
+            SavedRequest::DescribeTransactions(ids) => {
+                self.encode(&describe_transactions::response(ids, answers))
+            }
+            SavedRequest::ListTransactions(filter) => self.encode(&filter.response(answers)),
             kept => unreachable!("nothing about transactions is asked by {kept:?}"),
         }
     }

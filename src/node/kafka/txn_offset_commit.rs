@@ -15,19 +15,19 @@ use super::groups::refuse_group;
 use super::groups::{Named, Results};
 use super::needs::is_topic_permitted;
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::transactions::check_versions;
-use super::transactions::may_transact;
+use super::transactions::is_transactional_id_authorized;
 use super::transactions::{ID_DENIED, code_of, incarnation};
 use super::{Asked, Closing};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::transactions::{OffsetsToCommit, Reach};
+use crate::transactions::{ForwardScope, OffsetsToCommit};
 
 /// From this version on, a client can be told to abort its transaction and continue.
-const VERSION_OF_ABORTING: i16 = 4;
+const ABORTABLE_VERSION_MIN: i16 = 4;
 /// From this version on, the request implicitly adds its group to the transaction (KIP-890).
 pub(super) const VERSION_OF_ENROLLING: i16 = 5;
 
@@ -38,7 +38,7 @@ pub(super) fn kafka_txn_offset_commit(
 ) -> Result<Flow, Closing> {
     let request: TxnOffsetCommitRequest<'_> = context.decode()?;
     check_versions(&host.state, &host.clients, context)?;
-    let denied = if may_transact(host.authorizer(), context, request.transactional_id) {
+    let denied = if is_transactional_id_authorized(host.authorizer(), context, request.transactional_id) {
         refuse_group(host.authorizer(), context, request.group_id)
             .map(|_| KafkaError::GroupAuthorizationFailed)
     } else {
@@ -58,7 +58,7 @@ pub(super) fn kafka_txn_offset_commit(
         }));
     }
     if offsets.is_empty() {
-        return Ok(respond(&mut host.clients, context, &named.committed_in_transaction(&Ok(Vec::new()))));
+        return Ok(respond(&mut host.clients, context, &named.encode_txn_committed(&Ok(Vec::new()))));
     }
     let from = Caller {
         group: request.group_id.to_owned(),
@@ -68,13 +68,17 @@ pub(super) fn kafka_txn_offset_commit(
     };
     let holder = incarnation(request.producer_id, request.producer_epoch);
     let only_checks = context.header.version < VERSION_OF_ENROLLING;
-    let routed =
-        host.address_group(Reach::Cluster, (request.transactional_id, holder), request.group_id, only_checks);
+    let routed = host.address_add_group(
+        ForwardScope::Cluster,
+        (request.transactional_id, holder),
+        request.group_id,
+        only_checks,
+    );
     let then =
         OffsetsToCommit { holder, commit: CommitOffsets { from, retention: None, offsets }, original: None };
     Ok(host.send_transaction_requests(
         context.from,
-        context.keep(Kept::TxnOffsetCommit(named)),
+        context.keep(SavedRequest::TxnOffsetCommit(named)),
         vec![routed],
         Some(then),
     ))
@@ -82,7 +86,7 @@ pub(super) fn kafka_txn_offset_commit(
 
 impl Named {
     /// Builds the response from the group coordinator's results.
-    pub(super) fn committed_in_transaction(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
+    pub(super) fn encode_txn_committed(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
         // Producers recognize only one error code for an outdated consumer.
         let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
         self.txn_commit_response(self.codes(if is_over {
@@ -93,9 +97,9 @@ impl Named {
     }
 
     /// Builds the response for a request that the transaction coordinator has not approved.
-    pub(super) fn not_enrolled(&self, version: i16, answer: &Answer) -> TxnOffsetCommitResponse<'_> {
+    pub(super) fn encode_txn_rejected(&self, version: i16, answer: &Answer) -> TxnOffsetCommitResponse<'_> {
         let code = match answer {
-            Answer::Refused(Code::NotEnrolled, _) if version < VERSION_OF_ABORTING => {
+            Answer::Refused(Code::NotEnrolled, _) if version < ABORTABLE_VERSION_MIN => {
                 KafkaError::InvalidTxnState
             }
             Answer::Refused(code, _) if !code.may_pass() => code_of(answer, false),

@@ -21,7 +21,7 @@ use ringmain_wire::kafka::describe_user_scram_credentials::{
 
 use super::errors::{Refused, code_of_decision};
 use super::respond;
-use super::response_context::Kept;
+use super::response_context::SavedRequest;
 use super::topics::duplicates;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -35,7 +35,7 @@ use crate::host::views::RequestContext;
 pub(super) struct Changing(Vec<(String, Option<Refused>)>);
 
 /// A SCRAM mechanism and its new credentials; `None` deletes them.
-type LoginChange = (Mechanism, Option<Credentials>);
+type CredentialChange = (Mechanism, Option<Credentials>);
 
 /// Rejects an unauthorized request with an error for each user.
 pub(super) fn refuse(clients: &mut Clients, context: &Asked<'_>) -> Result<Flow, Closing> {
@@ -101,8 +101,9 @@ pub(super) fn kafka_alter_users(
         let change = mechanism(deletion.name, deletion.mechanism).map(|mechanism| (mechanism, None));
         (deletion.name, change)
     });
-    let upsertions = request.upsertions.iter().map(|upsertion| (upsertion.name, kept(upsertion)));
-    let mut wanted: BTreeMap<&str, Result<Vec<LoginChange>, Refused>> = BTreeMap::new();
+    let upsertions =
+        request.upsertions.iter().map(|upsertion| (upsertion.name, stored_credentials(upsertion)));
+    let mut wanted: BTreeMap<&str, Result<Vec<CredentialChange>, Refused>> = BTreeMap::new();
     for (name, change) in deletions.chain(upsertions) {
         let changes = wanted.entry(name).or_insert_with(|| Ok(Vec::new()));
         let so_far = core::mem::replace(changes, Ok(Vec::new()));
@@ -123,7 +124,7 @@ pub(super) fn kafka_alter_users(
         };
         changing.push((name.to_owned(), refused));
     }
-    let form = context.keep(Kept::AlterUsers(Changing(changing)));
+    let form = context.keep(SavedRequest::AlterUsers(Changing(changing)));
     Ok(host.submit_to_controller(context.from, form, commands, effects))
 }
 
@@ -153,9 +154,9 @@ impl Changing {
 }
 
 fn described(name: &str, user: &User) -> DescribeUserScramCredentialsResult<'static> {
-    let info = |(&mechanism, kept): (&Mechanism, &Credentials)| CredentialInfo {
+    let info = |(&mechanism, stored_credentials): (&Mechanism, &Credentials)| CredentialInfo {
         mechanism: number_of(mechanism).cast_signed(),
-        iterations: kept.iterations().cast_signed(),
+        iterations: stored_credentials.iterations().cast_signed(),
     };
     DescribeUserScramCredentialsResult {
         user: Cow::Owned(name.to_owned()),
@@ -174,7 +175,7 @@ fn mechanism(name: &str, number: i8) -> Result<Mechanism, Refused> {
 }
 
 /// Derives the stored credentials from a password that the client has salted.
-fn kept(upsertion: &ScramCredentialUpsertion<'_>) -> Result<LoginChange, Refused> {
+fn stored_credentials(upsertion: &ScramCredentialUpsertion<'_>) -> Result<CredentialChange, Refused> {
     let mechanism = mechanism(upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or_default();
     let refuse = |problem| Refused::new(KafkaError::UnacceptableCredential, problem);
@@ -188,14 +189,18 @@ fn kept(upsertion: &ScramCredentialUpsertion<'_>) -> Result<LoginChange, Refused
         return Err(refuse("The salt is missing or too long"));
     }
     let salted = SaltedPassword::from_bytes(mechanism, upsertion.salted_password.to_vec());
-    let kept = salted
+    let stored_credentials = salted
         .and_then(|salted| Credentials::of_salted(mechanism, &salted, upsertion.salt.to_vec(), iterations));
-    kept.map(|kept| (mechanism, Some(kept)))
+    stored_credentials
+        .map(|stored_credentials| (mechanism, Some(stored_credentials)))
         .ok_or_else(|| refuse("The salted password has the wrong length for the mechanism"))
 }
 
 /// Adds `change` to a user's changes. Each mechanism may be changed only once.
-fn with(mut changes: Vec<LoginChange>, change: LoginChange) -> Result<Vec<LoginChange>, Refused> {
+fn with(
+    mut changes: Vec<CredentialChange>,
+    change: CredentialChange,
+) -> Result<Vec<CredentialChange>, Refused> {
     if changes.iter().any(|(mechanism, _)| *mechanism == change.0) {
         let problem = "A user credential cannot be altered twice in the same request";
         return Err(Refused::new(KafkaError::DuplicateResource, problem));

@@ -14,8 +14,8 @@ use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::TransactionReply as Answer;
 
 use super::needs::is_permitted;
-use super::response_context::Kept;
-use super::topics::{NO_TOPIC, PartRefused, Topic, Topics};
+use super::response_context::SavedRequest;
+use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics};
 use super::transactions::code_of;
 use super::{Asked, Closing};
 use crate::host::ShardHost;
@@ -66,14 +66,14 @@ pub(super) fn kafka_write_txn_markers(
     }
     Ok(host.send_transaction_requests(
         context.from,
-        context.keep(Kept::Markers(markers)),
+        context.keep(SavedRequest::Markers(markers)),
         leader_requests,
         None,
     ))
 }
 
 pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {
-    let partition = |_: &Topic, partition_index, answer: Result<&Answer, PartRefused>| {
+    let partition = |_: &Topic, partition_index, answer: Result<&Answer, PartitionRejection>| {
         let error_code = match answer {
             Ok(Answer::Refused(Code::NotLeader, _)) => KafkaError::NotLeaderOrFollower,
             Ok(Answer::Refused(code, _)) if code.may_pass() => KafkaError::RequestTimedOut,

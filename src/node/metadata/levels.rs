@@ -1,6 +1,6 @@
 //! Works out the metadata level that every member of the cluster can read.
 
-use ringmain_metadata::level::{HELD_BACK, Level};
+use ringmain_metadata::level::{HELD_BACK_PREFIX, Level};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
@@ -38,11 +38,11 @@ impl ShardState {
     }
 
     /// Returns a counter for each node that holds the level back, with the level that the node reads.
-    pub(crate) fn level_held_back(&self) -> Vec<Counter> {
+    pub(crate) fn lagging_level_counters(&self) -> Vec<Counter> {
         let is_newest = self.metadata_level() == Level::NEWEST;
         let behind = self.member_levels().filter(|(_, level)| !is_newest && *level < Level::NEWEST);
         let counter = |(node, level): (_, Level)| Counter {
-            name: format!("{HELD_BACK}{node}"),
+            name: format!("{HELD_BACK_PREFIX}{node}"),
             value: level.get().into(),
         };
         behind.map(counter).collect()

@@ -38,13 +38,13 @@ pub enum MetadataMessage {
         decision: Decision,
     },
     /// From shard 0: all other nodes have lost their data, and this node continues without them.
-    Forgo,
+    AcceptPeerDataLoss,
     /// From shard 0: the cluster has continued without this node's data.
-    GiveUp,
+    AbandonData,
     /// From the shard that detected it: this node runs on an older copy of its data directory.
-    SetBack,
+    RollbackDetected,
     /// From shard 0: partitions that have lost a majority of their disks continue with the remaining replicas.
-    Inherit,
+    AcceptMajorityLoss,
     /// From shard 0: all changes that were decided before this node heard from the controller have been forwarded.
     Current,
     /// From shard 0: this node's metadata lease, which covers the changes before this message.
@@ -54,7 +54,7 @@ pub enum MetadataMessage {
     /// A message relayed to or from other nodes.
     Relay(RelayMail),
     /// The sender has released the disk space that is reserved for deletions.
-    RoomGivenUp,
+    ReserveReleased,
     /// Leader changes of the sender's partitions.
     Leaders {
         /// The changes.
@@ -68,7 +68,7 @@ impl ShardHost {
         if self.state.store.poll_reserve_released() && self.life.is_serving() {
             let others =
                 (0..self.state.identity.shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
-            others.for_each(|to| self.peers.metadata_outbox.push(to, MetadataMessage::RoomGivenUp));
+            others.for_each(|to| self.peers.metadata_outbox.push(to, MetadataMessage::ReserveReleased));
         }
         for (to, letter) in self.peers.metadata_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Metadata { letter } });
@@ -93,18 +93,18 @@ impl ShardHost {
                     changes.iter().for_each(|(at, change)| self.apply_late(change, *at, effects));
                 }
                 MetadataMessage::Decided { request, decision } => {
-                    self.peers.handle_over(from, RequestKind::Request);
+                    self.peers.handle_request_completed(from, RequestKind::Request);
                     self.handle_decided(request, decision, effects);
                 }
-                MetadataMessage::Forgo => self.state.abandon_lost_replicas(),
-                MetadataMessage::GiveUp => self.abandon_local_replicas(),
-                MetadataMessage::SetBack => self.refuse_older_copy(),
-                MetadataMessage::Inherit => self.state.inherit_partitions(),
+                MetadataMessage::AcceptPeerDataLoss => self.state.abandon_lost_replicas(),
+                MetadataMessage::AbandonData => self.abandon_local_replicas(),
+                MetadataMessage::RollbackDetected => self.refuse_older_copy(),
+                MetadataMessage::AcceptMajorityLoss => self.state.recover_partitions(),
                 MetadataMessage::Current => self.state.note_current(),
                 MetadataMessage::Lease(status) => self.handle_lease_status(status, effects),
                 MetadataMessage::Growth(message) => self.handle_growth_mail(now, from, message, effects),
                 MetadataMessage::Relay(message) => self.handle_relay_mail(now, message),
-                MetadataMessage::RoomGivenUp => self.state.store.note_reserve_released(now),
+                MetadataMessage::ReserveReleased => self.state.store.note_reserve_released(now),
                 MetadataMessage::Leaders { changes } => self.note_leaders(&changes),
             }
         }

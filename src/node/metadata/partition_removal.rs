@@ -35,11 +35,11 @@ impl ShardHost {
         self.metadata_work.leaving.0.extend(partitions);
         let mut left = self.clients.turns.left();
         self.remove_queued_partitions(&mut left, effects);
-        self.clients.turns.set_left(left);
+        self.clients.turns.set_budget(left);
     }
 
     /// Continues removing the queued partitions.
-    pub(crate) fn poll_leaving(&mut self, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_partition_removals(&mut self, effects: &mut Effects<Mail>) {
         // During shutdown, remove them all rather than leaving them to the next start.
         let steps = if self.life.is_serving() { self.clients.turns.steps() } else { usize::MAX };
         self.remove_queued_partitions(&mut Allowance::new(steps), effects);

@@ -21,7 +21,7 @@ const PARTITIONS_PER_CHUNK: u32 = 16;
 
 /// A range of partitions of one topic.
 #[derive(Debug)]
-struct Part {
+struct PartitionRange {
     topic: TopicId,
     partitions: Range<u32>,
     are_new: bool,
@@ -30,7 +30,7 @@ struct Part {
 /// The partitions still to be adjusted, in the order in which the changes were decided.
 #[derive(Debug, Default)]
 pub(crate) struct PendingAdjustments {
-    left: VecDeque<Part>,
+    left: VecDeque<PartitionRange>,
     /// The controller is waiting for the queue to drain.
     is_awaited: bool,
 }
@@ -43,15 +43,15 @@ impl PendingAdjustments {
 
     fn push(&mut self, topic: TopicId, partitions: Range<u32>, are_new: bool) {
         if !partitions.is_empty() {
-            self.left.push_back(Part { topic, partitions, are_new });
+            self.left.push_back(PartitionRange { topic, partitions, are_new });
         }
     }
 
     /// Removes and returns the next range of partitions.
-    fn take_next(&mut self) -> Option<Part> {
+    fn take_next(&mut self) -> Option<PartitionRange> {
         let part = self.left.front_mut()?;
         let (from, end) = (part.partitions.start, part.partitions.end);
-        let next = Part { partitions: from..end.min(from + PARTITIONS_PER_CHUNK), ..*part };
+        let next = PartitionRange { partitions: from..end.min(from + PARTITIONS_PER_CHUNK), ..*part };
         part.partitions.start = next.partitions.end;
         if part.partitions.is_empty() {
             self.left.pop_front();
@@ -62,12 +62,15 @@ impl PendingAdjustments {
     /// Removes `id` from the queue if it is queued as a new partition. Returns whether it was.
     fn take(&mut self, id: PartitionId) -> bool {
         let index = id.index.get();
-        let has = |part: &Part| part.are_new && part.topic == id.topic && part.partitions.contains(&index);
+        let has = |part: &PartitionRange| {
+            part.are_new && part.topic == id.topic && part.partitions.contains(&index)
+        };
         let Some(position) = self.left.iter().position(has) else { return false };
-        let Some(Part { partitions, .. }) = self.left.remove(position) else { return false };
+        let Some(PartitionRange { partitions, .. }) = self.left.remove(position) else { return false };
         for rest in [index + 1..partitions.end, partitions.start..index] {
             if !rest.is_empty() {
-                self.left.insert(position, Part { topic: id.topic, partitions: rest, are_new: true });
+                self.left
+                    .insert(position, PartitionRange { topic: id.topic, partitions: rest, are_new: true });
             }
         }
         true
@@ -80,24 +83,26 @@ impl ShardHost {
         match change {
             Change::AlterTopic { id, .. } => {
                 let partitions = self.state.catalog.by_id(*id).map_or(0, |topic| topic.partitions);
-                self.metadata_work.adjusting.push(*id, 0..partitions, false);
+                self.metadata_work.adjustments.push(*id, 0..partitions, false);
             }
-            Change::DeleteTopic { id } => self.metadata_work.adjusting.left.retain(|part| part.topic != *id),
+            Change::DeleteTopic { id } => {
+                self.metadata_work.adjustments.left.retain(|part| part.topic != *id)
+            }
             _ => {}
         }
         if let [first, .., last] | [first @ last] = created {
-            self.metadata_work.adjusting.push(first.topic, first.index.get()..last.index.get() + 1, true);
+            self.metadata_work.adjustments.push(first.topic, first.index.get()..last.index.get() + 1, true);
         }
         let mut left = self.clients.turns.left();
         self.continue_adjusting(&mut left);
-        self.clients.turns.set_left(left);
+        self.clients.turns.set_budget(left);
     }
 
     /// Continues adjusting the queued partitions.
     pub(crate) fn poll_adjusting(&mut self, effects: &mut Effects<Mail>) {
         self.continue_adjusting(&mut Allowance::new(self.clients.turns.steps()));
-        if self.metadata_work.adjusting.left.is_empty()
-            && core::mem::take(&mut self.metadata_work.adjusting.is_awaited)
+        if self.metadata_work.adjustments.left.is_empty()
+            && core::mem::take(&mut self.metadata_work.adjustments.is_awaited)
         {
             self.report_applied(effects);
         }
@@ -105,8 +110,8 @@ impl ShardHost {
 
     /// Reports to the controller that this shard has applied the current change. The report is deferred until all partitions are adjusted.
     pub(super) fn report_applied(&mut self, effects: &mut Effects<Mail>) {
-        if !self.metadata_work.adjusting.left.is_empty() {
-            self.metadata_work.adjusting.is_awaited = true;
+        if !self.metadata_work.adjustments.left.is_empty() {
+            self.metadata_work.adjustments.is_awaited = true;
         } else if self.state.identity.shard == ShardId(0) {
             self.handle_applied(effects);
         } else {
@@ -115,28 +120,28 @@ impl ShardHost {
     }
 
     /// Immediately creates those of the requested partitions of this shard that are still queued as new.
-    pub(crate) fn adjust_first(&mut self, requested: impl IntoIterator<Item = PartitionId>) {
-        if self.metadata_work.adjusting.left.is_empty() {
+    pub(crate) fn create_queued_partitions(&mut self, requested: impl IntoIterator<Item = PartitionId>) {
+        if self.metadata_work.adjustments.left.is_empty() {
             return;
         }
         for id in requested {
-            if self.metadata_work.adjusting.take(id) {
+            if self.metadata_work.adjustments.take(id) {
                 let index = id.index.get();
-                self.adjust(&Part { topic: id.topic, partitions: index..index + 1, are_new: true });
+                self.adjust(&PartitionRange { topic: id.topic, partitions: index..index + 1, are_new: true });
             }
         }
     }
 
     fn continue_adjusting(&mut self, left: &mut Allowance) {
         while left.is_left()
-            && let Some(part) = self.metadata_work.adjusting.take_next()
+            && let Some(part) = self.metadata_work.adjustments.take_next()
         {
             left.spend(1 + PARTITION_STEPS * self.adjust(&part));
         }
     }
 
     /// Adjusts a range of partitions and returns how many of them this shard owns.
-    fn adjust(&mut self, part: &Part) -> usize {
+    fn adjust(&mut self, part: &PartitionRange) -> usize {
         // This node may have dropped all its topics in the meantime.
         if self.state.catalog.by_id(part.topic).is_none() {
             return 0;

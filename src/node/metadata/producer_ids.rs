@@ -16,14 +16,14 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
 /// The number of ids requested at a time. Ids left in a block when a shard stops are never used.
-const BLOCK: u32 = 1_000;
+const ID_BLOCK_SIZE: u32 = 1_000;
 
 /// The producer ids available to one shard.
 #[derive(Debug, Default)]
 pub(crate) struct ProducerIds {
     left: Range<i64>,
     /// A request for a block is in flight.
-    asked: bool,
+    is_requested: bool,
     /// The clients that are waiting for the block.
     waiting: VecDeque<Reply>,
 }
@@ -37,7 +37,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let needs_block =
-            self.metadata_work.producer_ids.left.is_empty() && !self.metadata_work.producer_ids.asked;
+            self.metadata_work.producer_ids.left.is_empty() && !self.metadata_work.producer_ids.is_requested;
         let is_elsewhere = self.state.identity.shard != ShardId(0);
         if needs_block && is_elsewhere && !self.peers.has_room(ShardId(0), RequestKind::Request) {
             self.peers.stall(ShardId(0), RequestKind::Request, from.connection);
@@ -49,7 +49,7 @@ impl ShardHost {
         if needs_block {
             self.request_producer_id_block(effects);
         }
-        self.hand_out();
+        self.serve_waiting_clients();
         Flow::Next
     }
 
@@ -58,25 +58,25 @@ impl ShardHost {
         let id = self.metadata_work.producer_ids.left.next().map(ProducerId);
         let has_room =
             self.state.identity.shard == ShardId(0) || self.peers.has_room(ShardId(0), RequestKind::Request);
-        if id.is_none() && !self.metadata_work.producer_ids.asked && has_room {
+        if id.is_none() && !self.metadata_work.producer_ids.is_requested && has_room {
             self.request_producer_id_block(effects);
         }
         id
     }
 
     fn request_producer_id_block(&mut self, effects: &mut Effects<Mail>) {
-        self.metadata_work.producer_ids.asked = true;
+        self.metadata_work.producer_ids.is_requested = true;
         let number = self.requests.insert(Waiting::ProducerIds);
-        self.send_command(number, Command::ProducerIds { count: BLOCK }, effects);
+        self.send_command(number, Command::ProducerIds { count: ID_BLOCK_SIZE }, effects);
     }
 
     /// Handles the controller's response to a request for a block.
     pub(crate) fn handle_producer_ids(&mut self, decision: Decision, effects: &mut Effects<Mail>) {
-        self.metadata_work.producer_ids.asked = false;
+        self.metadata_work.producer_ids.is_requested = false;
         match decision {
             Ok(Decided::ProducerIds(block)) => {
                 self.metadata_work.producer_ids.left = block;
-                self.hand_out();
+                self.serve_waiting_clients();
                 if !self.metadata_work.producer_ids.waiting.is_empty() {
                     // The response that delivered this block has freed the capacity for another request.
                     self.request_producer_id_block(effects);
@@ -91,7 +91,7 @@ impl ShardHost {
         }
     }
 
-    fn hand_out(&mut self) {
+    fn serve_waiting_clients(&mut self) {
         while !self.metadata_work.producer_ids.waiting.is_empty()
             && let Some(id) = self.metadata_work.producer_ids.left.next()
             && let Some(reply) = self.metadata_work.producer_ids.waiting.pop_front()

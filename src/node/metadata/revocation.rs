@@ -13,7 +13,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
         Change::SetUser { name, user, .. } => {
             let Some(before) = host.state.catalog.users().get(name) else { return };
             let has_other_password = before.logins != user.logins;
-            void_fetches(host, Some(name), effects);
+            cancel_fetches(host, Some(name), effects);
             if has_other_password {
                 host.disconnect_user(name, effects);
             }
@@ -23,7 +23,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
                 && alter.trial.is_none()
                 && alter.add.iter().all(|acl| acl.is_allowed);
             if !only_permits && host.access.login_manager.logins.demand != Demand::Off {
-                void_fetches(host, None, effects);
+                cancel_fetches(host, None, effects);
             }
         }
         _ => {}
@@ -31,15 +31,15 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
 }
 
 /// Completes the running fetches of `user`, or of all clients, without records. Their clients fetch again and are re-authorized.
-fn void_fetches(host: &mut ShardHost, user: Option<&str>, effects: &mut Effects<Mail>) {
+fn cancel_fetches(host: &mut ShardHost, user: Option<&str>, effects: &mut Effects<Mail>) {
     let mut fetches = Vec::new();
     for connection in host.clients.connections.values_mut() {
         if let Some(fetch) = connection.fetch()
             && (user.is_none() || connection.client().user.as_deref() == user)
         {
-            connection.admission.is_fetch_void = true;
+            connection.admission.is_fetch_revoked = true;
             fetches.push(fetch);
         }
     }
-    fetches.into_iter().for_each(|fetch| host.hurry_fetch(fetch, effects));
+    fetches.into_iter().for_each(|fetch| host.expedite_fetch(fetch, effects));
 }

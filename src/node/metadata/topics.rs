@@ -102,7 +102,7 @@ impl ShardHost {
                 self.state.send_decision_to_peer(peer, request, decision);
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
-            Some(Waiting::Steward) => self.state.handle_steward_decided(&decision),
+            Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
             Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(&decision),
@@ -209,13 +209,13 @@ impl ShardHost {
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);
         if matches!(change, Change::Members { .. }) {
-            self.state.leave_to_founder(effects);
-            self.state.want_members();
+            self.state.remove_founder_partitions(effects);
+            self.state.update_desired_replicas();
             self.groups.note_moved();
             self.transactions.note_moved();
         }
         if let Change::Layout(change) = change {
-            self.follow_layout(change, changes.moved, effects);
+            self.handle_layout_change(change, changes.moved, effects);
         }
     }
 
@@ -230,7 +230,7 @@ impl ShardHost {
         if here == ShardId(0) {
             self.state.handle_command(Origin { shard: here, request: number }, command);
         } else {
-            self.peers.handle_asked(ShardId(0), RequestKind::Request);
+            self.peers.handle_request_sent(ShardId(0), RequestKind::Request);
             effects.push(Effect::Mail { to: ShardId(0), mail: Mail::Command { request: number, command } });
         }
     }
@@ -285,7 +285,7 @@ impl ShardState {
 
     /// On shard 0: handles a command for the controller.
     pub(crate) fn handle_command(&mut self, origin: Origin, command: Command) {
-        let Some(command) = self.decide_elsewhere(origin, command) else { return };
+        let Some(command) = self.queue_for_remote_controller(origin, command) else { return };
         let controller = self.controller.as_mut().expect("only shard 0 is asked to decide");
         controller.handle_command(origin, command);
     }
@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn the_metadata_log_says_when_a_change_was_decided() {
         let mut node = TestNode::new(1, |host| host);
-        node.shard_mut(0).groups.want_topic();
+        node.shard_mut(0).groups.request_topic();
         node.apply(&Change::DeleteTopic { id: TopicId([1; 16]) });
         let shard = node.shard(0);
         assert!(shard.catalog().topics().next().is_some(), "that of groups was created");

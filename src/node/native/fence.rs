@@ -22,7 +22,7 @@ pub(super) fn fence_native(
     // A node without any metadata has no ACLs, and would allow everything.
     let may_diagnose = host.state.catalog.cluster().is_some()
         || host.authorizer().judge().is_authentication_off()
-        || from.is_of_this_host();
+        || from.is_local();
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
         Api::Hello | Api::Vouch | Api::CheckPassword => return false,

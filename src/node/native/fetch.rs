@@ -31,7 +31,7 @@ pub(super) fn native_fetch(
     frame: &Frame<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    if !host.clients.may_fetch(from.connection) {
+    if !host.clients.can_fetch(from.connection) {
         return Flow::Wait;
     }
     let Some(request) = decode::<NativeRequest>(&mut host.clients, from, frame) else { return Flow::Next };

@@ -25,7 +25,7 @@ use ringmain_wire::peer::EnrolledCommit;
 use super::Form;
 use super::permissions::authorize_group_request;
 use super::refuse_body;
-use crate::groups::Original;
+use crate::groups::OriginalRequest;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -52,9 +52,12 @@ pub(super) fn native_groups(
     }
     let form = Form::of(frame);
     // If another node may coordinate the group, keep the original request for forwarding.
-    let original =
-        host.state.cluster.is_some().then(|| Original { form, body: Bytes::copy_from_slice(frame.body) });
-    host.ask_group(now, from, form.into(), ask, original, effects)
+    let original = host
+        .state
+        .cluster
+        .is_some()
+        .then(|| OriginalRequest { form, body: Bytes::copy_from_slice(frame.body) });
+    host.send_group_request(now, from, form.into(), ask, original, effects)
 }
 
 /// Decodes a group request. Returns `None` if `api` is not a group API.

@@ -54,7 +54,9 @@ pub(super) fn reject_over_limit(
     from: &Requester,
     frame: &Frame<'_>,
 ) -> bool {
-    let Some(full) = context.access.login_manager.seating.turn_away(now.mono, from) else { return false };
+    let Some(full) = context.access.login_manager.seating.refusal_reason(now.mono, from) else {
+        return false;
+    };
     refuse(
         context.clients,
         from,
@@ -92,7 +94,7 @@ pub(super) fn native_hello(
         context.clients.connections.entry(from.connection).and_modify(Connection::close);
         return Flow::Next;
     }
-    let may_be_gateway = client_name == GATEWAY_NAME && from.is_of_this_host();
+    let may_be_gateway = client_name == GATEWAY_NAME && from.is_local();
     if !may_be_gateway && reject_over_limit(context, now, from, frame) {
         return Flow::Next;
     }

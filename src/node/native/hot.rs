@@ -43,6 +43,6 @@ pub(super) fn hot_partitions(
             busy.keys.take_if(|_| !may_read);
         }
     }
-    let unheard = if this_node_only { Vec::new() } else { authorizer.state.unheard_nodes(&shards) };
+    let unheard = if this_node_only { Vec::new() } else { authorizer.state.unreported_nodes(&shards) };
     HotResponse { shards, unheard }
 }

@@ -13,7 +13,7 @@ use ringmain_wire::native::layout::{
 use super::Form;
 use super::decode;
 use super::stats::native_query_first_shard;
-use super::topics::refuses_to_list;
+use super::topics::is_topic_list_incomplete;
 use crate::host::ShardHost;
 use crate::host::audit::log_change;
 use crate::host::dispatch::Flow;
@@ -33,7 +33,7 @@ pub(super) fn native_layout(
     let Some(LayoutRequest { with_topics }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if with_topics && refuses_to_list(&mut host.context(), from, frame) {
+    if with_topics && is_topic_list_incomplete(&mut host.context(), from, frame) {
         return Flow::Next;
     }
     native_query_first_shard(host, from, frame, Question::Layout { with_topics }, effects)
@@ -58,7 +58,7 @@ pub(super) fn native_reassign(
         }
         Ok(Move {
             partition: PartitionId::new(known.id, index),
-            nodes: nodes.filter(|nodes| !host.state.is_all_here(nodes)),
+            nodes: nodes.filter(|nodes| !host.state.is_standalone_only(nodes)),
         })
     };
     let moves = moves.into_iter().map(wanted).collect::<Result<_, _>>();
@@ -82,7 +82,7 @@ pub(super) fn native_decommission(
     };
     let change = match host.state.refuse_decommission(node).filter(|_| !stays) {
         Some(words) => Err(host.state.refuse_if_metadata_stale().unwrap_or_else(|| invalid(words))),
-        None if host.state.is_all_here(&[node]) => {
+        None if host.state.is_standalone_only(&[node]) => {
             Err(invalid(format!("node {node} runs alone, and has no cluster to leave")))
         }
         None => Ok(LayoutChange::Leave { node, is_leaving: !stays, throttle }),

@@ -2,13 +2,13 @@
 
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::messages::{ListTopicsRequest, ListTopicsResponse, TopicSummary};
 
 use super::Form;
 use super::decode;
-use super::topics::refuses_to_list;
+use super::topics::is_topic_list_incomplete;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -22,7 +22,7 @@ struct TopicListBuilder {
     from: Requester,
     /// Whether to include internal topics.
     internal: bool,
-    walk: TopicWalk,
+    walk: TopicCursor,
     topics: Vec<TopicSummary>,
 }
 
@@ -30,13 +30,13 @@ pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: 
     let Some(request) = decode::<ListTopicsRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
-    if refuses_to_list(&mut host.context(), from, frame) {
+    if is_topic_list_incomplete(&mut host.context(), from, frame) {
         return Flow::Next;
     }
     let (form, internal) = (Form::of(frame), request.internal);
     host.respond_incrementally(
         from,
-        TopicListBuilder { form, from: from.clone(), internal, walk: TopicWalk::new(), topics: Vec::new() },
+        TopicListBuilder { form, from: from.clone(), internal, walk: TopicCursor::new(), topics: Vec::new() },
     )
 }
 

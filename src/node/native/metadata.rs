@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::Refusal;
-use ringmain_metadata::walk::TopicWalk;
+use ringmain_metadata::walk::TopicCursor;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
@@ -16,7 +16,7 @@ use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, Partiti
 use super::Form;
 use super::decode;
 use super::leaders::topic_leaders;
-use super::topics::refuses_to_list;
+use super::topics::is_topic_list_incomplete;
 use super::topics::topic_metadata;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -37,7 +37,7 @@ const PARTITIONS_PER_STEP: usize = 8;
 struct MetadataBuilder {
     form: Form,
     from: Requester,
-    left: Left,
+    left: RemainingTopics,
     topics: Vec<TopicMetadata>,
     /// The leaders of `topics`, if requested.
     leaders: Option<Vec<TopicLeaders>>,
@@ -46,9 +46,9 @@ struct MetadataBuilder {
 
 /// The topics that remain to be described.
 #[derive(Debug)]
-enum Left {
-    All(TopicWalk),
-    These(BTreeSet<String>),
+enum RemainingTopics {
+    All(TopicCursor),
+    Named(BTreeSet<String>),
 }
 
 /// The next topic of a response.
@@ -62,12 +62,13 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
     let Some(request) = decode::<MetadataRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     let with_leaders = frame.header.api == Api::Leaders.number();
     // A request that includes leaders is served from whatever this node knows.
-    if request.topics.is_none() && !with_leaders && refuses_to_list(&mut host.context(), from, frame) {
+    if request.topics.is_none() && !with_leaders && is_topic_list_incomplete(&mut host.context(), from, frame)
+    {
         return Flow::Next;
     }
     let left = match request.topics {
-        None => Left::All(TopicWalk::new()),
-        Some(names) => Left::These(names.into_iter().collect()),
+        None => RemainingTopics::All(TopicCursor::new()),
+        Some(names) => RemainingTopics::Named(names.into_iter().collect()),
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
     let (form, asker) = (Form::of(frame), from.clone());
@@ -83,7 +84,7 @@ impl MetadataBuilder {
         let Self { from, left, .. } = self;
         let is_fenced = authorizer.is_fenced() && !from.is_node_itself;
         match left {
-            Left::All(walk) => {
+            RemainingTopics::All(walk) => {
                 let topic = walk.next(&authorizer.state.catalog)?;
                 let is_reported = !is_fenced
                     && !topic.is_internal()
@@ -94,7 +95,7 @@ impl MetadataBuilder {
                     Next::Hidden
                 })
             }
-            Left::These(names) => {
+            RemainingTopics::Named(names) => {
                 let name = names.pop_first()?;
                 if is_fenced
                     || !authorizer.permits(from, &Api::Metadata, Operation::Describe, Resource::topic(&name))
@@ -106,7 +107,7 @@ impl MetadataBuilder {
                 Some(Next::Topic(match authorizer.state.topic_named_for(from, &name) {
                     Some(topic) => topic_metadata(authorizer.state, topic),
                     None => {
-                        let error = code_of(authorizer.state.why_unknown()).number();
+                        let error = code_of(authorizer.state.unknown_topic_error()).number();
                         TopicMetadata { error, name, ..Default::default() }
                     }
                 }))
@@ -114,12 +115,12 @@ impl MetadataBuilder {
         }
     }
 
-    fn is_too_much(&self) -> bool {
+    fn exceeds_limit(&self) -> bool {
         self.partitions > RESPONSE_PARTITIONS_MAX
     }
 
     fn finish(&mut self, state: &ShardState) -> Bytes {
-        if self.is_too_much() {
+        if self.exceeds_limit() {
             let message = format!(
                 "the response would have {} partitions, more than {RESPONSE_PARTITIONS_MAX}; ask for fewer topics",
                 self.partitions
@@ -148,7 +149,7 @@ impl IncrementalResponse for MetadataBuilder {
             };
             left.spend(topic.partitions.len() / PARTITIONS_PER_STEP);
             self.partitions += topic.partitions.len() as u64;
-            if self.is_too_much() {
+            if self.exceeds_limit() {
                 // The remaining partitions are only counted.
                 self.topics.clear();
                 continue;

@@ -51,7 +51,7 @@ use crate::native::list_offsets::native_list_offsets;
 use crate::native::list_topics::native_list_topics;
 use crate::native::login::native_login;
 use crate::native::metadata::native_metadata;
-use crate::native::permissions::{may_request, native_alter_acls};
+use crate::native::permissions::{is_api_authorized, native_alter_acls};
 use crate::native::produce::native_produce;
 use crate::native::producer::native_init_producer;
 use crate::native::quotas::{native_alter_quota, native_list_quotas};
@@ -187,7 +187,7 @@ fn handle_native_frame(
     }
     if let Some(api) = api
         && (fence_native(host, now.mono, from, frame, api)
-            || !may_request(&mut host.context(), from, frame, api))
+            || !is_api_authorized(&mut host.context(), from, frame, api))
     {
         return Flow::Next;
     }

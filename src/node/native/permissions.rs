@@ -13,7 +13,7 @@ use ringmain_wire::native::permissions::AlterAclsRequest;
 use super::Form;
 use super::decode;
 use super::refuse;
-use super::registry::{self, Need};
+use super::registry::{self, RequiredPermission};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
@@ -23,15 +23,15 @@ use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
 /// Whether a client may use this API at all. If not, responds with an error.
-pub(super) fn may_request(
+pub(super) fn is_api_authorized(
     context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
     api: Api,
 ) -> bool {
     match registry::row(api).0 {
-        Need::Nothing | Need::Named => true,
-        Need::Cluster(operation) => may(context, from, frame, operation, Resource::CLUSTER),
+        RequiredPermission::Nothing | RequiredPermission::Named => true,
+        RequiredPermission::Cluster(operation) => may(context, from, frame, operation, Resource::CLUSTER),
     }
 }
 
@@ -45,7 +45,7 @@ pub(super) fn may(
 ) -> bool {
     let is_permitted = context.authorizer().permits(from, &name_of(frame), operation, resource);
     if !is_permitted {
-        refuse_permission(context.clients, from, frame, &words(from, operation, resource));
+        refuse_unauthorized(context.clients, from, frame, &words(from, operation, resource));
     }
     is_permitted
 }
@@ -59,7 +59,7 @@ pub(super) fn may_create(
 ) -> bool {
     let is_permitted = context.authorizer().permits_topic(from, &name_of(frame), name);
     if !is_permitted {
-        refuse_permission(
+        refuse_unauthorized(
             context.clients,
             from,
             frame,
@@ -69,7 +69,7 @@ pub(super) fn may_create(
     is_permitted
 }
 
-pub(super) fn refuse_permission(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, words: &str) {
+pub(super) fn refuse_unauthorized(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, words: &str) {
     refuse(clients, from, frame.header.api, frame.header.correlation, ErrorCode::Unsupported, words);
 }
 

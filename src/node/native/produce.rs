@@ -45,7 +45,7 @@ pub(super) fn native_produce(
         }
     };
     if request.acks == ACKS_CHECK_ONLY {
-        let response = match refuse_write(host.authorizer(), from, request) {
+        let response = match write_authorization_error(host.authorizer(), from, request) {
             Some(refusal) => Form::of(frame).refuse(&refusal),
             None => Form::of(frame).produced(Vec::new()),
         };
@@ -95,7 +95,7 @@ impl Form {
 }
 
 /// Returns an error unless the client may write to every topic that the request names.
-fn refuse_write(
+fn write_authorization_error(
     authorizer: Authorizer<'_>,
     from: &Requester,
     request: &ArchivedProduceRequest,

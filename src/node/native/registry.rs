@@ -7,7 +7,7 @@ use crate::host::audit::Impact;
 
 /// The permission that an API needs.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Need {
+pub(super) enum RequiredPermission {
     /// No permission.
     Nothing,
     /// This operation on the cluster.
@@ -16,22 +16,22 @@ pub(super) enum Need {
     Named,
 }
 
-pub(super) const fn row(api: Api) -> (Need, Impact) {
+pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
     use Impact::{Audited, ReadOnly, Traffic};
     match api {
-        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => (Need::Nothing, ReadOnly),
+        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => (RequiredPermission::Nothing, ReadOnly),
         Api::Stats
         | Api::Stages
         | Api::Drivers
         | Api::DescribeCluster
         | Api::ListUsers
         | Api::ListAcls
-        | Api::Layout => (Need::Cluster(Operation::Describe), ReadOnly),
+        | Api::Layout => (RequiredPermission::Cluster(Operation::Describe), ReadOnly),
         Api::AlterUser | Api::AlterAcls | Api::Reassign | Api::Decommission | Api::Recover => {
-            (Need::Cluster(Operation::Alter), Audited)
+            (RequiredPermission::Cluster(Operation::Alter), Audited)
         }
-        Api::ListQuotas => (Need::Cluster(Operation::DescribeConfigs), ReadOnly),
-        Api::AlterQuota => (Need::Cluster(Operation::AlterConfigs), Audited),
+        Api::ListQuotas => (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly),
+        Api::AlterQuota => (RequiredPermission::Cluster(Operation::AlterConfigs), Audited),
         Api::Metadata
         | Api::Leaders
         | Api::ListTopics
@@ -44,7 +44,7 @@ pub(super) const fn row(api: Api) -> (Need, Impact) {
         | Api::DescribeGroup
         | Api::ListTransactions
         | Api::HotPartitions
-        | Api::TopicSizes => (Need::Named, ReadOnly),
+        | Api::TopicSizes => (RequiredPermission::Named, ReadOnly),
         Api::InitProducer
         | Api::Produce
         | Api::ProduceToLeader
@@ -52,7 +52,7 @@ pub(super) const fn row(api: Api) -> (Need, Impact) {
         | Api::EndTransaction
         | Api::JoinGroup
         | Api::SyncGroup
-        | Api::GroupHeartbeat => (Need::Named, Traffic),
+        | Api::GroupHeartbeat => (RequiredPermission::Named, Traffic),
         Api::CreateTopic
         | Api::CreateTopicWithReplicas
         | Api::AlterTopic
@@ -64,7 +64,7 @@ pub(super) const fn row(api: Api) -> (Need, Impact) {
         | Api::DeleteGroup
         | Api::InitTransactions
         | Api::CommitInTransaction
-        | Api::AbortTransaction => (Need::Named, Audited),
+        | Api::AbortTransaction => (RequiredPermission::Named, Audited),
     }
 }
 
@@ -72,7 +72,7 @@ pub(super) const fn row(api: Api) -> (Need, Impact) {
 const _: () = {
     let mut index = 0;
     while index < Api::ALL.len() {
-        if let (Need::Cluster(operation), impact) = row(Api::ALL[index]) {
+        if let (RequiredPermission::Cluster(operation), impact) = row(Api::ALL[index]) {
             assert!(!operation.is_administrative() || matches!(impact, Impact::Audited));
         }
         index += 1;

@@ -5,7 +5,7 @@ use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
-    replicas_by_default,
+    default_replication_factor,
 };
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -28,7 +28,7 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
-use crate::host::permissions::internal_topics::shows_setting;
+use crate::host::permissions::internal_topics::is_setting_visible;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
@@ -36,7 +36,11 @@ use crate::host::views::{Authorizer, RequestContext};
 const NO_LEADER: NodeId = NodeId(u32::MAX);
 
 /// Whether this node may not know all topics yet. If so, tells the client to retry.
-pub(super) fn refuses_to_list(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> bool {
+pub(super) fn is_topic_list_incomplete(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> bool {
     let refusal = context.state.refuse_to_list();
     if let Some(Refusal { reason, message }) = &refusal {
         refuse(context.clients, from, frame.header.api, frame.header.correlation, code_of(*reason), message);
@@ -204,7 +208,7 @@ pub(crate) fn native_decision(
             form.encode(&())
         }
         Ok(Decided::Valid) => form.encode(&TopicDescription {
-            replication_factor: replicas_by_default(&authorizer.state.catalog),
+            replication_factor: default_replication_factor(&authorizer.state.catalog),
             ..TopicDescription::default()
         }),
         Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
@@ -223,8 +227,10 @@ pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata
 
 /// Describes a topic, with the settings that the client may see.
 fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> TopicDescription {
-    let shown =
-        topic.configs.iter().filter(|(key, _)| shows_setting(authorizer.judge(), from, &topic.name, key));
+    let shown = topic
+        .configs
+        .iter()
+        .filter(|(key, _)| is_setting_visible(authorizer.judge(), from, &topic.name, key));
     let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
     TopicDescription {
         name: topic.name.clone(),

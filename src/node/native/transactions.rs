@@ -20,7 +20,7 @@ use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as W
 use super::decode;
 use super::permissions::authorize_group_request;
 use super::permissions::may;
-use super::permissions::refuse_permission;
+use super::permissions::refuse_unauthorized;
 use super::refuse;
 use super::{Form, groups};
 use crate::data::permissions::refuse_records;
@@ -28,7 +28,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 use crate::hot::push_back;
-use crate::transactions::{Errand, OffsetsToCommit, Reach};
+use crate::transactions::{Errand, ForwardScope, OffsetsToCommit};
 
 pub(super) fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(InitTransactionsRequest { id, timeout_ms }) = decode(&mut host.clients, from, frame) else {
@@ -76,7 +76,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
         None => host.send_transaction_requests(
             from,
             Form::of(frame).into(),
-            host.state.address_all(Reach::Cluster, only_open),
+            host.state.address_all_coordinators(ForwardScope::Cluster, only_open),
             None,
         ),
     }
@@ -93,7 +93,7 @@ fn native_transaction_action(
     if !may(&mut host.context(), from, frame, operation, Resource::transactional_id(id)) {
         return Flow::Next;
     }
-    let request = host.address(Reach::Cluster, id, action);
+    let request = host.address(ForwardScope::Cluster, id, action);
     host.send_transaction_requests(from, Form::of(frame).into(), vec![request], None)
 }
 
@@ -118,7 +118,7 @@ pub(super) fn native_produce_in_transaction(
     ) {
         None => Errand::append(partition, id, frame.payload),
         Some(error) if error.reason == Reason::NotPermitted => {
-            refuse_permission(&mut host.clients, from, frame, &error.message.unwrap_or_default());
+            refuse_unauthorized(&mut host.clients, from, frame, &error.message.unwrap_or_default());
             return Flow::Next;
         }
         Some(error) => {
@@ -148,7 +148,7 @@ pub(super) fn native_commit_in_transaction(
     {
         return Flow::Next;
     }
-    let request = host.address_group(Reach::Cluster, (&id, holder), &commit.from.group, false);
+    let request = host.address_add_group(ForwardScope::Cluster, (&id, holder), &commit.from.group, false);
     host.send_transaction_requests(
         from,
         Form::of(frame).into(),

@@ -22,7 +22,7 @@ use super::refuse;
 use super::reply;
 use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
-use crate::host::logins::login_stamp;
+use crate::host::logins::credentials_digest;
 use crate::host::mail::Mail;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
@@ -89,7 +89,7 @@ fn check_impersonated_user(
     stamp: &[u8],
 ) -> Result<(), Refusal> {
     let is_served = match user {
-        Some(name) => login_stamp(authorizer, name).is_some_and(|current| current.0 == stamp),
+        Some(name) => credentials_digest(authorizer, name).is_some_and(|current| current.0 == stamp),
         None => authorizer.access.login_manager.logins.demand != Demand::Required,
     };
     match is_served {
@@ -122,7 +122,7 @@ pub(super) fn native_check_password(
     else {
         return Flow::Next;
     };
-    if stamp.is_some() && stamp == login_stamp(context.authorizer(), &user) {
+    if stamp.is_some() && stamp == credentials_digest(context.authorizer(), &user) {
         return reply(
             context.clients,
             from,
@@ -150,7 +150,7 @@ pub(super) fn native_check_password(
 
 impl Form {
     /// Encodes the result of a password check for the gateway.
-    pub(crate) fn password_checked(self, known: Result<Hidden, Refusal>) -> Bytes {
+    pub(crate) fn encode_password_check(self, known: Result<Hidden, Refusal>) -> Bytes {
         match known {
             Ok(stamp) => self.encode(&CheckPasswordResponse { stamp }),
             Err(refusal) => {
@@ -186,7 +186,8 @@ mod tests {
 
     /// Creates a node that requires authentication, with a gateway and one user.
     fn node() -> TestNode {
-        let logins = || Logins::new(Demand::Required, &[7; 32]).with_voucher(ImpersonationAuth::new(SECRET));
+        let logins =
+            || Logins::new(Demand::Required, &[7; 32]).with_impersonation(ImpersonationAuth::new(SECRET));
         let mut node = TestNode::new(1, |host| host.with_logins(logins()));
         let kept = Credentials::of_password(Mechanism::Sha256, "pencil", b"salt".to_vec(), 4_096).unwrap();
         set(&mut node, User { is_super: true, logins: [(Mechanism::Sha256, kept)].into() });
@@ -217,7 +218,7 @@ mod tests {
         node.take_sent(connection);
         let stamp = caller
             .flatten()
-            .and_then(|user| login_stamp(node.shard(0).authorizer(), user))
+            .and_then(|user| credentials_digest(node.shard(0).authorizer(), user))
             .unwrap_or_default();
         let has_certificate = caller.flatten().is_some_and(|user| user.starts_with("CN="));
         let caller = caller.map(|user| VouchedCaller {
@@ -305,7 +306,7 @@ mod tests {
         }
         assert_eq!(node.shard(0).access.login_manager.failed(), 3);
         assert!(!node.is_closed(of_node), "others ask there, too");
-        let stamp = login_stamp(node.shard(0).authorizer(), "ann");
+        let stamp = credentials_digest(node.shard(0).authorizer(), "ann");
         let known = CheckPasswordRequest { stamp, ..check("") };
         assert_eq!(ask(&mut node, of_node, Api::CheckPassword, &known), Ok(()));
         let of_ann = vouch(&mut node, SECRET, Some(Some("ann"))).unwrap();

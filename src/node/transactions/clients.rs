@@ -19,9 +19,9 @@ use ringmain_wire::peer::{
     TransactionalIdAction as Wish,
 };
 
-use super::{Errand, Origin, Reach, Task, audit};
+use super::{Errand, ForwardScope, Origin, Task, audit};
 use crate::data::produce::is_too_large;
-use crate::groups::Original;
+use crate::groups::OriginalRequest;
 use crate::groups::audit::describe_commit;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -33,14 +33,14 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
 /// A request with its destination, or the response if it need not be sent anywhere.
-pub(crate) type Addressed = Result<Errand, Answer>;
+pub(crate) type RoutedRequest = Result<Errand, Answer>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
 pub(crate) struct RequestKind {
     reply: Reply,
     /// The responses, in the order of the leader requests.
-    answers: Vec<Answer>,
+    responses: Vec<Answer>,
     /// The audit line of each leader request.
     changes: Vec<PendingChange>,
     missing: usize,
@@ -60,11 +60,11 @@ pub(crate) struct OffsetsToCommit {
 impl Errand {
     /// Creates an operator's request to end a transaction in a partition that this node leads.
     pub(crate) fn mark(partition: PartitionId, marker: Marker) -> Self {
-        Self { partition, reach: Reach::Node, question: Question::Mark(marker), batch: Bytes::new() }
+        Self { partition, reach: ForwardScope::Node, question: Question::Mark(marker), batch: Bytes::new() }
     }
 
     /// Creates a request to append a batch of the transaction of `id`, wherever its partition is led.
-    pub(crate) fn append(partition: PartitionId, id: String, batch: &[u8]) -> Addressed {
+    pub(crate) fn append(partition: PartitionId, id: String, batch: &[u8]) -> RoutedRequest {
         // Neither the id nor the batch may exceed what other nodes accept.
         check_id(&id)?;
         if is_too_large(batch) {
@@ -72,7 +72,7 @@ impl Errand {
         }
         Ok(Self {
             partition,
-            reach: Reach::Cluster,
+            reach: ForwardScope::Cluster,
             question: Question::Append(id),
             batch: Bytes::copy_from_slice(batch),
         })
@@ -81,11 +81,11 @@ impl Errand {
 
 impl ShardHost {
     /// Addresses an action to the coordinator of the transactional id `id`.
-    pub(crate) fn address(&mut self, reach: Reach, id: &str, wish: Wish) -> Addressed {
+    pub(crate) fn address(&mut self, reach: ForwardScope, id: &str, wish: Wish) -> RoutedRequest {
         check_id(id)?;
-        let Some(partition) = self.state.coordinating(id) else {
+        let Some(partition) = self.state.coordinator_partition(id) else {
             return Err(match wish {
-                Wish::Init { .. } => self.want_transactions_topic(),
+                Wish::Init { .. } => self.request_transactions_topic(),
                 // The topic may be so new that this node does not know it yet.
                 Wish::Enrol { .. } | Wish::End { .. } if self.state.cluster.is_some() => {
                     Code::NotLeader.into()
@@ -102,15 +102,15 @@ impl ShardHost {
 
     /// Addresses a request to the transaction coordinator to add the partition that stores `group` to the transaction, or only to check
     /// that it has been added.
-    pub(crate) fn address_group(
+    pub(crate) fn address_add_group(
         &mut self,
-        reach: Reach,
+        reach: ForwardScope,
         (id, holder): (&str, Incarnation),
         group: &str,
         only_checks: bool,
-    ) -> Addressed {
+    ) -> RoutedRequest {
         let Some(topic) = self.state.catalog.by_name(OFFSETS_TOPIC) else {
-            self.groups.want_topic();
+            self.groups.request_topic();
             return Err(Code::Loading.into());
         };
         let partitions = vec![PartitionIndex(groups::partition_of(group, topic.partitions))];
@@ -124,7 +124,7 @@ impl ShardHost {
         &mut self,
         from: &Requester,
         form: Form,
-        addressed_requests: Vec<Addressed>,
+        addressed_requests: Vec<RoutedRequest>,
         then: Option<OffsetsToCommit>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -141,7 +141,7 @@ impl ShardHost {
             self.respond_transactions(reply, Vec::new());
             return Flow::Next;
         }
-        let change = |question: &Addressed| {
+        let change = |question: &RoutedRequest| {
             PendingChange::begin(self, from, || audit::describe(&self.state.catalog, question.as_ref().ok()?))
         };
         let with_change = |offsets: OffsetsToCommit| {
@@ -150,7 +150,7 @@ impl ShardHost {
         };
         let asking = RequestKind {
             reply,
-            answers: vec![Code::Unavailable.into(); missing],
+            responses: vec![Code::Unavailable.into(); missing],
             changes: addressed_requests.iter().map(change).collect(),
             missing,
             then: then.map(with_change),
@@ -176,27 +176,27 @@ impl ShardHost {
             unreachable!("a question about a transaction was answered twice");
         };
         self.access.audit.finish(core::mem::take(&mut asking.changes[position]), audit::outcome(&answer));
-        asking.answers[position] = answer;
+        asking.responses[position] = answer;
         asking.missing -= 1;
         if asking.missing == 0
-            && let Some(Waiting::Transactions(RequestKind { reply, answers, then, .. })) =
+            && let Some(Waiting::Transactions(RequestKind { reply, responses, then, .. })) =
                 self.requests.remove(number)
         {
-            match (then, &answers[..]) {
+            match (then, &responses[..]) {
                 (Some(offsets), &[Answer::Enrolled(enrolled)]) => {
-                    self.commit_enrolled(now, reply, *offsets, enrolled, effects);
+                    self.commit_transaction_offsets(now, reply, *offsets, enrolled, effects);
                 }
                 (then, _) => {
                     if let Some(offsets) = then {
                         self.access.audit.finish(offsets.1, Outcome::Rejected);
                     }
-                    self.respond_transactions(reply, answers);
+                    self.respond_transactions(reply, responses);
                 }
             }
         }
     }
 
-    fn commit_enrolled(
+    fn commit_transaction_offsets(
         &mut self,
         now: Now,
         reply: Reply,
@@ -209,7 +209,7 @@ impl ShardHost {
             (&Form::Native(form), Some(commit)) => {
                 let whole =
                     frame::encode(form.api(), false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
-                Some(Original { form, body: whole.slice(frame::HEADER_BYTES..) })
+                Some(OriginalRequest { form, body: whole.slice(frame::HEADER_BYTES..) })
             }
             _ => None,
         };
@@ -220,13 +220,17 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the partition whose leader coordinates a transactional id, once the transactions topic exists.
-    pub(crate) fn coordinating(&self, id: &str) -> Option<PartitionId> {
+    pub(crate) fn coordinator_partition(&self, id: &str) -> Option<PartitionId> {
         let topic = self.catalog.by_name(TRANSACTIONS_TOPIC)?;
         Some(PartitionId::new(topic.id, PartitionIndex(partition_of(id, topic.partitions))))
     }
 
     /// Addresses a request to each coordinator to list its ids.
-    pub(crate) fn address_all(&self, reach: Reach, only_open: bool) -> Vec<Addressed> {
+    pub(crate) fn address_all_coordinators(
+        &self,
+        reach: ForwardScope,
+        only_open: bool,
+    ) -> Vec<RoutedRequest> {
         let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
             return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
         };

@@ -16,7 +16,7 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
-use super::{Origin, Reach, Task};
+use super::{ForwardScope, Origin, Task};
 use crate::data::produce::{Begun, is_too_large};
 use crate::data::{Acks, Order, PartError, Within};
 use crate::host::ShardHost;
@@ -34,7 +34,7 @@ pub struct Sender {
     /// The transactional id.
     pub(crate) id: Arc<str>,
     /// A batch implicitly adds its partition to the transaction. Otherwise the producer must have added it explicitly.
-    pub(crate) enrols: bool,
+    pub(crate) adds_partitions: bool,
     /// The producer supports being told to abort its transaction and continue.
     pub(crate) can_abort: bool,
 }
@@ -45,12 +45,12 @@ pub(crate) type GateKey = (PartitionId, Incarnation);
 /// Batches that wait for coordinators.
 #[derive(Debug, Default)]
 pub(super) struct Gates {
-    held: BTreeMap<GateKey, Vec<Held>>,
+    held: BTreeMap<GateKey, Vec<HeldBatch>>,
     bytes: usize,
 }
 
 #[derive(Debug)]
-struct Held {
+struct HeldBatch {
     order: Order,
     can_abort: bool,
     batch: Bytes,
@@ -83,11 +83,11 @@ impl ShardHost {
         let Some((sender, header)) = sender.zip(header).filter(|_| !is_too_large(batch)) else {
             return self.produce_in_order(now, partition, (acks, order, Within::Nothing), batch, ticket);
         };
-        self.adjust_first([partition]);
+        self.create_queued_partitions([partition]);
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
         let topic = self.state.catalog.topic_of(partition).filter(|topic| !topic.is_internal());
-        let Some(topic) = topic.filter(|_| !is_first || self.state.needs_enrolment(partition, &header))
+        let Some(topic) = topic.filter(|_| !is_first || self.state.needs_verification(partition, &header))
         else {
             return self.produce_in_transaction(
                 now,
@@ -100,7 +100,7 @@ impl ShardHost {
         let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
         let bytes = batch.len() + if is_first { REQUEST_BYTES + 2 * sender.id.len() } else { 0 };
         if self.transactions.gates.bytes + bytes > HELD_BYTES_MAX {
-            self.data.refusals.note_at_partition(now.mono, partition, batch);
+            self.data.refusals.record_partition_refusal(now.mono, partition, batch);
             return Begun { result: Some(Err(Reason::OverBudget.into())), append_time: None, log_start };
         }
         if is_first {
@@ -110,10 +110,10 @@ impl ShardHost {
                 partitions: vec![partition.index],
             }];
             let (wish, origin) = (
-                Wish::Enrol { holder, topics, only_checks: !sender.enrols },
+                Wish::Enrol { holder, topics, only_checks: !sender.adds_partitions },
                 Origin::Gate((partition, holder)),
             );
-            let task = match self.address(Reach::Cluster, &sender.id, wish) {
+            let task = match self.address(ForwardScope::Cluster, &sender.id, wish) {
                 Ok(leader_request) => Task::Ask(origin, leader_request),
                 Err(answer) => Task::Answer(origin, answer),
             };
@@ -122,20 +122,26 @@ impl ShardHost {
         // In the newer protocol every transaction begins with sequence 0. If another batch overtook that one, it would be rejected or
         // treated as a duplicate.
         let order = match order {
-            Order::ByBroker { .. } if sender.enrols => Order::ByBroker { is_behind: true },
+            Order::ByBroker { .. } if sender.adds_partitions => Order::ByBroker { is_behind: true },
             order => order,
         };
         let (batch, received) = (Bytes::copy_from_slice(batch), self.traced_since());
-        let held = Held { order, can_abort: sender.can_abort, batch, bytes, ticket, received };
+        let held = HeldBatch { order, can_abort: sender.can_abort, batch, bytes, ticket, received };
         self.transactions.gates.bytes += bytes;
         self.transactions.gates.held.entry((partition, holder)).or_default().push(held);
         Begun { result: None, append_time: None, log_start }
     }
 
     /// Appends or rejects the held batches once the coordinator has responded or could not be reached.
-    pub(super) fn open_gate(&mut self, now: Now, key: GateKey, answer: &Answer, effects: &mut Effects<Mail>) {
+    pub(super) fn release_held_batches(
+        &mut self,
+        now: Now,
+        key: GateKey,
+        answer: &Answer,
+        effects: &mut Effects<Mail>,
+    ) {
         let (partition, _) = key;
-        for Held { order, can_abort, batch, bytes, ticket, received } in
+        for HeldBatch { order, can_abort, batch, bytes, ticket, received } in
             self.transactions.gates.held.remove(&key).unwrap_or_default()
         {
             self.transactions.gates.bytes -= bytes;
@@ -146,7 +152,7 @@ impl ShardHost {
                 begun.append_time.into_iter().for_each(|time| self.note_append_time(ticket, time));
                 begun.result
             } else {
-                self.data.refusals.note_at_partition(now.mono, partition, &batch);
+                self.data.refusals.record_partition_refusal(now.mono, partition, &batch);
                 Some(Err(refusal(answer, can_abort)))
             };
             result.into_iter().for_each(|result| self.complete(now.mono, ticket, result, effects));
@@ -156,7 +162,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns whether a batch could be appended here but still needs its coordinator's confirmation.
-    fn needs_enrolment(&self, partition: PartitionId, header: &BatchHeader) -> bool {
+    fn needs_verification(&self, partition: PartitionId, header: &BatchHeader) -> bool {
         self.store.partition(partition).is_some_and(|log| {
             log.transactions().check(header, None) == Err(Reason::NotEnrolled)
                 && matches!(log.admit(header, NewProducerPolicy::Anywhere), Admission::Append { .. })

@@ -27,7 +27,7 @@ use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
-pub(crate) use self::clients::{Addressed, OffsetsToCommit, RequestKind};
+pub(crate) use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
 pub use self::gate::Sender;
 use self::gate::{GateKey, Gates};
 use self::refusals::Refusal;
@@ -38,11 +38,11 @@ use ringmain_peer::Peer;
 
 use self::slot::Slot;
 use self::topic::TopicCreation;
-use crate::cluster::leader_confirmation::Uncertain;
+use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Post;
+use crate::host::outbox::Outbox;
 
 /// The requester that waits for a response.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ pub(crate) enum Origin {
 
 /// How far a request may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reach {
+pub(crate) enum ForwardScope {
     /// To any shard of this node. The client contacts other nodes itself.
     Node,
     /// To any node.
@@ -72,7 +72,7 @@ pub(crate) enum Reach {
 #[derive(Debug)]
 pub struct Errand {
     partition: PartitionId,
-    reach: Reach,
+    reach: ForwardScope,
     question: Question,
     /// The batch to append, if any.
     batch: Bytes,
@@ -80,7 +80,7 @@ pub struct Errand {
 
 /// An operation that waits for the store.
 #[derive(Debug)]
-pub(crate) enum InStore {
+pub(crate) enum StoreOperation {
     /// The append of a coordinator's batch.
     Append(SlotId, u64),
     /// The read of a segment of a coordinator's partition.
@@ -108,13 +108,13 @@ pub(crate) struct Transactions {
     tasks: VecDeque<Task>,
     /// The requesters that wait for a transaction or group coordinator of this shard, or for another shard.
     origins: BTreeMap<u64, Origin>,
-    numbered: u64,
-    post: Post<TransactionPost>,
+    request_counter: u64,
+    shard_outbox: Outbox<TransactionPost>,
     slots: Slots<Coordinator>,
     /// The earliest deadline of any coordinator.
     due: Option<Mono>,
     gates: Gates,
-    refusals: Uncertain<Refusal>,
+    refusals: AwaitingConfirmation<Refusal>,
     topic: TopicCreation,
     is_closing: bool,
     /// The longest timeout that the coordinators of this shard grant.
@@ -126,12 +126,12 @@ impl Transactions {
         Self {
             tasks: VecDeque::new(),
             origins: BTreeMap::new(),
-            numbered: 0,
-            post: Post::new(shards),
+            request_counter: 0,
+            shard_outbox: Outbox::new(shards),
             slots: Slots::new(),
             due: None,
             gates: Gates::default(),
-            refusals: Uncertain::default(),
+            refusals: AwaitingConfirmation::default(),
             topic: TopicCreation::default(),
             is_closing: false,
             timeout_max: TIMEOUT_MAX_DEFAULT,
@@ -140,7 +140,7 @@ impl Transactions {
 
     /// Returns when transactions next have work of their own to do.
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        if self.slots.has_moved || !self.tasks.is_empty() {
+        if self.slots.has_leadership_changed || !self.tasks.is_empty() {
             Some(Mono(0))
         } else {
             self.due.into_iter().chain(self.refusals.deadline()).min()
@@ -149,7 +149,10 @@ impl Transactions {
 
     /// Returns whether no request is outstanding.
     pub(crate) fn is_idle(&self) -> bool {
-        self.tasks.is_empty() && self.origins.is_empty() && self.post.is_empty() && self.refusals.is_empty()
+        self.tasks.is_empty()
+            && self.origins.is_empty()
+            && self.shard_outbox.is_empty()
+            && self.refusals.is_empty()
     }
 
     /// Returns the memory used by the coordinators and by the batches that wait for one.
@@ -161,7 +164,7 @@ impl Transactions {
 
     /// Records that partitions have been created or have changed leaders.
     pub(crate) fn note_moved(&mut self) {
-        self.slots.has_moved = true;
+        self.slots.has_leadership_changed = true;
     }
 
     /// Queues a response for `origin`.
@@ -175,15 +178,15 @@ impl Transactions {
         self.answer(origin, answer);
     }
 
-    fn ask(&mut self, origin: Origin, partition: PartitionId, reach: Reach, question: Question) {
+    fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, question: Question) {
         self.tasks.push_back(Task::Ask(origin, Errand { partition, reach, question, batch: Bytes::new() }));
     }
 
     /// Registers a waiting requester and returns its number.
     fn wait(&mut self, origin: Origin) -> u64 {
-        self.numbered += 1;
-        self.origins.insert(self.numbered, origin);
-        self.numbered
+        self.request_counter += 1;
+        self.origins.insert(self.request_counter, origin);
+        self.request_counter
     }
 }
 
@@ -191,23 +194,23 @@ impl ShardHost {
     /// Handles all queued transaction events. The resulting appends are written with this iteration's commit group.
     pub(crate) fn poll_transactions(&mut self, now: Now, effects: &mut Effects<Mail>) {
         if !self.life.is_serving() && !core::mem::replace(&mut self.transactions.is_closing, true) {
-            self.transactions.slots.has_moved = true;
+            self.transactions.slots.has_leadership_changed = true;
             self.abandon_transaction_requests(now.mono, effects);
         }
         self.poll_transaction_refusals(now.mono, effects);
         if self.transactions.deadline().is_some_and(|due| due <= now.mono) {
-            self.take_transaction_slots();
-            self.do_transaction_tasks(now, effects);
+            self.update_transaction_slots();
+            self.run_transaction_tasks(now, effects);
             self.poll_transaction_slots(now, effects);
             // Responses and markers are sent in this iteration; coordinators handle the consequences in the next.
-            self.do_transaction_tasks(now, effects);
+            self.run_transaction_tasks(now, effects);
             self.transactions.due = self.transactions.slots.open.values().filter_map(Slot::deadline).min();
         }
         self.poll_transactions_topic(now.mono, effects);
         self.poll_transaction_outbox(effects);
     }
 
-    fn do_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
+    fn run_transaction_tasks(&mut self, mut now: Now, effects: &mut Effects<Mail>) {
         while let Some(task) = self.transactions.tasks.pop_front() {
             match task {
                 Task::Ask(origin, leader_request) => {

@@ -13,7 +13,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
-use super::{InStore, Origin, Reach, Sender, SlotId, Task};
+use super::{ForwardScope, Origin, Sender, SlotId, StoreOperation, Task};
 use crate::data::{Acks, Order, PartError};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -30,7 +30,7 @@ impl ShardHost {
         let Delivery { partition, marker, since, .. } = delivery;
         let origin = Origin::Coordinator(slot, Box::new(delivery));
         if self.state.catalog.topic_of(partition).is_some() {
-            return self.transactions.ask(origin, partition, Reach::Cluster, Question::Mark(marker));
+            return self.transactions.ask(origin, partition, ForwardScope::Cluster, Question::Mark(marker));
         }
         let is_gone = self.state.cluster.is_none()
             || self.state.catalog.was_deleted(partition.topic)
@@ -43,18 +43,19 @@ impl ShardHost {
         let number = self.requests.next_number();
         match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
             Ok(Marked::Waiting) => drop(
-                self.requests.insert(Waiting::ForTransaction(InStore::Marker(origin, partition, marker))),
+                self.requests
+                    .insert(Waiting::ForTransaction(StoreOperation::Marker(origin, partition, marker))),
             ),
             // The first sender may have given up before the marker was passed to the groups.
-            Ok(Marked::Before) => self.handle_marked(origin, partition, marker),
+            Ok(Marked::Before) => self.handle_marker_committed(origin, partition, marker),
             Ok(Marked::Needless) => self.transactions.answer(origin, Answer::Marked),
             Err(reason) => self.transactions.answer(origin, refusal(reason.into())),
         }
     }
 
     /// Handles a committed marker. It is confirmed only once the offsets that it commits are visible.
-    fn handle_marked(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
-        if self.state.keeps_groups(partition) {
+    fn handle_marker_committed(&mut self, origin: Origin, partition: PartitionId, marker: Marker) {
+        if self.state.stores_groups(partition) {
             self.transactions.tasks.push_back(Task::NotifyGroups(origin, partition.index, marker));
         } else {
             self.transactions.answer(origin, Answer::Marked);
@@ -62,7 +63,7 @@ impl ShardHost {
     }
 
     /// Appends a batch of a native client's transaction to a partition that this shard leads.
-    pub(super) fn append_for(
+    pub(super) fn append_native_batch(
         &mut self,
         now: Now,
         origin: Origin,
@@ -70,8 +71,8 @@ impl ShardHost {
         id: &str,
         batch: &[u8],
     ) {
-        let number = self.requests.insert(Waiting::ForTransaction(InStore::Batch(origin)));
-        let sender = Sender { id: id.into(), enrols: true, can_abort: true };
+        let number = self.requests.insert(Waiting::ForTransaction(StoreOperation::Batch(origin)));
+        let sender = Sender { id: id.into(), adds_partitions: true, can_abort: true };
         let terms = (Acks::All, Order::ByClient);
         self.trace_received(now.mono);
         if let Some(result) =
@@ -89,24 +90,24 @@ impl ShardHost {
     ) {
         let Some(Waiting::ForTransaction(waiting)) = self.requests.remove(number) else { return };
         match (waiting, result) {
-            (InStore::Append(slot, append), result) => {
+            (StoreOperation::Append(slot, append), result) => {
                 let offset = result.ok().map(|appended| appended.base_offset);
                 self.transactions.tasks.push_back(Task::Appended(slot, append, offset));
             }
-            (InStore::Marker(origin, partition, marker), Ok(_)) => {
-                self.handle_marked(origin, partition, marker);
+            (StoreOperation::Marker(origin, partition, marker), Ok(_)) => {
+                self.handle_marker_committed(origin, partition, marker);
             }
-            (InStore::Batch(origin), Ok(appended)) => {
+            (StoreOperation::Batch(origin), Ok(appended)) => {
                 self.transactions.answer(origin, Answer::Appended(appended.base_offset));
             }
-            (InStore::Marker(origin, partition, marker), Err(error)) => {
-                if self.state.keeps_groups(partition) {
-                    self.groups.note_missed(partition.index, &marker);
+            (StoreOperation::Marker(origin, partition, marker), Err(error)) => {
+                if self.state.stores_groups(partition) {
+                    self.groups.note_missed_marker(partition.index, &marker);
                 }
                 self.transactions.answer(origin, refusal(error));
             }
-            (InStore::Batch(origin), Err(error)) => self.transactions.answer(origin, refusal(error)),
-            (InStore::Read(_), _) => unreachable!("nothing was appended for a read"),
+            (StoreOperation::Batch(origin), Err(error)) => self.transactions.answer(origin, refusal(error)),
+            (StoreOperation::Read(_), _) => unreachable!("nothing was appended for a read"),
         }
     }
 
@@ -116,14 +117,14 @@ impl ShardHost {
         number: RequestNumber,
         found: Result<Found, Reason>,
     ) {
-        if let Some(Waiting::ForTransaction(InStore::Read(slot))) = self.requests.remove(number) {
+        if let Some(Waiting::ForTransaction(StoreOperation::Read(slot))) = self.requests.remove(number) {
             self.transactions.tasks.push_back(Task::Read(slot, found));
         }
     }
 }
 
 impl ShardState {
-    fn keeps_groups(&self, partition: PartitionId) -> bool {
+    fn stores_groups(&self, partition: PartitionId) -> bool {
         self.catalog.by_name(OFFSETS_TOPIC).is_some_and(|topic| topic.id == partition.topic)
     }
 }

@@ -14,14 +14,14 @@ use ringmain_wire::peer::{
     TransactionOperation as Question, TransactionReply as Answer, TransactionalIdAction as Wish,
 };
 
-use super::{Errand, Origin, Reach, Slot, Task};
+use super::{Errand, ForwardScope, Origin, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::outbox::MailEnvelope;
 
 /// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One message in an envelope between shards.
 #[derive(Debug)]
@@ -47,13 +47,13 @@ impl ShardHost {
         let (partition, owner) = (leader_request.partition, self.state.owner(leader_request.partition));
         if owner != self.state.identity.shard {
             let number = self.transactions.wait(origin);
-            return self.transactions.post.push(owner, TransactionPost::Ask(number, leader_request));
+            return self.transactions.shard_outbox.push(owner, TransactionPost::Ask(number, leader_request));
         }
-        self.adjust_first([partition]);
-        match (self.state.led_elsewhere(partition), leader_request.reach) {
+        self.create_queued_partitions([partition]);
+        match (self.state.remote_leader(partition), leader_request.reach) {
             (Ok(None), _) => match leader_request.question {
                 Question::About(id, wish) => {
-                    self.ask_transaction_slot(now, origin, partition, (&id, wish), effects);
+                    self.submit_to_transaction_slot(now, origin, partition, (&id, wish), effects);
                 }
                 Question::List { only_open } => {
                     let listed =
@@ -61,9 +61,13 @@ impl ShardHost {
                     self.transactions.answer(origin, listed.map_or_else(Answer::from, Answer::Described));
                 }
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
-                Question::Append(id) => self.append_for(now, origin, partition, &id, &leader_request.batch),
+                Question::Append(id) => {
+                    self.append_native_batch(now, origin, partition, &id, &leader_request.batch)
+                }
             },
-            (Ok(Some(peer)), Reach::Cluster) => self.send_leader_request(now, origin, peer, leader_request),
+            (Ok(Some(peer)), ForwardScope::Cluster) => {
+                self.send_leader_request(now, origin, peer, leader_request)
+            }
             _ => self.transactions.answer(origin, Code::NotLeader),
         }
     }
@@ -88,7 +92,7 @@ impl ShardHost {
             cluster.remote.insert(
                 request,
                 peer,
-                now.mono + ANSWERED_WITHIN,
+                now.mono + RESPONSE_TIMEOUT,
                 RemoteRequest::Transaction(origin),
             );
         } else {
@@ -108,14 +112,14 @@ impl ShardHost {
             Origin::Client(number, position) => {
                 self.handle_response_for_client(now, number, position, answer, effects);
             }
-            Origin::Gate(key) => self.open_gate(now, key, &answer, effects),
+            Origin::Gate(key) => self.release_held_batches(now, key, &answer, effects),
             Origin::Coordinator(id, delivery) => {
                 if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
                     coordinator.handle_delivered(now.mono, *delivery, answer == Answer::Marked);
                 }
             }
             Origin::Shard(shard, number) => {
-                self.transactions.post.push(shard, TransactionPost::Answer(number, answer));
+                self.transactions.shard_outbox.push(shard, TransactionPost::Answer(number, answer));
             }
             Origin::Peer(peer, request) => {
                 let Some(links) = &mut self.state.links else { return };
@@ -131,7 +135,7 @@ impl ShardHost {
 
     /// Sends the queued messages.
     pub(super) fn poll_transaction_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.transactions.post.poll_envelopes() {
+        for (to, letter) in self.transactions.shard_outbox.poll_envelopes() {
             effects.push(Effect::Mail { to, mail: Mail::Transactions { letter } });
         }
     }
@@ -142,7 +146,7 @@ impl ShardHost {
         from: ShardId,
         letter: MailEnvelope<TransactionPost>,
     ) {
-        for message in self.transactions.post.open(from, letter) {
+        for message in self.transactions.shard_outbox.open(from, letter) {
             match message {
                 TransactionPost::Ask(number, leader_request) => {
                     self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
@@ -158,7 +162,7 @@ impl ShardHost {
     pub(crate) fn handle_peer_transaction_request(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(AskTransaction { request, partition, question }) = frame::decode(frame.body) else { return };
         let leader_request =
-            Errand { partition, reach: Reach::Node, question, batch: frame.keep(frame.payload) };
+            Errand { partition, reach: ForwardScope::Node, question, batch: frame.keep(frame.payload) };
         self.transactions.tasks.push_back(Task::Ask(Origin::Peer(from, request), leader_request));
     }
 

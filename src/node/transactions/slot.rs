@@ -15,7 +15,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::transactions::TransactionErrorCode as Code;
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
-use super::{InStore, Origin, Task};
+use super::{Origin, StoreOperation, Task};
 use crate::coordinator_runtime::{self, LoadStep, Log, Phase, SlotId, StateMachine, owned_partitions};
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -29,7 +29,7 @@ impl StateMachine for Coordinator {
     const SUBJECT: &str = "transactions";
     /// One chunk is read per iteration, over all partitions.
     const CHUNK_BYTES: usize = 128 * 1024;
-    const PENDING_READ: fn(SlotId) -> Waiting = |id| Waiting::ForTransaction(InStore::Read(id));
+    const PENDING_READ: fn(SlotId) -> Waiting = |id| Waiting::ForTransaction(StoreOperation::Read(id));
     type Context = Now;
 
     fn apply(&mut self, now: &mut Now, _: &BatchHeader, batch: &[u8]) -> Result<bool, String> {
@@ -73,13 +73,13 @@ impl Slot {
 
 impl ShardHost {
     /// Opens slots for the partitions that this shard now leads, and closes those it no longer leads.
-    pub(super) fn take_transaction_slots(&mut self) {
-        if !core::mem::take(&mut self.transactions.slots.has_moved) {
+    pub(super) fn update_transaction_slots(&mut self) {
+        if !core::mem::take(&mut self.transactions.slots.has_leadership_changed) {
             return;
         }
         let owned = owned_partitions(&self.state, TRANSACTIONS_TOPIC);
         let mut owned = owned.filter(|_| !self.transactions.is_closing).unwrap_or_default();
-        self.adjust_first(owned.iter().copied());
+        self.create_queued_partitions(owned.iter().copied());
         let store = &self.state.store;
         owned.retain(|&id| store.partition(id).is_some());
         let is_stale = |slot: &Slot| !owned.contains(&slot.partition);
@@ -98,13 +98,13 @@ impl ShardHost {
         partition: PartitionId,
         effects: &mut Effects<Mail>,
     ) -> Result<&mut Coordinator, Code> {
-        self.take_transaction_slots();
+        self.update_transaction_slots();
         let slot = self.transactions.slots.open.get_mut(&partition.index);
         let slot = slot.filter(|slot| slot.partition == partition).ok_or(Code::NotLeader)?;
         // Another node may be the leader by now, and a producer that got a fatal error would give up.
-        let reads_late =
-            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.reads_late(now.mono));
-        if reads_late || self.state.store.partition(partition).is_none_or(|log| !log.is_leading()) {
+        let may_be_delayed =
+            self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.may_be_delayed(now.mono));
+        if may_be_delayed || self.state.store.partition(partition).is_none_or(|log| !log.is_leading()) {
             return Err(Code::NotLeader);
         }
         // An empty partition finishes loading immediately.
@@ -117,7 +117,7 @@ impl ShardHost {
         }
     }
 
-    pub(super) fn ask_transaction_slot(
+    pub(super) fn submit_to_transaction_slot(
         &mut self,
         now: Now,
         origin: Origin,
@@ -126,7 +126,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let number = self.transactions.wait(origin);
-        let refusal = refuse_timeout(&wish, self.transactions.timeout_max);
+        let refusal = timeout_error(&wish, self.transactions.timeout_max);
         match (self.serving_slot(now, partition, effects), refusal) {
             (Ok(coordinator), None) => coordinator.handle(now, number, id, wish),
             (Ok(_), Some(refusal)) => self.transactions.respond_by_number(number, refusal),
@@ -157,7 +157,7 @@ impl ShardHost {
         coordinator.work(now, &mut || self.take_producer_id(effects));
         let mut log = Log { store: &mut self.state.store, requests: &mut self.requests, partition };
         while let Some(Append { number: append, batch }) = coordinator.poll_append() {
-            let pending = Waiting::ForTransaction(InStore::Append(id, append));
+            let pending = Waiting::ForTransaction(StoreOperation::Append(id, append));
             if log.append(&batch, None, pending) != ProduceOutcome::Waiting {
                 self.transactions.tasks.push_back(Task::Appended(id, append, None));
             }
@@ -172,7 +172,7 @@ impl ShardHost {
 }
 
 /// Returns the error for a producer that requests a timeout of zero or above `timeout_max`.
-fn refuse_timeout(wish: &Wish, timeout_max: Duration) -> Option<Answer> {
+fn timeout_error(wish: &Wish, timeout_max: Duration) -> Option<Answer> {
     let &Wish::Init { timeout_ms, .. } = wish else { return None };
     let ms_max = timeout_max.as_millis();
     (!(1..=ms_max).contains(&timeout_ms.into())).then(|| {

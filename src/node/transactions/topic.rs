@@ -28,13 +28,13 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct TopicCreation {
     /// The reason for the last rejection, until it is logged, and the earliest time to log another.
     unreported: Option<String>,
-    silent_until: Mono,
+    next_warning_at: Mono,
 }
 
 impl ShardHost {
     /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
-    pub(crate) fn want_transactions_topic(&mut self) -> Answer {
-        if self.state.has_transactions() {
+    pub(crate) fn request_transactions_topic(&mut self) -> Answer {
+        if self.state.supports_transactions() {
             self.transactions.slots.is_topic_wanted = true;
             return Code::Loading.into();
         }
@@ -46,8 +46,8 @@ impl ShardHost {
     /// Requests the creation of the topic from the controller if it is needed.
     pub(super) fn poll_transactions_topic(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let (topic, slots) = (&mut self.transactions.topic, &mut self.transactions.slots);
-        if let Some(problem) = topic.unreported.take().filter(|_| topic.silent_until <= now) {
-            topic.silent_until = now + WARNING_INTERVAL;
+        if let Some(problem) = topic.unreported.take().filter(|_| topic.next_warning_at <= now) {
+            topic.next_warning_at = now + WARNING_INTERVAL;
             tracing::warn!(
                 "transactions are unavailable, because {TRANSACTIONS_TOPIC} cannot be created: {problem}"
             );
@@ -69,7 +69,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns whether all nodes support transactions.
-    pub(crate) fn has_transactions(&self) -> bool {
+    pub(crate) fn supports_transactions(&self) -> bool {
         self.metadata_level() >= Level::TRANSACTIONS
     }
 }

@@ -9,7 +9,7 @@ use ringmain_wire::ids::PartitionId;
 use super::BootReport;
 
 /// Maximum number of entries that are listed individually.
-const NAMED_MAX: usize = 8;
+const LISTED_MAX: usize = 8;
 
 impl BootReport {
     /// Looks up the names of all partitions that the report mentions.
@@ -30,9 +30,9 @@ impl BootReport {
                 .to_owned();
         };
         let name = |head: &EntryHead| format!("{} ({})", describe_entry(head), self.name_of(head.partition));
-        let mut entries: Vec<String> = heads.iter().take(NAMED_MAX).map(name).collect();
-        if heads.len() > NAMED_MAX {
-            entries.push(format!("{} more", heads.len() - NAMED_MAX));
+        let mut entries: Vec<String> = heads.iter().take(LISTED_MAX).map(name).collect();
+        if heads.len() > LISTED_MAX {
+            entries.push(format!("{} more", heads.len() - LISTED_MAX));
         }
         format!("{}; `ringmain cluster health` says whether records are missing", entries.join(", "))
     }
@@ -62,7 +62,7 @@ pub(super) fn describe_entry(head: &EntryHead) -> String {
         EntryKind::State
         | EntryKind::CompactedState
         | EntryKind::TransactionalState
-        | EntryKind::SharedState => {
+        | EntryKind::LinkedState => {
             format!("the state of the partition up to offset {}", head.offset)
         }
         _ => "an entry".to_owned(),

@@ -37,7 +37,7 @@ pub struct DataDirectory {
     _lock: Option<File>,
     /// The directory itself is locked too, because someone may delete the lock file while a broker runs. It stays locked until every
     /// [`descriptor`](Self::descriptor) of it is closed as well.
-    itself: File,
+    directory_handle: File,
 }
 
 /// A read-only data directory that no broker can use while it is open.
@@ -93,8 +93,8 @@ impl DataDirectory {
         }
         // Lock the directory before creating the lock file. If another broker runs without that file, a new one must not look like its
         // lock.
-        let itself = File::open(root).map_err(failed("lock the data directory"))?;
-        check_locked(root, itself.try_lock())?;
+        let directory_handle = File::open(root).map_err(failed("lock the data directory"))?;
+        check_locked(root, directory_handle.try_lock())?;
         let path = root.join(LOCK);
         let lock = OpenOptions::new()
             .create(true)
@@ -107,7 +107,7 @@ impl DataDirectory {
         // Informational only, and skipped on a full disk.
         let holder = format!("process {}\n", std::process::id());
         let _ = lock.set_len(0).and_then(|()| lock.write_all_at(holder.as_bytes(), 0));
-        Ok(Self { root: root.to_owned(), open: None, _lock: Some(lock), itself })
+        Ok(Self { root: root.to_owned(), open: None, _lock: Some(lock), directory_handle })
     }
 
     /// Returns the directory's path.
@@ -120,7 +120,7 @@ impl DataDirectory {
     /// # Errors
     /// Returns an error if no descriptors are left.
     pub fn descriptor(&self) -> io::Result<OwnedFd> {
-        Ok(self.itself.try_clone()?.into())
+        Ok(self.directory_handle.try_clone()?.into())
     }
 
     fn file(&mut self, path: &str, access: Access) -> Result<&File, DirectoryError> {
@@ -191,8 +191,8 @@ impl StoppedDirectory {
             LockError::Failed(described(&root.display().to_string(), "read the data directory", &error))
         };
         fs::read_dir(root).map_err(failed)?;
-        let itself = File::open(root).map_err(failed)?;
-        check_locked(root, itself.try_lock_shared())?;
+        let directory_handle = File::open(root).map_err(failed)?;
+        check_locked(root, directory_handle.try_lock_shared())?;
         let lock = match File::open(root.join(LOCK)) {
             Ok(lock) => Some(lock),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -201,14 +201,18 @@ impl StoppedDirectory {
         if let Some(lock) = &lock {
             check_locked(root, lock.try_lock_shared())?;
         }
-        Ok(Self(DataDirectory { root: root.to_owned(), open: None, _lock: lock, itself }))
+        Ok(Self(DataDirectory { root: root.to_owned(), open: None, _lock: lock, directory_handle }))
     }
 }
 
 /// Returns the node that a data directory belongs to, without locking it. Returns `None` if it is new or unreadable; boot reports why.
 pub fn stored_node(root: &Path) -> Option<NodeId> {
-    let mut directory =
-        DataDirectory { root: root.to_owned(), open: None, _lock: None, itself: File::open(root).ok()? };
+    let mut directory = DataDirectory {
+        root: root.to_owned(),
+        open: None,
+        _lock: None,
+        directory_handle: File::open(root).ok()?,
+    };
     let slots = identity::read_slots(&mut directory).ok()?;
     identity::find(&slots).ok().map(|superblock| superblock.node_id)
 }
@@ -219,11 +223,11 @@ fn create_durably(directory: &Path) -> io::Result<()> {
     let named = directory.ancestors().filter(|path| !path.as_os_str().is_empty());
     let missing: Vec<&Path> = named.take_while(|path| matches!(path.try_exists(), Ok(false))).collect();
     fs::create_dir_all(directory)?;
-    missing.into_iter().try_for_each(sync_name)
+    missing.into_iter().try_for_each(sync_directory_entry)
 }
 
 /// Makes the directory entry of a new directory durable.
-fn sync_name(directory: &Path) -> io::Result<()> {
+fn sync_directory_entry(directory: &Path) -> io::Result<()> {
     let parent = directory.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     match File::open(parent) {
         Ok(parent) => parent.sync_all(),
@@ -279,7 +283,7 @@ fn find_foreign_entry(root: &Path) -> io::Result<Option<String>> {
 }
 
 /// Treats a missing file as already removed.
-fn unless_missing(removed: io::Result<()>) -> io::Result<()> {
+fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
     match removed {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed,
@@ -385,20 +389,20 @@ impl Directory for DataDirectory {
     fn remove(&mut self, path: &str) -> Result<(), DirectoryError> {
         self.open = None;
         let removed =
-            unless_missing(fs::remove_file(self.root.join(path))).and_then(|()| self.sync_parent(path));
+            ignore_not_found(fs::remove_file(self.root.join(path))).and_then(|()| self.sync_parent(path));
         removed.map_err(|error| self.failed(path, "remove", &error))
     }
 
     fn remove_deferred(&mut self, path: &str) -> Result<(), DirectoryError> {
         self.open = None;
-        unless_missing(fs::remove_file(self.root.join(path)))
+        ignore_not_found(fs::remove_file(self.root.join(path)))
             .map_err(|error| self.failed(path, "remove", &error))
     }
 
     fn remove_directory(&mut self, path: &str) -> Result<(), DirectoryError> {
         self.open = None;
         let removed =
-            unless_missing(fs::remove_dir(self.root.join(path))).and_then(|()| self.sync_parent(path));
+            ignore_not_found(fs::remove_dir(self.root.join(path))).and_then(|()| self.sync_parent(path));
         removed.map_err(|error| self.failed(path, "remove", &error))
     }
 }

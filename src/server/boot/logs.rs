@@ -9,12 +9,12 @@ use ringmain_wal::block::{BLOCK_BYTES, aligned_zeroes};
 use ringmain_wal::checkpoint::{self, Checkpoint, LogExtent};
 use ringmain_wal::group::{Generation, LogId, Sequence};
 use ringmain_wal::names::log_file_name;
-use ringmain_wal::replay::Mended;
+use ringmain_wal::replay::RepairedHeader;
 use ringmain_wal::superblock::Superblock;
 
 use super::BootError;
 use super::directory::{Directory, DirectoryError, ReadDirectory, read_copy};
-use super::replay::{GroupPastMark, ReplayedLog};
+use super::replay::{GroupPastDurableLsn, ReplayedLog};
 
 /// The file in the data directory.
 pub(super) const CHECKPOINT: &str = "checkpoint";
@@ -56,19 +56,22 @@ pub(super) fn load_checkpoint(directory: &mut dyn Directory) -> Result<Checkpoin
 }
 
 /// Rewrites the commit groups past the last durable LSN, in logs that this boot is the first to read.
-pub(super) fn write_past_mark(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
-    for ReplayedLog { generation, log, past_mark, .. } in logs {
-        for groups in past_mark.chunk_by(|one, next| one.file == next.file) {
-            write_again(directory, &log_file_name(*generation, *log, groups[0].file), groups)?;
+pub(super) fn rewrite_past_durable_lsn(
+    directory: &mut dyn Directory,
+    logs: &[ReplayedLog],
+) -> Result<(), BootError> {
+    for ReplayedLog { generation, log, past_durable_lsn, .. } in logs {
+        for groups in past_durable_lsn.chunk_by(|one, next| one.file == next.file) {
+            rewrite_groups(directory, &log_file_name(*generation, *log, groups[0].file), groups)?;
         }
     }
     Ok(())
 }
 
 /// Writes back the headers that replay has corrected. Once the log ends are recorded, they would count as corruption.
-pub(super) fn mend_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
+pub(super) fn repair_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) -> Result<(), BootError> {
     for ReplayedLog { generation, log, report, .. } in logs {
-        for Mended { file, position, byte, .. } in &report.mended {
+        for RepairedHeader { file, position, byte, .. } in &report.mended {
             let path = log_file_name(*generation, *log, *file);
             let in_block = position % BLOCK_BYTES as u64;
             let mut block = vec![0; BLOCK_BYTES];
@@ -82,7 +85,7 @@ pub(super) fn mend_headers(directory: &mut dyn Directory, logs: &[ReplayedLog]) 
 
 /// Records in the checkpoint where each log ends, so that data served from now on is never mistaken for a torn tail. Then frees the space
 /// that no log needs. Returns what to remove once nothing depends on the logs.
-pub(super) fn note_ends(
+pub(super) fn record_log_ends(
     directory: &mut dyn Directory,
     known: Checkpoint,
     logs: &[ReplayedLog],
@@ -123,7 +126,7 @@ pub(super) fn note_ends(
     for log in logs {
         trim(directory, log)?;
     }
-    former_logs(noted, logs, serving)
+    previous_logs(noted, logs, serving)
 }
 
 /// Returns the ends of the intact logs. A log of the last run that neither exists nor counts as missing never had a group.
@@ -146,7 +149,7 @@ pub(super) fn ends_of(
 }
 
 /// Returns what to remove once every shard has flushed its data from previous runs. Corrupt logs are kept and stay recorded.
-fn former_logs(
+fn previous_logs(
     noted: Checkpoint,
     logs: &[ReplayedLog],
     serving: Generation,
@@ -188,8 +191,12 @@ pub(super) fn create_checkpoint(directory: &mut dyn Directory) -> Result<(), Boo
 
 /// Makes commit groups durable by rewriting them. A sync is not enough: after a failed sync the kernel may mark unwritten pages clean, and
 /// the next sync succeeds without writing them. The bytes are unchanged, so a torn write does no harm.
-fn write_again(directory: &mut dyn Directory, path: &str, groups: &[GroupPastMark]) -> Result<(), BootError> {
-    for GroupPastMark { range, .. } in groups {
+fn rewrite_groups(
+    directory: &mut dyn Directory,
+    path: &str,
+    groups: &[GroupPastDurableLsn],
+) -> Result<(), BootError> {
+    for GroupPastDurableLsn { range, .. } in groups {
         let mut bytes = vec![0; usize::try_from(range.end - range.start).unwrap_or(usize::MAX)];
         let read = directory.read(path, range.start, &mut bytes)?;
         if read < bytes.len() {

@@ -50,7 +50,7 @@ pub enum Claim {
     /// The node has been claimed and must not start.
     Recorded(String),
     /// A claim stops the node. It has no topics yet, so it is probably a member that has lost its disk.
-    Stops,
+    Fatal,
     /// A claim is only reported. The node is in use as a single node, which a stray cluster must not be able to stop.
     Reported,
 }
@@ -66,7 +66,7 @@ impl Claim {
         }
         let mut logs = booted.partitions.iter().flatten();
         let is_used = logs.any(|log| log.id() == PartitionId::METADATA && log.end() > Offset::ZERO);
-        let unclaimed = if is_used { Self::Reported } else { Self::Stops };
+        let unclaimed = if is_used { Self::Reported } else { Self::Fatal };
         Ok(read_text(directory, CLAIMED)?.map_or(unclaimed, Self::Recorded))
     }
 
@@ -87,7 +87,7 @@ impl Claim {
     ///
     /// # Errors
     /// Returns an error if a directory operation fails.
-    pub fn lift(directory: &mut dyn Directory) -> Result<bool, DirectoryError> {
+    pub fn mark_detached(directory: &mut dyn Directory) -> Result<bool, DirectoryError> {
         let is_claimed = directory.file_bytes(CLAIMED)?.is_some();
         if is_claimed {
             write_text(directory, DETACHED, "")?;

@@ -23,7 +23,7 @@ use ringmain_shard::recovery::Recovered;
 use ringmain_wal::checkpoint::{CheckpointError, LogExtent};
 use ringmain_wal::group::{Generation, LogId, LogSalt};
 use ringmain_wal::names::log_file_name;
-use ringmain_wal::replay::{Corruption, Cut, Mended, ReplayError};
+use ringmain_wal::replay::{Corruption, Cut, RepairedHeader, ReplayError};
 use ringmain_wal::superblock::Superblock;
 use ringmain_wire::batch::{BatchError, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, TimestampMs};
@@ -39,7 +39,7 @@ use ringmain_metadata::placement;
 use ringmain_node::host::FormerLogs;
 
 use directory::{Directory, DirectoryError, ReadDirectory};
-use logs::{ends_of, load_checkpoint, mend_headers, note_ends, write_past_mark};
+use logs::{ends_of, load_checkpoint, record_log_ends, repair_headers, rewrite_past_durable_lsn};
 use replay::{Replayed, find_logs, replay_logs};
 
 /// The options for booting a node.
@@ -110,7 +110,7 @@ pub struct BootReport {
     /// Corruption of durable data, by log.
     pub rot: Vec<(LogName, Corruption)>,
     /// Group headers in which a single flipped bit was corrected, by log. No data is lost.
-    pub mended: Vec<(LogName, Mended)>,
+    pub mended: Vec<(LogName, RepairedHeader)>,
     /// Whether boot flushed during replay because memory was short.
     pub settled: bool,
     /// Paths of missing segments.
@@ -246,8 +246,9 @@ pub fn boot(
     }
     let Replayed { mut recovered, mut report, logs, missing } =
         replay_logs(directory, &before, &known, &found.needed)?;
-    write_past_mark(directory, &logs)?;
-    report.settled = segments::relieve(directory, &mut recovered, options.tail_bytes_max, options.now)?;
+    rewrite_past_durable_lsn(directory, &logs)?;
+    report.settled =
+        segments::flush_if_over_budget(directory, &mut recovered, options.tail_bytes_max, options.now)?;
     report.is_new = before.generation == Generation(0);
     let mut metadata = recovered.take(PartitionId::METADATA, LeaderEpoch(0));
     report.segments_missing = segments::check(directory, core::iter::once(&mut metadata))?;
@@ -264,12 +265,12 @@ pub fn boot(
     report.segments_missing.extend(segments::check(directory, others)?);
     report.name_partitions(&catalog);
     tell(&report);
-    segments::sweep(directory, partitions.iter_mut().flatten())?;
+    segments::remove_unreferenced(directory, partitions.iter_mut().flatten())?;
     let damaged = partitions.iter().flatten().filter(|partition| partition.is_damaged());
     let damaged = damaged.map(Partition::id).collect();
     let serving = Generation(before.generation.0.saturating_add(1));
-    mend_headers(directory, &logs)?;
-    let former_logs = note_ends(directory, known, &logs, &missing, serving)?;
+    repair_headers(directory, &logs)?;
+    let former_logs = record_log_ends(directory, known, &logs, &missing, serving)?;
     let former_ends = ends_of(&before, &logs, &missing);
     let superblock = identity::begin_generation(directory, &before, options.shards)?;
     Ok(Booted { superblock, catalog, partitions, damaged, report, former_logs, former_ends })
@@ -298,7 +299,7 @@ fn read_catalog(
     // A topic is in this log before it has any records. If there are records but no topic ever existed, the log has lost data, and all
     // records would be removed as belonging to deleted topics.
     let is_blank = metadata.end() == Offset::ZERO && !metadata.is_replicated();
-    if metadata.is_damaged() || is_blank && segments::has_any(directory)? {
+    if metadata.is_damaged() || is_blank && segments::has_any_segment(directory)? {
         return Err(BootError::MetadataDamaged);
     }
     let mut catalog = Catalog::default();

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::{Range, RangeInclusive};
 
-use ringmain_shard::partition::tail::LogPlace;
+use ringmain_shard::partition::tail::LogPosition;
 use ringmain_shard::recovery::{CorruptedLog, Recovered, Recovery};
 use ringmain_shard::store::LOG_DIRECTORY;
 use ringmain_wal::checkpoint::Checkpoint;
@@ -46,11 +46,11 @@ pub(super) struct ReplayedLog {
     /// Bytes of the log's commit groups.
     pub(super) bytes: u64,
     /// The newest groups, if no boot has recorded the log yet. A write that never completed may be only in the disk's cache.
-    pub(super) past_mark: Vec<GroupPastMark>,
+    pub(super) past_durable_lsn: Vec<GroupPastDurableLsn>,
 }
 
 /// A replayed commit group that no durable LSN covers.
-pub(super) struct GroupPastMark {
+pub(super) struct GroupPastDurableLsn {
     pub(super) file: u32,
     /// The group's byte range in the file.
     pub(super) range: Range<u64>,
@@ -128,7 +128,7 @@ pub(super) fn replay_logs(
         let mut replayed = replay_log(directory, before, place, files, served_upto, &mut recovery)?;
         if served_upto.is_some() {
             // The boot that recorded the log has made these groups durable.
-            replayed.past_mark.clear();
+            replayed.past_durable_lsn.clear();
         }
         report.groups += replayed.report.groups;
         report.batches += replayed.batches;
@@ -187,18 +187,21 @@ fn replay_log(
             recovery.handle_no_metadata(since);
         }
         // One of the next few groups may still carry a durable LSN that covers this one.
-        newest.push_back((group.sequence, GroupPastMark { file: group.file, range: group.range.clone() }));
+        newest.push_back((
+            group.sequence,
+            GroupPastDurableLsn { file: group.file, range: group.range.clone() },
+        ));
         while newest.front().is_some_and(|(sequence, _)| *sequence <= replay.durable_upto()) {
             newest.pop_front();
         }
         bytes += group.range.end - group.range.start;
-        let charge = charge_of(group);
-        let place = LogPlace { generation, sequence: group.sequence };
+        let charge = memory_per_batch(group);
+        let place = LogPosition { generation, sequence: group.sequence };
         for (head, entry) in &group.entries {
             recovery.apply(place, head, entry.clone(), charge);
             batches += u64::from(head.kind.is_batch());
-            has_metadata |= head.partition == PartitionId::METADATA && is_beginning(head);
-            if head.kind == EntryKind::Floor {
+            has_metadata |= head.partition == PartitionId::METADATA && supersedes_earlier_entries(head);
+            if head.kind == EntryKind::TruncationPoint {
                 floor = head.offset.get();
             }
         }
@@ -208,7 +211,7 @@ fn replay_log(
     }
     let mut report = replay.finish();
     newest.retain(|(sequence, _)| *sequence > report.durable_upto);
-    let past_mark = newest.into_iter().map(|(_, group)| group).collect();
+    let past_durable_lsn = newest.into_iter().map(|(_, group)| group).collect();
     // If groups are lost, the newest truncation point may be among them, and the affected partitions have been reported. But the rest of a
     // truncated log must hold all of the metadata: with only a vote left, it would look as if no topic had ever existed.
     let may_lack_floor =
@@ -221,23 +224,23 @@ fn replay_log(
         recovery.handle_log_corruption(&lost, CorruptedLog { generation, log });
         report.rot.push(lost);
     }
-    Ok(ReplayedLog { generation, log, files: files.clone(), report, batches, bytes, past_mark })
+    Ok(ReplayedLog { generation, log, files: files.clone(), report, batches, bytes, past_durable_lsn })
 }
 
 /// Returns whether this entry makes all earlier log entries of its partition unnecessary.
-fn is_beginning(head: &EntryHead) -> bool {
+fn supersedes_earlier_entries(head: &EntryHead) -> bool {
     match head.kind {
         EntryKind::State
         | EntryKind::CompactedState
         | EntryKind::TransactionalState
-        | EntryKind::SharedState
+        | EntryKind::LinkedState
         | EntryKind::Restart => true,
         kind => kind.is_batch() && head.offset == Offset::ZERO,
     }
 }
 
 /// Returns the memory charged to each batch of a group: an equal fraction of the group, as when it was written.
-fn charge_of(group: &ReplayedGroup) -> usize {
+fn memory_per_batch(group: &ReplayedGroup) -> usize {
     let batches = group.entries.iter().filter(|(head, _)| head.kind.is_batch()).count();
     let bytes: usize = group.entries.iter().map(|(_, bytes)| bytes.len()).sum();
     group_bytes(group.entries.len(), bytes).checked_div(batches).unwrap_or(0)

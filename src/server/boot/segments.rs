@@ -22,11 +22,11 @@ use super::BootError;
 use super::directory::{Directory, DirectoryError, ReadDirectory};
 
 /// Error numbers for a full disk and an exhausted quota (`ENOSPC`, `EDQUOT`).
-const NO_SPACE: [i32; 2] = [28, 122];
+const NO_SPACE_ERRNOS: [i32; 2] = [28, 122];
 /// Error numbers for a shortage of memory or descriptors (`ENOMEM`, `ENFILE`, `EMFILE`).
-const SHORTAGES: [i32; 3] = [12, 23, 24];
+const RESOURCE_ERRNOS: [i32; 3] = [12, 23, 24];
 /// Maximum number of batches flushed at a time.
-const RUN_BATCHES_MAX: usize = 65_536;
+const FLUSH_BATCHES_MAX: usize = 65_536;
 
 /// Returns every batch of a partition, from its segments and its tail, with its base offset.
 pub(super) fn read_all(
@@ -66,7 +66,7 @@ pub(super) fn read_all(
 }
 
 /// Marks partitions with missing segments as incomplete and returns the missing paths. A directory that cannot be listed counts as empty;
-/// [`sweep`] reports the cause.
+/// [`remove_unreferenced`] reports the cause.
 pub(super) fn check<'a>(
     directory: &mut dyn ReadDirectory,
     partitions: impl Iterator<Item = &'a mut Partition>,
@@ -74,7 +74,7 @@ pub(super) fn check<'a>(
     let mut missing = Vec::new();
     for partition in partitions.filter(|partition| !partition.segments().extents().is_empty()) {
         let there = match directory.list_files(&partition_directory(partition.id())) {
-            Err(error) if is_shortage(&error) => return Err(error.into()),
+            Err(error) if is_resource_exhausted(&error) => return Err(error.into()),
             listed => BTreeSet::from_iter(listed.unwrap_or_default()),
         };
         let before = missing.len();
@@ -95,7 +95,7 @@ pub(super) fn check<'a>(
 /// Removes deleted partitions and unreferenced segment files, which a crash left before they were referenced or removed. A damaged
 /// partition keeps the batches in such files for repair, under names that future segments do not use, and records them. Foreign or
 /// inaccessible files are logged and left alone, since they affect no other partition.
-pub(super) fn sweep<'a>(
+pub(super) fn remove_unreferenced<'a>(
     directory: &mut dyn Directory,
     partitions: impl Iterator<Item = &'a mut Partition>,
 ) -> Result<(), BootError> {
@@ -105,13 +105,13 @@ pub(super) fn sweep<'a>(
         living.get(&id).is_some_and(|partition| names(partition, segment))
     };
     let Found { unnamed, left } = find_unreferenced(directory, &is_named)?;
-    for Left { path, why, .. } in &left {
+    for SkippedPath { path, why, .. } in &left {
         warn!(path, "{why}: it is left alone");
     }
     for Unnamed { partition: id, path, files } in unnamed {
         match living.get_mut(&id) {
             Some(partition) if partition.is_damaged() => {
-                let strays = put_aside(directory, id, &files)?;
+                let strays = quarantine(directory, id, &files)?;
                 partition.note_strays(strays.into_iter().collect());
             }
             living => {
@@ -120,7 +120,7 @@ pub(super) fn sweep<'a>(
                     // There may be tens of thousands of linked segments. They are never written, and the next boot removes any that
                     // reappear.
                     let remove =
-                        if file.segment.is_shared { Directory::remove_deferred } else { Directory::remove };
+                        if file.segment.is_linked { Directory::remove_deferred } else { Directory::remove };
                     is_empty &= is_done(remove(directory, &file.path))?;
                 }
                 if living.is_none() && is_empty {
@@ -140,7 +140,7 @@ pub(super) fn names(partition: &Partition, segment: SegmentName) -> bool {
 /// Returns whether an operation on a partition's file succeeded. A path that is not a file or is inaccessible is only logged.
 fn is_done(done: Result<(), DirectoryError>) -> Result<bool, DirectoryError> {
     match done {
-        Err(error) if FileError::Failed(error.errno).is_about_path() => {
+        Err(error) if FileError::Failed(error.errno).is_path_error() => {
             warn!("{error}: it is left alone");
             Ok(false)
         }
@@ -149,18 +149,18 @@ fn is_done(done: Result<(), DirectoryError>) -> Result<bool, DirectoryError> {
 }
 
 /// Returns whether the process ran out of descriptors or memory, which says nothing about the file.
-fn is_shortage(error: &DirectoryError) -> bool {
-    SHORTAGES.contains(&error.errno)
+fn is_resource_exhausted(error: &DirectoryError) -> bool {
+    RESOURCE_ERRNOS.contains(&error.errno)
 }
 
 /// Renames data files to names that no segment uses, and returns all segments set aside. A file that was set aside earlier is kept: a newer
 /// file under its old name was flushed from data that the log still holds.
-fn put_aside(
+fn quarantine(
     directory: &mut dyn Directory,
     id: PartitionId,
-    files: &[UnnamedFile],
+    files: &[UnreferencedFile],
 ) -> Result<BTreeSet<SegmentName>, BootError> {
-    for UnnamedFile { segment, part, path } in files {
+    for UnreferencedFile { segment, part, path } in files {
         let is_kept = match part {
             SegmentPart::Data => is_done(directory.link(path, &stray_file_name(id, *segment)))?,
             SegmentPart::Index => true,
@@ -179,11 +179,11 @@ pub(super) struct Unnamed {
     pub(super) partition: PartitionId,
     /// The directory.
     pub(super) path: String,
-    pub(super) files: Vec<UnnamedFile>,
+    pub(super) files: Vec<UnreferencedFile>,
 }
 
 /// An unreferenced file.
-pub(super) struct UnnamedFile {
+pub(super) struct UnreferencedFile {
     pub(super) segment: SegmentName,
     pub(super) part: SegmentPart,
     pub(super) path: String,
@@ -193,11 +193,11 @@ pub(super) struct UnnamedFile {
 #[derive(Default)]
 pub(super) struct Found {
     pub(super) unnamed: Vec<Unnamed>,
-    pub(super) left: Vec<Left>,
+    pub(super) left: Vec<SkippedPath>,
 }
 
 /// A path that is foreign or inaccessible to the broker.
-pub(super) struct Left {
+pub(super) struct SkippedPath {
     /// The partition whose directory contains or is this path.
     pub(super) partition: Option<PartitionId>,
     pub(super) path: String,
@@ -205,7 +205,7 @@ pub(super) struct Left {
 }
 
 /// Returns whether any partition has a segment file, referenced or not.
-pub(super) fn has_any(directory: &mut dyn ReadDirectory) -> Result<bool, BootError> {
+pub(super) fn has_any_segment(directory: &mut dyn ReadDirectory) -> Result<bool, BootError> {
     let found = find_unreferenced(directory, &|_, _| false)?;
     Ok(found.unnamed.iter().any(|unnamed| !unnamed.files.is_empty()))
 }
@@ -220,14 +220,14 @@ pub(super) fn find_unreferenced(
         let path = format!("{PARTITIONS_DIRECTORY}/{name}");
         let Some(partition) = parse_partition_directory(&name) else {
             let why = "this is not a partition's directory".to_owned();
-            found.left.push(Left { partition: None, path, why });
+            found.left.push(SkippedPath { partition: None, path, why });
             continue;
         };
         let listed = match directory.list(&path) {
             Ok(listed) => listed,
-            Err(error) if is_shortage(&error) => return Err(error.into()),
+            Err(error) if is_resource_exhausted(&error) => return Err(error.into()),
             Err(error) => {
-                found.left.push(Left { partition: Some(partition), path, why: error.to_string() });
+                found.left.push(SkippedPath { partition: Some(partition), path, why: error.to_string() });
                 continue;
             }
         };
@@ -236,11 +236,11 @@ pub(super) fn find_unreferenced(
             let file_path = format!("{path}/{file}");
             let Some((segment, part)) = parse_segment_name(&file) else {
                 let why = "this is not a segment".to_owned();
-                found.left.push(Left { partition: Some(partition), path: file_path, why });
+                found.left.push(SkippedPath { partition: Some(partition), path: file_path, why });
                 continue;
             };
             if part == SegmentPart::Stray || !is_named(partition, segment) {
-                files.push(UnnamedFile { segment, part, path: file_path });
+                files.push(UnreferencedFile { segment, part, path: file_path });
             }
         }
         found.unnamed.push(Unnamed { partition, path, files });
@@ -250,7 +250,7 @@ pub(super) fn find_unreferenced(
 
 /// Flushes the largest tails if the replayed data exceeds its memory budget, and returns whether it did. Must run after all replay, because
 /// a later state entry may reference files of its own. If the disk is full, the data stays in memory.
-pub(super) fn relieve(
+pub(super) fn flush_if_over_budget(
     directory: &mut dyn Directory,
     recovered: &mut Recovered,
     tail_bytes_max: usize,
@@ -269,17 +269,17 @@ pub(super) fn relieve(
             // Flush only a replica's committed records: a leader may have it truncate the rest.
             let committed = partition.committed_for_certain().unwrap_or(partition.end());
             let batches = partition.unsettled().take_while(|batch| batch.next_offset <= committed);
-            let batches: Vec<TailBatch> = batches.take(RUN_BATCHES_MAX).cloned().collect();
+            let batches: Vec<TailBatch> = batches.take(FLUSH_BATCHES_MAX).cloned().collect();
             if held <= tail_bytes_max / 2 || batches.is_empty() {
                 break;
             }
             let job = SegmentFlushJob::new(FileId(0), partition.id(), None, false, &batches, now);
             let before = partition.tail().charged_bytes();
-            match perform(directory, job) {
+            match run_job(directory, job) {
                 Ok(Settled { extent, .. }) => partition.flushed_by_replay(extent),
-                Err(error) if NO_SPACE.contains(&error.errno) => return Ok(true),
+                Err(error) if NO_SPACE_ERRNOS.contains(&error.errno) => return Ok(true),
                 // The tail stays in memory, and its shard handles the obstacle later.
-                Err(error) if FileError::Failed(error.errno).is_about_path() => break,
+                Err(error) if FileError::Failed(error.errno).is_path_error() => break,
                 Err(error) => return Err(error.into()),
             }
             held -= before - partition.tail().charged_bytes();
@@ -289,7 +289,7 @@ pub(super) fn relieve(
 }
 
 /// Executes a job's operations in sequence.
-fn perform(directory: &mut dyn Directory, mut job: SegmentFlushJob) -> Result<Settled, DirectoryError> {
+fn run_job(directory: &mut dyn Directory, mut job: SegmentFlushJob) -> Result<Settled, DirectoryError> {
     let path = job.path();
     while let Some(operation) = job.poll(usize::MAX) {
         let mut outcome = FileOutcome::Done;

@@ -7,9 +7,9 @@ use tracing::{debug, info, warn};
 
 /// Descriptors that a shard needs besides connections and segments being read: its log, segments being written, index files, directories,
 /// rings, listening sockets, and the executor beside its event loop.
-const FILES_OF_SHARD: u64 = 64;
+const FILES_PER_SHARD: u64 = 64;
 /// Descriptors that the process needs besides its shards.
-const FILES_OF_PROCESS: u64 = 64;
+const FILES_PER_PROCESS: u64 = 64;
 /// Descriptors that a shard reserves for each other node: an inbound and an outbound connection for each shard that node may have.
 const CONNECTIONS_PER_PEER: u64 = 2 * 64;
 /// Minimum number of client connections, even if the limit leaves none. Operations that find no descriptor wait.
@@ -59,8 +59,8 @@ impl FileBudget {
     /// Computes the budget for a process with `limit` open files and `peers` other nodes. If descriptors are scarce, connections take
     /// priority over segments, which can be closed and reopened.
     pub(super) fn of(limit: u64, shards: u16, peers: usize) -> Self {
-        let share = limit.saturating_sub(FILES_OF_PROCESS) / u64::from(shards.max(1));
-        let free = share.saturating_sub(FILES_OF_SHARD + CONNECTIONS_PER_PEER * peers as u64);
+        let share = limit.saturating_sub(FILES_PER_PROCESS) / u64::from(shards.max(1));
+        let free = share.saturating_sub(FILES_PER_SHARD + CONNECTIONS_PER_PEER * peers as u64);
         let segment_files =
             free.saturating_sub(CONNECTIONS_MIN).clamp(SEGMENT_FILES_MIN, SEGMENT_FILES_MAX as u64);
         let connections = free.saturating_sub(segment_files).max(CONNECTIONS_MIN);

@@ -7,13 +7,13 @@ use tracing::{info, warn};
 
 /// The driver of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Choice {
+pub(super) struct DriverChoice {
     pub(super) driver: Driver,
     /// Why io_uring is not used, and what would enable it.
     pub(super) reason: Option<String>,
 }
 
-impl Choice {
+impl DriverChoice {
     /// Returns the requested driver. By default this is io_uring, if it is available to every shard.
     ///
     /// # Errors
@@ -51,7 +51,7 @@ impl Choice {
     }
 
     /// Describes the choice for other nodes and for cluster status.
-    pub(super) fn runs_on(&self) -> RunsOn {
+    pub(super) fn description(&self) -> RunsOn {
         RunsOn { driver: self.driver.to_string(), reason: self.reason.clone().unwrap_or_default() }
     }
 }
@@ -69,19 +69,23 @@ mod tests {
     #[test]
     fn io_uring_is_taken_where_it_can_be_had_and_else_it_is_told_why_not() {
         let refused = || Err(RingError::Filtered);
-        let by_itself = Choice::among(None, || Ok(())).unwrap();
-        assert_eq!(by_itself, Choice { driver: Driver::Uring, reason: None });
-        let without = Choice::among(None, refused).unwrap();
-        assert_eq!(without, Choice { driver: Driver::Epoll, reason: Some(RingError::Filtered.to_string()) });
-        assert_eq!(Choice::among(Some(Driver::Uring), refused), Err(RingError::Filtered));
-        assert_eq!(Choice::among(Some(Driver::Uring), || Ok(())).unwrap().driver, Driver::Uring);
-        let requested = Choice::among(Some(Driver::Epoll), || panic!("nobody asks for io_uring")).unwrap();
+        let by_itself = DriverChoice::among(None, || Ok(())).unwrap();
+        assert_eq!(by_itself, DriverChoice { driver: Driver::Uring, reason: None });
+        let without = DriverChoice::among(None, refused).unwrap();
+        assert_eq!(
+            without,
+            DriverChoice { driver: Driver::Epoll, reason: Some(RingError::Filtered.to_string()) }
+        );
+        assert_eq!(DriverChoice::among(Some(Driver::Uring), refused), Err(RingError::Filtered));
+        assert_eq!(DriverChoice::among(Some(Driver::Uring), || Ok(())).unwrap().driver, Driver::Uring);
+        let requested =
+            DriverChoice::among(Some(Driver::Epoll), || panic!("nobody asks for io_uring")).unwrap();
         assert!(requested.driver == Driver::Epoll && requested.reason.unwrap().contains("--driver auto"));
     }
 
     #[test]
     fn a_process_that_may_open_nothing_more_does_not_try_the_other_driver() {
         let full = RingError::Call { name: "io_uring_setup", errno: Errno::MFILE.raw_os_error() };
-        assert_eq!(Choice::among(None, || Err(full.clone())), Err(full));
+        assert_eq!(DriverChoice::among(None, || Err(full.clone())), Err(full));
     }
 }

@@ -36,7 +36,7 @@ impl Beside {
     pub(super) fn start_setup(setup: Setup) -> Result<Self, ServeError> {
         let (stop, requests) = unbounded_channel();
         let (sender, listening) = mpsc::channel();
-        let voucher = logins::draw_voucher()?;
+        let voucher = logins::generate_gateway_auth()?;
         let shared = voucher.clone();
         let serve = move || {
             run(

@@ -87,7 +87,7 @@ impl ServeError {
     }
 
     /// Returns whether a shard stopped only because another shard did.
-    pub(super) fn is_because_of_another_shard(&self) -> bool {
+    pub(super) fn is_caused_by_another_shard(&self) -> bool {
         matches!(self, Self::Ring(RingError::PeerFailed))
     }
 

@@ -21,13 +21,13 @@ pub(super) const XFS: i64 = 0x5846_5342;
 const OVERLAY: i64 = 0x794c_7630;
 
 /// Mount options with which a sync returns before the data is on disk: the two spellings for overlayfs, and the option of ext4 and btrfs.
-const UNSYNCED: &[&str] = &["volatile", "fsync=volatile", "nobarrier"];
+const UNSAFE_MOUNT_OPTIONS: &[&str] = &["volatile", "fsync=volatile", "nobarrier"];
 
 /// Copy-on-write filesystems, by `statfs` magic number (from `linux/magic.h` and their own sources). On these, even overwriting needs free
 /// space, so it fails on a full disk.
 const COPY_ON_WRITE: &[(i64, &str)] = &[(BTRFS, "btrfs"), (0x2fc1_2fc1, "ZFS"), (0xca45_1a4e, "bcachefs")];
 
-/// Disables copy-on-write for a data directory that is still empty, if the filesystem allows it. The result is ignored: [`warn_of`] checks
+/// Disables copy-on-write for a data directory that is still empty, if the filesystem allows it. The result is ignored: [`warn_about_guarantees`] checks
 /// the actual state.
 pub(super) fn prepare(data_dir: &Path) {
     if copies_on_write(data_dir).is_some() && is_empty(data_dir).unwrap_or(false) {
@@ -40,7 +40,7 @@ pub(super) fn prepare(data_dir: &Path) {
 }
 
 /// Warns about the guarantees that the filesystem does not provide.
-pub(super) fn warn_of(data_dir: &Path, direct_io: bool) {
+pub(super) fn warn_about_guarantees(data_dir: &Path, direct_io: bool) {
     let shown = data_dir.display();
     if statfs(data_dir).is_ok_and(|found| found.f_type == TMPFS) {
         warn!("{shown} is on tmpfs: nothing in it survives a reboot; use --data-dir on a disk");
@@ -51,7 +51,9 @@ pub(super) fn warn_of(data_dir: &Path, direct_io: bool) {
             "{shown} is on overlayfs: in a container it goes when that is removed, unless it is on a volume"
         );
     }
-    if let Some(option) = mount_options(data_dir).iter().find(|option| UNSYNCED.contains(&option.as_str())) {
+    if let Some(option) =
+        mount_options(data_dir).iter().find(|option| UNSAFE_MOUNT_OPTIONS.contains(&option.as_str()))
+    {
         warn!(
             "{shown} is mounted with the option {option}: a power cut may take records that were acknowledged; use --data-dir \
              on a disk that is mounted without"

@@ -21,7 +21,7 @@ pub struct GroupLimits {
 impl GroupLimits {
     /// Fills in unset limits from the measurements stored in the data directory at `root`. Warns once if the file does not apply to this
     /// disk.
-    pub(super) fn or_advised(self, root: &Path) -> Self {
+    pub(super) fn or_measured(self, root: &Path) -> Self {
         if self.in_flight.is_some() && self.bytes_max.is_some() {
             return self;
         }
@@ -74,21 +74,21 @@ mod tests {
         let root = directory.path();
         let path = root.join(FILE_NAME);
         let limits = |in_flight, bytes_max| GroupLimits { in_flight, bytes_max };
-        assert_eq!(GroupLimits::default().or_advised(root), limits(None, None));
+        assert_eq!(GroupLimits::default().or_measured(root), limits(None, None));
         let advice = Advice {
             filesystem_id: live::filesystem_id(root).unwrap(),
             groups_in_flight: 8,
             group_bytes_max: 128 << 10,
         };
         fs::write(&path, advice.render()).unwrap();
-        assert_eq!(GroupLimits::default().or_advised(root), limits(Some(8), Some(128 << 10)));
-        assert_eq!(limits(Some(2), None).or_advised(root), limits(Some(2), Some(128 << 10)));
+        assert_eq!(GroupLimits::default().or_measured(root), limits(Some(8), Some(128 << 10)));
+        assert_eq!(limits(Some(2), None).or_measured(root), limits(Some(2), Some(128 << 10)));
         for unusable in [
             Advice { filesystem_id: "elsewhere".to_owned(), ..advice.clone() }.render(),
             advice.render().replace('=', ""),
         ] {
             fs::write(&path, unusable).unwrap();
-            assert_eq!(limits(None, Some(4096)).or_advised(root), limits(None, Some(4096)));
+            assert_eq!(limits(None, Some(4096)).or_measured(root), limits(None, Some(4096)));
         }
     }
 }

@@ -18,22 +18,22 @@ pub const SHARD_BYTES_MIN: usize = 32 << 20;
 const UNLIMITED_BYTES: usize = 1 << 60;
 
 /// The mount point of cgroups.
-const CONTROL_GROUPS: &str = "/sys/fs/cgroup";
+const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
 /// The file and counter names of one cgroup version. The `memory.stat` counters are those that include all descendants.
-struct Version {
+struct CgroupVersion {
     limits: &'static [&'static str],
     used: &'static str,
     files: [&'static str; 2],
 }
 
-const V1: Version = Version {
+const V1: CgroupVersion = CgroupVersion {
     limits: &["memory.limit_in_bytes"],
     used: "memory.usage_in_bytes",
     files: ["total_active_file", "total_inactive_file"],
 };
 
-const V2: Version = Version {
+const V2: CgroupVersion = CgroupVersion {
     // Above `high`, a cgroup is throttled rather than killed.
     limits: &["memory.max", "memory.high"],
     used: "memory.current",
@@ -44,7 +44,7 @@ const V2: Version = Version {
 fn free_bytes() -> Option<usize> {
     let free = fs::read_to_string("/proc/meminfo").ok().and_then(|text| available_bytes(&text));
     let own_groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    free.into_iter().chain(free_in_groups(Path::new(CONTROL_GROUPS), &own_groups)).min()
+    free.into_iter().chain(free_in_cgroups(Path::new(CGROUP_ROOT), &own_groups)).min()
 }
 
 /// Returns how many shards fit in a quarter of the free memory, at least one.
@@ -76,7 +76,7 @@ fn available_bytes(meminfo: &str) -> Option<usize> {
 
 /// Returns the least free memory among the cgroups that `own_groups` (the contents of `/proc/PID/cgroup`) names below `root`, and their
 /// ancestors. In a container, `root` may be the process's own cgroup, whatever its name outside.
-fn free_in_groups(root: &Path, own_groups: &str) -> Option<usize> {
+fn free_in_cgroups(root: &Path, own_groups: &str) -> Option<usize> {
     let least = |line: &str| {
         let (controllers, own) = line.split_once(':')?.1.split_once(":/")?;
         let (roots, version) = match controllers {
@@ -96,7 +96,7 @@ fn free_in_groups(root: &Path, own_groups: &str) -> Option<usize> {
     own_groups.lines().filter_map(least).min()
 }
 
-impl Version {
+impl CgroupVersion {
     /// Returns the memory that a cgroup may still use, or `None` if it has no limit.
     fn free_bytes(&self, group: &Path) -> Option<usize> {
         let read = |name: &str| fs::read_to_string(group.join(name)).ok();
@@ -147,7 +147,7 @@ mod tests {
             ("pod/held/memory.high", "2147483648"),
             ("memory/memory.limit_in_bytes", "9223372036854771712"),
         ]);
-        let free = |own: &str| free_in_groups(root.path(), own);
+        let free = |own: &str| free_in_cgroups(root.path(), own);
         assert_eq!(free("1:cpu:/\n0::/pod/broker\n"), Some(4 * GIB));
         assert_eq!(free("0::/pod/held\n"), Some(2 * GIB));
         assert_eq!(free("0::/\n"), None);
@@ -161,7 +161,7 @@ mod tests {
         for (root, own) in
             [(&newer, "0::/"), (&newer, "0::/docker/1f"), (&older, "4:memory:/docker/1f\n3:cpu:/\n")]
         {
-            assert_eq!(free_in_groups(root.path(), own), Some(GIB), "{own}");
+            assert_eq!(free_in_cgroups(root.path(), own), Some(GIB), "{own}");
         }
     }
 
@@ -172,12 +172,12 @@ mod tests {
             ("memory.current", "3221225472"),
             ("memory.stat", "anon 5\nactive_file 1073741824\ninactive_file 1073741824"),
         ]);
-        assert_eq!(free_in_groups(newer.path(), "0::/"), Some(3 * GIB));
+        assert_eq!(free_in_cgroups(newer.path(), "0::/"), Some(3 * GIB));
         let older = groups(&[
             ("memory/a/memory.limit_in_bytes", "4294967296"),
             ("memory/a/memory.usage_in_bytes", "3221225472"),
             ("memory/a/memory.stat", "active_file 7\ntotal_active_file 1073741824\ntotal_inactive_file 0"),
         ]);
-        assert_eq!(free_in_groups(older.path(), "4:memory:/a"), Some(2 * GIB));
+        assert_eq!(free_in_cgroups(older.path(), "4:memory:/a"), Some(2 * GIB));
     }
 }

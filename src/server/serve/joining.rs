@@ -61,7 +61,7 @@ pub(super) fn ask(
         let mut problems = Vec::new();
         for (host, port) in nodes {
             let address = format!("{host}:{port}");
-            match ask_one(&address, rpc, application, tls) {
+            match request_join_from(&address, rpc, application, tls) {
                 Ok(admission) => {
                     info!("admitted as node {} by the node at {address}", admission.node);
                     return Ok(admission);
@@ -85,7 +85,7 @@ pub(super) fn ask(
     }
 }
 
-fn ask_one(
+fn request_join_from(
     address: &str,
     rpc: SocketAddr,
     application: &Application,

@@ -13,8 +13,8 @@ use tracing::warn;
 use super::{ServeError, Setup};
 
 /// Returns the authentication state of one shard, with its own secret. The holder of `voucher` may impersonate users.
-pub(super) fn of_shard(demand: Demand, voucher: &ImpersonationAuth) -> Result<Logins, ServeError> {
-    Ok(Logins::new(demand, &draw()?).with_voucher(voucher.clone()))
+pub(super) fn shard_auth(demand: Demand, voucher: &ImpersonationAuth) -> Result<Logins, ServeError> {
+    Ok(Logins::new(demand, &random_bytes()?).with_impersonation(voucher.clone()))
 }
 
 /// Returns the rules that map client certificates to users, if clients are asked for certificates.
@@ -23,11 +23,11 @@ pub(super) fn user_rules(setup: &Setup, tls: Option<&Tls>) -> Option<UserRules> 
 }
 
 /// Generates the secret that only the node's gateway and shards share.
-pub(super) fn draw_voucher() -> Result<ImpersonationAuth, ServeError> {
-    draw().map(ImpersonationAuth::new)
+pub(super) fn generate_gateway_auth() -> Result<ImpersonationAuth, ServeError> {
+    random_bytes().map(ImpersonationAuth::new)
 }
 
-fn draw() -> Result<[u8; 32], ServeError> {
+fn random_bytes() -> Result<[u8; 32], ServeError> {
     let mut secret = [0; 32];
     let drawn = SystemRandom::new().fill(&mut secret);
     drawn.map_err(|_| ServeError::Runtime(io::Error::other("the kernel gives no random numbers")))?;

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
 /// Below Linux's ephemeral ports, which an outgoing connection could take between reservation and use.
-const CHOSEN_FROM: Range<u16> = 10_000..32_768;
+const PORT_RANGE: Range<u16> = 10_000..32_768;
 /// Listening on a port of this address reserves that port of 127.0.0.1.
-const RESERVED_AT: Ipv4Addr = Ipv4Addr::new(127, 92, 92, 92);
+const RESERVATION_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 92, 92, 92);
 const TRIES_MAX: usize = 1_000;
 
 /// Consecutive ports of 127.0.0.1 that no other such reservation uses while this value lives.
@@ -25,10 +25,10 @@ impl LoopbackPorts {
     /// Returns an error if there are not enough consecutive free ports, or sockets cannot be opened.
     pub fn reserve(count: u16) -> io::Result<Self> {
         let choices = RandomState::new();
-        let firsts = u64::from((CHOSEN_FROM.end - CHOSEN_FROM.start).saturating_sub(count).max(1));
+        let firsts = u64::from((PORT_RANGE.end - PORT_RANGE.start).saturating_sub(count).max(1));
         for number in 0..TRIES_MAX {
             let offset = u16::try_from(choices.hash_one(number) % firsts).unwrap_or_default();
-            let first = CHOSEN_FROM.start + offset;
+            let first = PORT_RANGE.start + offset;
             match (first..first.saturating_add(count)).map(reserve).collect() {
                 Ok(reserved) => return Ok(Self { first, reserved }),
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
@@ -45,7 +45,7 @@ impl LoopbackPorts {
 }
 
 fn reserve(port: u16) -> io::Result<TcpListener> {
-    let reserved = TcpListener::bind((RESERVED_AT, port))?;
+    let reserved = TcpListener::bind((RESERVATION_ADDRESS, port))?;
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map(|_| reserved)
 }
 

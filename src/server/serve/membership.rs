@@ -15,13 +15,13 @@ use crate::boot::disk::DataDirectory;
 use crate::boot::{self, BootError, Booted, Claim};
 
 /// A node's identity before its data directory is read.
-pub(super) struct Arrival {
+pub(super) struct InitialIdentity {
     pub(super) node: NodeId,
     /// Set if the node has just joined a cluster.
     admission: Option<Admission>,
 }
 
-impl Arrival {
+impl InitialIdentity {
     /// Determines the identity. A new directory joins the configured cluster, which may assign the node id. Its disk id is `disk`, unless
     /// an earlier attempt used another.
     pub(super) fn of(
@@ -33,7 +33,7 @@ impl Arrival {
     ) -> Result<Self, ServeError> {
         // A certificate is issued for one node id.
         let wanted = Some(setup.options.node)
-            .filter(|_| !setup.takes_any_id || tls.is_some_and(|tls| tls.nodes().is_some()));
+            .filter(|_| !setup.has_auto_id || tls.is_some_and(|tls| tls.nodes().is_some()));
         if let Some(superblock) = boot::owner(directory) {
             return Ok(Self { node: wanted.unwrap_or(superblock.node_id), admission: None });
         }
@@ -41,7 +41,7 @@ impl Arrival {
         let join = setup.cluster.as_ref().map_or(&[][..], |cluster| &cluster.join);
         let admission = if !join.is_empty() && boot::is_new(directory) {
             *disk = boot::name_disk(directory, *disk).map_err(failed)?;
-            apply(setup, join, wanted, *disk, ports, tls)?
+            join_cluster(setup, join, wanted, *disk, ports, tls)?
         } else {
             None
         };
@@ -53,7 +53,7 @@ impl Arrival {
 }
 
 /// Requests to join the cluster, if there are `seeds` to contact.
-fn apply(
+fn join_cluster(
     setup: &Setup,
     seeds: &[(String, u16)],
     node: Option<NodeId>,
@@ -106,7 +106,7 @@ pub(super) struct ClusterContext {
     /// The host that other nodes advertise to native clients for this node. If empty, they use the host at which they reach it.
     native_host: String,
     /// Whether the node has no peers yet and listens for the first.
-    is_alone: bool,
+    is_standalone: bool,
     /// Whether a cluster's claim stops the node.
     is_new: bool,
 }
@@ -123,7 +123,7 @@ impl ClusterContext {
             .with_loss_accepted(cluster.accepts_loss)
             .with_new_directory(self.is_new)
             .with_former_ends(history);
-        if self.is_alone { host.alone_for_now() } else { host }
+        if self.is_standalone { host.alone_for_now() } else { host }
     }
 }
 
@@ -145,7 +145,7 @@ pub(super) struct Membership {
 impl Membership {
     pub(super) fn of(
         setup: &Setup,
-        Arrival { node, mut admission }: Arrival,
+        InitialIdentity { node, mut admission }: InitialIdentity,
         directory: &mut DataDirectory,
         booted: &Booted,
         ports: &mut Ports,
@@ -183,7 +183,7 @@ impl Membership {
         };
         if admission.is_none() && !knows_the_way {
             // The node stopped before it learned the addresses of the others.
-            admission = apply(setup, &seeds, Some(node), disk, ports, tls)?;
+            admission = join_cluster(setup, &seeds, Some(node), disk, ports, tls)?;
         }
         if !seeds.is_empty() && seeds != stored {
             boot::store_seeds(directory, &seeds).map_err(failed)?;
@@ -205,12 +205,12 @@ impl Membership {
                 "the data directory belongs to a cluster of the nodes {nodes}; {remedy}"
             )));
         }
-        let is_alone = addresses.is_empty() && !is_replica;
+        let is_standalone = addresses.is_empty() && !is_replica;
         let claim = Claim::of(directory, booted).map_err(failed)?;
-        if is_alone && let Claim::Recorded(claim) = &claim {
+        if is_standalone && let Claim::Recorded(claim) = &claim {
             return Err(refuse_claimed(directory, claim));
         }
-        if is_alone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
+        if is_standalone && cluster.is_some_and(|cluster| cluster.accepts_loss) {
             tracing::warn!("--accept-loss changes nothing: this node has no others to lose");
         }
         let native = ports.addresses.native.ip();
@@ -230,8 +230,8 @@ impl Membership {
                 cluster: cluster.cloned(),
                 rack: setup.rack.clone(),
                 native_host,
-                is_alone,
-                is_new: claim == Claim::Stops,
+                is_standalone,
+                is_new: claim == Claim::Fatal,
             },
             peers: addresses.len().max(others.len()),
             this,

@@ -54,13 +54,13 @@ use crate::boot::disk::DataDirectory;
 use crate::boot::{BootOptions, Booted, Entropy};
 use descriptors::FileBudget;
 pub use descriptors::raise_limit;
-use driver::Choice;
+use driver::DriverChoice;
 pub use embedded::Beside;
 pub use error::ServeError;
 pub use group_limits::GroupLimits;
 pub use host_memory::{SHARD_BYTES_MIN, shards_fitting_memory};
 pub use loopback::LoopbackPorts;
-use membership::{Arrival, Membership, record_claim};
+use membership::{InitialIdentity, Membership, record_claim};
 use ports::Addresses;
 pub use ports::{RPC_SHARDS_PORT, overlap};
 use reserve::Reserves;
@@ -72,13 +72,13 @@ use traces::Exporter;
 pub use traces::TraceSettings;
 
 /// Memory per shard for appends whose write has not started.
-const GATHERED_BYTES_MAX: usize = 32 * 1024 * 1024;
+const BUFFERED_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// How often the disk's size and free space are sampled.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the TLS files are checked for renewal.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 /// A shutdown that takes longer than this is a bug; the process exits anyway.
-const STOP_AT_MOST: Duration = Duration::from_secs(9);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(9);
 
 /// The options for starting a broker.
 #[derive(Clone, Debug)]
@@ -151,7 +151,7 @@ fn run(
     setup: &Setup,
     voucher: &ImpersonationAuth,
     stop: impl FnOnce() -> std::io::Result<StopRequests>,
-    listening: impl FnOnce(Addresses, &Choice),
+    listening: impl FnOnce(Addresses, &DriverChoice),
 ) -> Result<(), ServeError> {
     for warning in &setup.options.warnings {
         warn!("{warning}");
@@ -167,12 +167,12 @@ fn run(
             _ = stop.next() => return Ok(()),
         };
         match node.wait_until_listening(&mut stop).await? {
-            Start::Listening => {
+            StartOutcome::Listening => {
                 let addresses = node.open_http(setup)?;
                 listening(addresses, &node.driver);
             }
             // Nothing was accepted yet, so there is nothing to finish.
-            Start::Stopped => return Ok(()),
+            StartOutcome::Stopped => return Ok(()),
         }
         node.run(&mut stop).await
     })
@@ -180,7 +180,7 @@ fn run(
 
 /// The outcome of startup.
 #[derive(Debug, PartialEq, Eq)]
-enum Start {
+enum StartOutcome {
     /// The node is serving.
     Listening,
     /// A stop was requested before the node served.
@@ -190,7 +190,7 @@ enum Start {
 /// A node whose shards are running.
 struct Node {
     addresses: Addresses,
-    driver: Choice,
+    driver: DriverChoice,
     shards: Shards,
     /// The HTTP port, until the gateway takes it.
     http_port: Option<Port>,
@@ -235,7 +235,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let descriptors = raise_limit();
 
     // Choose the driver first, so that nothing is left behind if none is available.
-    let driver = Choice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
+    let driver = DriverChoice::make(setup.driver, options.shards).map_err(ServeError::Ring)?;
     let mut directory = DataDirectory::lock(&options.data_dir)
         .map_err(|error| ServeError::locking(&options.data_dir, error))?;
     filesystem::prepare(directory.root());
@@ -243,16 +243,16 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
     // Without direct IO, one commit group is written at a time, whatever is best for the disk.
     let groups = if direct_io {
-        options.groups.or_advised(directory.root())
+        options.groups.or_measured(directory.root())
     } else {
         GroupLimits { in_flight: Some(1), ..options.groups }
     };
     let mut ports = ports::bind(setup)?;
-    filesystem::warn_of(directory.root(), direct_io);
+    filesystem::warn_about_guarantees(directory.root(), direct_io);
     // Determine the budget before replay fills memory.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
-    let (mut entropy, seed) = draw_entropy();
-    let arrival = Arrival::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
+    let (mut entropy, seed) = generate_entropy();
+    let arrival = InitialIdentity::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
     let node = arrival.node;
     let boot_options = BootOptions {
         node,
@@ -275,7 +275,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     if let Some(limit) = setup.connection_limits.of_node.filter(|limit| u64::from(limit.get()) > room) {
         warn!("listen.connections_max is {limit}, but the shards have room for {room} connections");
     }
-    let seats = Arc::new(ConnectionPermits::new(setup.connection_limits, room, seed));
+    let permits = Arc::new(ConnectionPermits::new(setup.connection_limits, room, seed));
     let addresses = ports.addresses;
     let http = ports.http.as_ref().map(Port::address);
     let needs_tls = tls.as_ref().is_some_and(|tls| tls.is_required());
@@ -295,11 +295,11 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let data_path = std::path::absolute(directory.root())
         .map_err(|error| ServeError::DataDirectory { path: options.data_dir.clone(), error })?;
     kafka.data_dir = data_path.display().to_string();
-    let cores = cores::of_shards(options.shards, options.pin_cores);
+    let cores = cores::shard_cores(options.shards, options.pin_cores);
     let disk = kafka.disk.clone();
     let encryption = tls.as_deref().map(|tls| encryption::of(tls, setup.logins));
     let exporter = setup.traces.as_ref().map(|settings| {
-        Exporter::start(settings, (superblock.cluster_id, node), options.shards, draw_entropy().1)
+        Exporter::start(settings, (superblock.cluster_id, node), options.shards, generate_entropy().1)
     });
     let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
     let mut shards = Vec::new();
@@ -325,8 +325,8 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
                 commit,
                 leader_epoch,
                 tail_bytes_max,
-                gathered_bytes_max: GATHERED_BYTES_MAX.min(tail_bytes_max / 4),
-                settle: settling(options, tail_bytes_max),
+                gathered_bytes_max: BUFFERED_BYTES_MAX.min(tail_bytes_max / 4),
+                settle: flush_config(options, tail_bytes_max),
                 upkeep: options.upkeep.clone(),
             },
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
@@ -351,18 +351,18 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             history: history.clone(),
             data_directory,
             encryption: encryption.clone(),
-            logins: logins::of_shard(setup.logins, &voucher)?
+            logins: logins::shard_auth(setup.logins, &voucher)?
                 .with_certificates(user_rules.clone())
                 .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
             certificate: tls.as_ref().map(|tls| tls.standing()),
-            keeps_room: reserves.is_some(),
+            reserves_disk_space: reserves.is_some(),
             hot_share: setup.hot_share,
             data_path: data_path.clone(),
             driver: driver.clone(),
             direct_io,
             files,
-            seats: Arc::clone(&seats),
+            permits: Arc::clone(&permits),
             traces: exporter.as_ref().map(Exporter::outlet),
             last_seen,
             core: cores[usize::from(number)],
@@ -391,21 +391,21 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
 }
 
 impl Node {
-    async fn wait_until_listening(&mut self, stop: &mut StopRequests) -> Result<Start, ServeError> {
+    async fn wait_until_listening(&mut self, stop: &mut StopRequests) -> Result<StartOutcome, ServeError> {
         let mut silent = self.shards.count();
         while silent > 0 {
             tokio::select! {
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
                     ShardEvent::Ended(shard) => {
-                        let error = self.shards.why_ended(shard);
+                        let error = self.shards.exit_error(shard);
                         return Err(record_claim(error, &mut self.directory, self.addresses.node));
                     }
                 },
-                _ = stop.next() => return Ok(Start::Stopped),
+                _ = stop.next() => return Ok(StartOutcome::Stopped),
             }
         }
-        Ok(Start::Listening)
+        Ok(StartOutcome::Listening)
     }
 
     /// Starts the HTTP gateway, if configured, and returns the node's addresses.
@@ -436,7 +436,7 @@ impl Node {
     }
 
     /// Waits until the HTTP gateway has stopped. Never completes if there is none.
-    async fn http_ended(http: &mut Option<Gateway>) {
+    async fn wait_for_http_exit(http: &mut Option<Gateway>) {
         match http {
             Some(gateway) => gateway.ended().await,
             None => std::future::pending().await,
@@ -451,7 +451,7 @@ impl Node {
         let mut wall_clock = std::pin::pin!(wall_clock::log_clock_jumps());
         let mut disk_check = tokio::time::interval(DISK_CHECK_INTERVAL);
         disk_check.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut keeping = tokio::time::interval(reserve::KEPT_EVERY);
+        let mut keeping = tokio::time::interval(reserve::CHECK_INTERVAL);
         keeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut renewing = tokio::time::interval(CERTIFICATE_CHECK_INTERVAL);
         renewing.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -466,7 +466,7 @@ impl Node {
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => {}
                     ShardEvent::Ended(shard) => {
-                        let ended = self.shards.check_ended(shard);
+                        let ended = self.shards.check_exit(shard);
                         ended.map_err(|error| record_claim(error, &mut self.directory, self.addresses.node))?;
                         running -= 1;
                     }
@@ -485,9 +485,9 @@ impl Node {
                         Some(http) => http.close(),
                         None => self.shards.request_shutdown(),
                     }
-                    deadline = Some(tokio::time::Instant::now() + STOP_AT_MOST);
+                    deadline = Some(tokio::time::Instant::now() + SHUTDOWN_TIMEOUT);
                 }
-                () = Self::http_ended(&mut self.http) => if deadline.is_some() {
+                () = Self::wait_for_http_exit(&mut self.http) => if deadline.is_some() {
                     self.shards.request_shutdown();
                 },
                 () = too_late => return Err(ServeError::StopTookTooLong),
@@ -510,10 +510,10 @@ impl Node {
     }
 }
 
-fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, started: Instant) {
+fn announce(options: &ServeOptions, addresses: Addresses, driver: &DriverChoice, started: Instant) {
     let shards = options.shards;
     let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
-    let Choice { driver, reason } = driver;
+    let DriverChoice { driver, reason } = driver;
     let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
     let elapsed_ms = now().duration_since(started).as_millis();
     let line = if options.json {
@@ -546,7 +546,7 @@ fn announce(options: &ServeOptions, addresses: Addresses, driver: &Choice, start
 
 /// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
 /// the next file is filled.
-fn settling(options: &ServeOptions, tail_bytes_max: usize) -> SegmentFlushConfig {
+fn flush_config(options: &ServeOptions, tail_bytes_max: usize) -> SegmentFlushConfig {
     let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
     let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
     SegmentFlushConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
@@ -560,7 +560,7 @@ fn log_file_bytes(log_bytes_max: u64) -> u64 {
 }
 
 /// Returns random bytes for a new directory, and a seed for this run.
-fn draw_entropy() -> (Entropy, u64) {
+fn generate_entropy() -> (Entropy, u64) {
     let draw = || uuid::Uuid::new_v4().into_bytes();
     let number = || u64::from_le_bytes(core::array::from_fn(|index| draw()[index]));
     let entropy = Entropy { cluster_id: draw(), disk_id: draw(), salt: LogSalt(number()) };

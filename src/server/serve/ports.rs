@@ -69,7 +69,7 @@ impl Ports {
         else {
             return;
         };
-        match BoundSocket::bind_alone(wanted) {
+        match BoundSocket::bind_with_retries(wanted) {
             Ok(bound) => {
                 (self.addresses.rpc, self.rpc[0], self.sockets[0].peer) = (Some(wanted), port, Some(bound));
             }
@@ -97,7 +97,7 @@ pub(super) fn bind(setup: &Setup) -> Result<Ports, ServeError> {
     let mut sockets = Vec::new();
     let (mut rpc, mut rpc_ports) = (None, Vec::new());
     for (number, shared) in (0..options.shards).zip(shared) {
-        let own = bind_own(options, number).map_err(failed)?;
+        let own = bind_shard_port(options, number).map_err(failed)?;
         endpoints.push(ShardEndpoint { shard: ShardId(number), port: own.address().port() });
         let peer = cluster.as_ref().map(|cluster| bind_rpc(cluster, number)).transpose()?;
         if let Some(peer) = &peer {
@@ -132,7 +132,7 @@ pub fn overlap(first: SocketAddr, second: SocketAddr) -> bool {
 }
 
 /// Returns whether the port of `kafka` is configured for one of this node's non-Kafka listeners.
-fn is_for_others(setup: &Setup, kafka: SocketAddr) -> bool {
+fn is_non_kafka_port(setup: &Setup, kafka: SocketAddr) -> bool {
     let Setup { options, cluster, http, .. } = setup;
     let ports = (0..options.shards).filter_map(|number| options.native_shards?.checked_add(number));
     let shards = ports.map(|port| SocketAddr::new(options.native.ip(), port));
@@ -151,7 +151,7 @@ fn bind_kafka(
     let Some(&KafkaSetup { address, or_any_port, .. }) = kafka else { return Ok(Vec::new()) };
     let shards = usize::from(setup.options.shards);
     // The kernel would let the native and Kafka listeners share a port, and give each some connections of both kinds.
-    let bound = if is_for_others(setup, address) || taken.is_some_and(|taken| overlap(taken, address)) {
+    let bound = if is_non_kafka_port(setup, address) || taken.is_some_and(|taken| overlap(taken, address)) {
         Err(io::ErrorKind::AddrInUse.into())
     } else {
         BoundSocket::bind_shared(address, shards)
@@ -179,21 +179,21 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
     let failed = |address| move |error| ServeError::bind_for("--rpc", address, error);
     let any = SocketAddr::new(cluster.rpc.ip(), 0);
     if number == 0 {
-        return match BoundSocket::bind_alone(cluster.rpc) {
+        return match BoundSocket::bind_with_retries(cluster.rpc) {
             Err(error) if cluster.or_any_port && error.kind() == io::ErrorKind::AddrInUse => {
-                BoundSocket::bind_alone(any).map_err(failed(any))
+                BoundSocket::bind_with_retries(any).map_err(failed(any))
             }
             bound => bound.map_err(failed(cluster.rpc)),
         };
     }
     // A node without a configured RPC address is assumed not to be behind a firewall.
     if cluster.rpc.port() != RPC_PORT_DEFAULT || cluster.or_any_port {
-        return BoundSocket::bind_alone(any).map_err(failed(any));
+        return BoundSocket::bind_with_retries(any).map_err(failed(any));
     }
     let usual = SocketAddr::new(cluster.rpc.ip(), RPC_SHARDS_PORT + number);
-    match BoundSocket::bind_alone(usual) {
+    match BoundSocket::bind_with_retries(usual) {
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-            let bound = BoundSocket::bind_alone(any).map_err(failed(any))?;
+            let bound = BoundSocket::bind_with_retries(any).map_err(failed(any))?;
             let port = bound.address().port();
             warn!("port {} is taken: other nodes connect to port {port} for shard {number}", usual.port());
             Ok(bound)
@@ -203,7 +203,7 @@ fn bind_rpc(cluster: &ClusterSetup, number: u16) -> Result<BoundSocket, ServeErr
 }
 
 /// Binds a shard's own port: the configured one, or any if that is taken. Clients learn it from the shard map.
-fn bind_own(options: &ServeOptions, number: u16) -> io::Result<BoundSocket> {
+fn bind_shard_port(options: &ServeOptions, number: u16) -> io::Result<BoundSocket> {
     let any = SocketAddr::new(options.native.ip(), 0);
     let Some(port) = options.native_shards.and_then(|base| base.checked_add(number)) else {
         return BoundSocket::bind(any);

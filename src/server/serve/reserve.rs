@@ -25,19 +25,19 @@ use crate::boot::disk::{DataDirectory, START_RESERVE};
 use crate::boot::{BootError, BootOptions, Booted, boot};
 
 /// How often to check whether a shard has released the reserve, and whether there is space to recreate it.
-pub(super) const KEPT_EVERY: Duration = Duration::from_secs(1);
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reserve for each running shard: more than it can have in flight when the disk fills up.
 const RUNNING_BYTES: u64 = 8 << 20;
 /// The reserve for each shard at boot: twice the smallest log.
-const STARTING_BYTES: u64 = 2 << 20;
+const BOOT_SHARD_BYTES: u64 = 2 << 20;
 /// The reserve for everything else that boot writes.
-const START_BYTES: u64 = 4 << 20;
+const BOOT_BASE_BYTES: u64 = 4 << 20;
 /// All reserves together take at most the disk's size divided by this.
-const PART_OF_DISK: u64 = 16;
+const DISK_SIZE_DIVISOR: u64 = 16;
 
 /// The path through which an unnamed file can be linked. Some containers lack it.
-const OPEN_FILES: &str = "/proc/self/fd";
+const PROC_FD_PATH: &str = "/proc/self/fd";
 
 /// On btrfs, the boot reserve is recreated after this many checks, because a snapshot may have come to share it without notice.
 const CHECKS_TO_RENEW: u32 = 60;
@@ -53,7 +53,7 @@ const ATTRIBUTE_BYTES: usize = 3800;
 pub(super) struct Reserves {
     running: Reserve,
     starting: Reserve,
-    looks: u32,
+    checks: u32,
 }
 
 /// One of the two reserve files.
@@ -86,13 +86,13 @@ impl Reserves {
     /// Returns the reserves for a data directory, if overwriting its files may need space.
     pub(super) fn of(data_dir: &Path, shards: u16) -> Option<Self> {
         // Without this path the files could never be recreated, and shards that wait for them would never accept records again.
-        if !Path::new(OPEN_FILES).exists() {
+        if !Path::new(PROC_FD_PATH).exists() {
             return None;
         }
         let kind = statfs(data_dir).ok()?.f_type;
         let disk = statvfs(data_dir).ok()?;
         let is_on_btrfs = kind == BTRFS;
-        let bytes_max = disk.f_blocks * disk.f_frsize / PART_OF_DISK / 2;
+        let bytes_max = disk.f_blocks * disk.f_frsize / DISK_SIZE_DIVISOR / 2;
         let reserve = |name, bytes: u64, attributes| Reserve {
             path: data_dir.join(name),
             bytes: bytes.min(bytes_max),
@@ -102,8 +102,8 @@ impl Reserves {
         };
         let shards = u64::from(shards);
         let running = reserve(RESERVE, RUNNING_BYTES * shards, ATTRIBUTES);
-        let starting = reserve(START_RESERVE, START_BYTES + STARTING_BYTES * shards, 0);
-        (is_on_btrfs || kind == XFS).then_some(Self { running, starting, looks: 0 })
+        let starting = reserve(START_RESERVE, BOOT_BASE_BYTES + BOOT_SHARD_BYTES * shards, 0);
+        (is_on_btrfs || kind == XFS).then_some(Self { running, starting, checks: 0 })
     }
 
     /// Creates the missing reserves, if there is space.
@@ -111,8 +111,8 @@ impl Reserves {
         self.running.keep();
         // While the shards' reserve is released, its remaining space is for deletions.
         if self.running.path.exists() {
-            self.looks = self.looks.wrapping_add(1);
-            if self.looks.is_multiple_of(CHECKS_TO_RENEW) && self.starting.has_room() {
+            self.checks = self.checks.wrapping_add(1);
+            if self.checks.is_multiple_of(CHECKS_TO_RENEW) && self.starting.has_free_space() {
                 self.starting.leave();
             }
             self.starting.keep();
@@ -133,9 +133,9 @@ impl Reserve {
             // A shard has released the file, so the twin's space is needed too.
             self.unnamed = None;
         }
-        let is_complete = self.is_whole() && self.unnamed.is_some() == self.is_on_btrfs;
-        if !is_complete && self.has_room() {
-            let made = self.make_missing();
+        let is_complete = self.is_fully_allocated() && self.unnamed.is_some() == self.is_on_btrfs;
+        if !is_complete && self.has_free_space() {
+            let made = self.create_missing();
             made.unwrap_or_else(|error| debug!(%error, "cannot keep room in {}", self.path.display()));
         }
     }
@@ -148,16 +148,16 @@ impl Reserve {
         }
     }
 
-    fn make_missing(&mut self) -> io::Result<()> {
+    fn create_missing(&mut self) -> io::Result<()> {
         if self.is_on_btrfs && self.unnamed.is_none() {
-            self.unnamed = Some(self.make()?);
+            self.unnamed = Some(self.create_unnamed()?);
         }
         // Create the named file last: shards accept records again as soon as they see it.
-        if self.is_whole() { Ok(()) } else { self.name(&self.make()?) }
+        if self.is_fully_allocated() { Ok(()) } else { self.name(&self.create_unnamed()?) }
     }
 
     /// Creates an unnamed file, which disappears on close unless it is linked.
-    fn make(&self) -> io::Result<File> {
+    fn create_unnamed(&self) -> io::Result<File> {
         let flags = OFlags::TMPFILE.bits().cast_signed();
         let file = OpenOptions::new().write(true).mode(0o600).custom_flags(flags).open(self.directory())?;
         fallocate(&file, FallocateFlags::empty(), 0, self.bytes)?;
@@ -169,12 +169,12 @@ impl Reserve {
 
     fn name(&self, file: &File) -> io::Result<()> {
         let _ = fs::remove_file(&self.path);
-        let unnamed = format!("{OPEN_FILES}/{}", file.as_raw_fd());
+        let unnamed = format!("{PROC_FD_PATH}/{}", file.as_raw_fd());
         Ok(linkat(CWD, unnamed, CWD, &self.path, AtFlags::SYMLINK_FOLLOW)?)
     }
 
     /// Returns whether all of the file's blocks are allocated. A copy may be sparse, and so were the files of earlier versions.
-    fn is_whole(&self) -> bool {
+    fn is_fully_allocated(&self) -> bool {
         /// The unit of `stat`'s block count.
         const BLOCK_BYTES: u64 = 512;
         let has_blocks =
@@ -187,7 +187,7 @@ impl Reserve {
     }
 
     /// Requires more space than the reserve itself frees, or it would be recreated as soon as it is released.
-    fn has_room(&self) -> bool {
+    fn has_free_space(&self) -> bool {
         let files = if self.is_on_btrfs { 2 } else { 1 };
         statvfs(self.directory()).is_ok_and(|found| found.f_bavail * found.f_frsize >= 2 * files * self.bytes)
     }

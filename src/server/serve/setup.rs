@@ -42,7 +42,7 @@ pub struct Setup {
     pub(super) hot_share: Option<u8>,
     pub(super) connection_limits: ConnectionLimits,
     /// Whether the node id comes from the data directory or is assigned by a cluster.
-    pub(super) takes_any_id: bool,
+    pub(super) has_auto_id: bool,
     pub(super) traces: Option<TraceSettings>,
 }
 
@@ -112,7 +112,7 @@ impl Setup {
             rack: None,
             hot_share: None,
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
-            takes_any_id: false,
+            has_auto_id: false,
             traces: None,
         }
     }
@@ -165,8 +165,8 @@ impl Setup {
 
     /// Sets whether the node id comes from the data directory or is assigned by the cluster that the node joins.
     #[must_use]
-    pub fn with_any_id(self, takes_any_id: bool) -> Self {
-        Self { takes_any_id, ..self }
+    pub fn with_any_id(self, has_auto_id: bool) -> Self {
+        Self { has_auto_id, ..self }
     }
 
     /// Sets the node's rack. The replicas of a partition are placed in different racks.
@@ -333,7 +333,7 @@ impl Setup {
     /// Returns an error, including a remedy, if the broker cannot start or continue.
     pub fn serve(&self) -> Result<(), ServeError> {
         let started = now();
-        run(self, &logins::draw_voucher()?, StopRequests::signals, |addresses, driver| {
+        run(self, &logins::generate_gateway_auth()?, StopRequests::signals, |addresses, driver| {
             announce(&self.options, addresses, driver, started);
         })
     }

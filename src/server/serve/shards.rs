@@ -21,12 +21,12 @@ use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
 use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
 use ringmain_tls::Standing;
-use ringmain_traces::Outlet;
+use ringmain_traces::SpanSink;
 use ringmain_wire::ids::TimestampMs;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use super::descriptors::FileBudget;
-use super::driver::Choice;
+use super::driver::DriverChoice;
 use super::membership::ClusterContext;
 use super::{Driver, ServeError};
 
@@ -51,17 +51,17 @@ pub(super) struct Shard {
     /// The status of the TLS certificate, if there is one.
     pub(super) certificate: Option<Standing>,
     /// Whether disk space is reserved in the data directory.
-    pub(super) keeps_room: bool,
+    pub(super) reserves_disk_space: bool,
     pub(super) hot_share: Option<u8>,
     /// The absolute path of the data directory.
     pub(super) data_path: PathBuf,
-    pub(super) driver: Choice,
+    pub(super) driver: DriverChoice,
     pub(super) direct_io: bool,
     pub(super) files: FileBudget,
     /// The client connection counts, shared by all shards.
-    pub(super) seats: Arc<ConnectionPermits>,
+    pub(super) permits: Arc<ConnectionPermits>,
     /// The destination of the shard's spans, if tracing is enabled.
-    pub(super) traces: Option<Outlet>,
+    pub(super) traces: Option<SpanSink>,
     /// When the broker last wrote before this run.
     pub(super) last_seen: Option<TimestampMs>,
     pub(super) core: Option<usize>,
@@ -121,7 +121,7 @@ impl Shards {
     }
 
     /// Checks that a shard that exited did so on request.
-    pub(super) fn check_ended(&mut self, shard: usize) -> Result<(), ServeError> {
+    pub(super) fn check_exit(&mut self, shard: usize) -> Result<(), ServeError> {
         match self.join(shard) {
             Some(Ok(Ended { reason: StopReason::Shutdown, counters })) => {
                 tracing::debug!(shard, ?counters, "shard stopped");
@@ -138,11 +138,11 @@ impl Shards {
 
     /// Returns why a shard exited before it served. Prefers the error of the shard that failed first to those of shards that exited because
     /// of it.
-    pub(super) fn why_ended(&mut self, shard: usize) -> ServeError {
-        let mut reason = self.check_ended(shard).err().unwrap_or(ServeError::ShardPanicked(shard));
+    pub(super) fn exit_error(&mut self, shard: usize) -> ServeError {
+        let mut reason = self.check_exit(shard).err().unwrap_or(ServeError::ShardPanicked(shard));
         for other in 0..self.threads.len() {
-            if reason.is_because_of_another_shard()
-                && let Err(error) = self.check_ended(other)
+            if reason.is_caused_by_another_shard()
+                && let Err(error) = self.check_exit(other)
             {
                 reason = error;
             }
@@ -181,13 +181,13 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         encryption,
         logins,
         certificate,
-        keeps_room,
+        reserves_disk_space,
         hot_share,
         data_path,
         driver,
         direct_io,
         files: FileBudget { connections_max, segment_files_max },
-        seats,
+        permits,
         traces,
         last_seen,
         core,
@@ -224,14 +224,14 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         let mut host = ShardHost::new(host).with_kafka(kafka).with_logins(logins);
         host.set_segment_files_max(segment_files_max);
         host.set_client_ports(client_ports);
-        host.set_connection_permits(seats, connections_max);
-        host.set_driver(driver.runs_on());
+        host.set_connection_permits(permits, connections_max);
+        host.set_driver(driver.description());
         host.set_encryption(tls_status);
         if let Some(percent) = hot_share {
             host.set_hot_share(percent);
         }
         host.set_traces(traces);
-        if keeps_room {
+        if reserves_disk_space {
             host.set_room_kept();
         }
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));

@@ -21,11 +21,11 @@ const JUMP_MIN: Duration = Duration::from_secs(60);
 
 /// How far the wall clock is ahead of the monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Lead {
+struct ClockOffset {
     seconds: i64,
 }
 
-impl Lead {
+impl ClockOffset {
     fn now() -> Self {
         // This clock advances during suspend, as the wall clock does.
         let steady = clock_gettime(ClockId::Boottime).tv_sec;
@@ -71,7 +71,7 @@ pub(super) async fn log_clock_jumps() -> Infallible {
             return pending().await;
         }
     };
-    let mut before = Lead::now();
+    let mut before = ClockOffset::now();
     loop {
         if watched.readable().await.is_err() {
             return pending().await;
@@ -80,7 +80,7 @@ pub(super) async fn log_clock_jumps() -> Infallible {
             .try_read(&mut [0; 8])
             .is_err_and(|error| error.raw_os_error() == Some(Errno::CANCELED.raw_os_error()))
         {
-            let now = Lead::now();
+            let now = ClockOffset::now();
             if let Some(warning) = now.jump_since(before) {
                 warn!("{warning}");
             }
@@ -106,7 +106,9 @@ mod tests {
 
     #[test]
     fn only_a_jump_by_much_is_worth_a_word() {
-        let jump = |seconds: i64| Lead { seconds: 1_000 + seconds }.jump_since(Lead { seconds: 1_000 });
+        let jump = |seconds: i64| {
+            ClockOffset { seconds: 1_000 + seconds }.jump_since(ClockOffset { seconds: 1_000 })
+        };
         assert_eq!((jump(0), jump(59), jump(-59)), (None, None, None));
         assert!(jump(7_200).is_some_and(|warning| warning.contains("forward by 7200 s")));
         assert!(jump(-60).is_some_and(|warning| warning.contains("back by 60 s")));

@@ -65,7 +65,7 @@ impl Stored {
                     let table = directory
                         .read(&path, file.bytes.into(), &mut trailer)
                         .ok()
-                        .and(Table::at_end(&trailer));
+                        .and(Table::decode_trailer(&trailer));
                     let part = table.and_then(|table| table.into_part(partition.id(), extent.base));
                     part.map_or(Ok(0), |part| {
                         part.read(0, &mut bytes, |at, into| directory.read(&path, at, into))

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use ringmain_shard::background::become_idle;
+use ringmain_shard::background::set_idle_priority;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::error::SiegeError;
@@ -83,7 +83,7 @@ pub(super) fn raise_open_files() -> Result<(), SiegeError> {
 /// Gives the calling thread, and those that it starts, idle priority to approximate a separate machine. They get only the CPU time that the
 /// broker and the well-behaved clients leave, and are preempted by them immediately.
 pub(super) fn run_at_idle_priority() -> Result<(), SiegeError> {
-    become_idle().map_err(SiegeError::io("taking idle priority"))
+    set_idle_priority().map_err(SiegeError::io("taking idle priority"))
 }
 
 /// Maximum number of bytes that an idle-priority thread passes to the kernel at once. Some kernels do not preempt a thread in a system

@@ -167,9 +167,9 @@ impl Plan {
 pub(super) fn draw_settling(random: &mut Random, tail_bytes_max: usize) -> SegmentFlushConfig {
     SegmentFlushConfig {
         start_bytes: *random.pick(&[32 << 10, 96 << 10, 256 << 10, 16 << 20]),
-        press_bytes: *random.pick(&[0, 32 << 10, 96 << 10, tail_bytes_max / 4 * 3]),
+        pressure_bytes: *random.pick(&[0, 32 << 10, 96 << 10, tail_bytes_max / 4 * 3]),
         small_tail_bytes: *random.pick(&[0, 1 << 10, 64 << 10]),
-        carried_bytes_max: *random.pick(&[16 << 10, 64 << 10]),
+        relogged_bytes_max: *random.pick(&[16 << 10, 64 << 10]),
         run_bytes_max: *random.pick(&[4 << 10, 64 << 10]),
         run_batches_max: *random.pick(&[2, 8_192]),
         jobs_max: random.between(1, 3) as usize,

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::event::FileError;
-use ringmain_shard::inspection::{InspectionRequest, Sound, Unsound};
+use ringmain_shard::inspection::{InspectionRequest, Intact, Unsound};
 use ringmain_shard::partition::Partition;
 use ringmain_wal::names::{
     PARTITIONS_DIRECTORY, SegmentName, SegmentPart, index_file_name, parse_partition_directory,
@@ -312,7 +312,7 @@ impl World {
         &mut self,
         shard: u16,
         request: &InspectionRequest,
-        result: &Result<Sound, Unsound>,
+        result: &Result<Intact, Unsound>,
     ) -> Step {
         let path = request.path();
         let rotten = self.node.shard(shard).rotten.remove(&request.kind).unwrap_or_default();
@@ -336,7 +336,7 @@ impl World {
                 }
                 self.met.rot_inspected += 1;
             }
-            Ok(Sound { index_damage, .. }) => {
+            Ok(Intact { index_damage, .. }) => {
                 let still = |place: &&u64| {
                     let found = Segment::find(&self.disk, request.partition, request.extent.name());
                     found.is_some_and(|found| found.rotten(&self.disk).contains(place))

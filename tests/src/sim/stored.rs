@@ -22,8 +22,8 @@ pub(super) struct Segment {
 impl Segment {
     pub(super) fn find(disk: &Disk, partition: PartitionId, name: SegmentName) -> Option<Self> {
         let inode = disk.find(&segment_file_name(partition, name))?;
-        let part = || Table::at_end(&disk.written(inode))?.into_part(partition, name.base);
-        Some(Self { inode, part: if name.is_shared { Some(part()?) } else { None } })
+        let part = || Table::decode_trailer(&disk.written(inode))?.into_part(partition, name.base);
+        Some(Self { inode, part: if name.is_linked { Some(part()?) } else { None } })
     }
 
     /// Returns the whole segment as it was written.

@@ -260,7 +260,7 @@ fn a_first_node_that_has_lost_its_disk_stays_refused_until_it_is_detached_or_joi
 
     let path = hosts.directories[0].path().display().to_string();
     assert!(text.contains(&format!("`ringmain cluster detach --data-dir {path}`")), "{text}");
-    assert_eq!(Claim::lift(&mut DataDirectory::lock(Path::new(&path)).unwrap()), Ok(true));
+    assert_eq!(Claim::mark_detached(&mut DataDirectory::lock(Path::new(&path)).unwrap()), Ok(true));
     hosts.start(0, hosts.setup(0));
     hosts.wait_for_problems(0, "node 1 runs alone", 1);
     create(&hosts.client(0), "apart", 1, 1);

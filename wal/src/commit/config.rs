@@ -23,7 +23,7 @@ pub struct GroupCommitConfig {
     /// Size of the allocations from which groups are carved. Large entries get four times as much.
     pub chunk_bytes: usize,
     /// How long the log must be idle before a mark-only group records the durable LSN.
-    pub mark_delay: Duration,
+    pub durable_lsn_delay: Duration,
     /// Size of the log's first file. It is small because startup waits for it.
     pub first_file_bytes: u64,
     /// Bytes of every later file.
@@ -47,7 +47,7 @@ impl GroupCommitConfig {
             entry_bytes_max: 16 << 20,
             groups_in_flight_max: 4,
             chunk_bytes: 1 << 20,
-            mark_delay: Duration::from_millis(10),
+            durable_lsn_delay: Duration::from_millis(10),
             first_file_bytes: 8 << 20,
             file_bytes: 64 << 20,
             log_bytes_max: 1 << 30,

@@ -35,7 +35,7 @@ pub(super) struct LogFiles {
     /// The next file, if it is ready.
     ahead: Option<PrepareFile>,
     /// The number of the next file to request.
-    number_next: u32,
+    next_number: u32,
     preparing: Option<PrepareFile>,
 }
 
@@ -64,7 +64,7 @@ impl LogFiles {
             used: VecDeque::new(),
             position: 0,
             ahead: None,
-            number_next: 0,
+            next_number: 0,
             preparing: None,
         }
     }
@@ -83,12 +83,12 @@ impl LogFiles {
     pub(super) fn spare_bytes(&self) -> u64 {
         let coming: u64 = [self.ahead, self.preparing].iter().flatten().map(|file| file.bytes).sum();
         let allowed = self.limit_bytes().saturating_sub(self.live_bytes());
-        self.room() + coming + allowed / self.file_bytes * self.file_bytes
+        self.remaining_bytes() + coming + allowed / self.file_bytes * self.file_bytes
     }
 
     /// Returns the bytes that groups can still take without another file.
     pub(super) fn ready_bytes(&self) -> u64 {
-        self.room() + self.ahead.map_or(0, |file| file.bytes)
+        self.remaining_bytes() + self.ahead.map_or(0, |file| file.bytes)
     }
 
     /// Returns how much of the file being prepared should be written: twice the used fraction of the current file, or all if there is none.
@@ -115,7 +115,7 @@ impl LogFiles {
     }
 
     /// Removes the limit on the total file size.
-    pub(super) fn lift_limit(&mut self) {
+    pub(super) fn remove_limit(&mut self) {
         self.log_bytes_max = u64::MAX;
     }
 
@@ -134,13 +134,13 @@ impl LogFiles {
         if self.preparing.is_some() || self.ahead.is_some() || is_enough {
             return None;
         }
-        let number = self.number_next;
+        let number = self.next_number;
         let bytes = if number == 0 { self.first_file_bytes } else { self.file_bytes };
-        let exceeds = self.may_exceed && waiting_bytes > 0 && !self.has_room(waiting_bytes);
+        let exceeds = self.may_exceed && waiting_bytes > 0 && !self.has_capacity(waiting_bytes);
         if number > 0 && !exceeds && self.live_bytes() + bytes > self.limit_bytes() {
             return None;
         }
-        self.number_next += 1;
+        self.next_number += 1;
         self.preparing = Some(PrepareFile { number, bytes });
         self.preparing
     }
@@ -161,22 +161,22 @@ impl LogFiles {
     }
 
     /// Whether a group of `length` bytes can be placed now.
-    pub(super) fn has_room(&self, length: usize) -> bool {
+    pub(super) fn has_capacity(&self, length: usize) -> bool {
         let length = length as u64;
-        length <= self.room() || self.ahead.is_some_and(|file| length <= file.bytes)
+        length <= self.remaining_bytes() || self.ahead.is_some_and(|file| length <= file.bytes)
     }
 
     /// Assigns the next group, of `length` bytes, its file number and byte position.
     ///
     /// # Panics
-    /// Panics unless [`Self::has_room`] is true for it.
+    /// Panics unless [`Self::has_capacity`] is true for it.
     pub(super) fn place(&mut self, sequence: Sequence, length: usize) -> (u32, u64) {
         let length = length as u64;
-        if length > self.room() {
+        if length > self.remaining_bytes() {
             let ahead = self.ahead.take().expect("no file is ready");
             self.use_file(ahead);
         }
-        assert!(length <= self.room(), "a group of {length} bytes does not fit a fresh file");
+        assert!(length <= self.remaining_bytes(), "a group of {length} bytes does not fit a fresh file");
         let used = self.used.back_mut().expect("a file with room is in use");
         used.first.get_or_insert(sequence);
         let placed = (used.file.number, self.position);
@@ -185,17 +185,17 @@ impl LogFiles {
     }
 
     /// Makes the next group go into the next file. Returns false if that is not ready, or the current file is empty or full.
-    pub(super) fn leave(&mut self) -> bool {
+    pub(super) fn skip_to_next_file(&mut self) -> bool {
         // Replay looks for the next group in the next file, and no further.
-        let can_leave = self.ahead.is_some() && self.position > 0 && self.room() > 0;
+        let can_leave = self.ahead.is_some() && self.position > 0 && self.remaining_bytes() > 0;
         if can_leave {
-            self.position += self.room();
+            self.position += self.remaining_bytes();
         }
         can_leave
     }
 
     /// Returns the bytes left in the current file.
-    fn room(&self) -> u64 {
+    fn remaining_bytes(&self) -> u64 {
         self.used.back().map_or(0, |used| used.file.bytes - self.position)
     }
 
@@ -214,14 +214,14 @@ mod tests {
     #[test]
     fn one_file_is_requested_at_a_time_and_one_is_kept_ready() {
         let mut files = LogFiles::new(8192, 16384, LOG_BYTES_MAX);
-        assert!(!files.has_room(4096));
+        assert!(!files.has_capacity(4096));
         assert_eq!(files.poll_prepare(0), Some(PrepareFile { number: 0, bytes: 8192 }));
         assert_eq!(files.poll_prepare(0), None);
         files.handle_ready(0, 8192);
         assert_eq!(files.poll_prepare(0), None, "nothing is written yet");
         assert_eq!(files.place(Sequence(1), 4096), (0, 0));
         assert_eq!(files.poll_prepare(0), Some(PrepareFile { number: 1, bytes: 16384 }));
-        assert!(files.has_room(4096) && !files.has_room(8192));
+        assert!(files.has_capacity(4096) && !files.has_capacity(8192));
         assert_eq!(files.ready_bytes(), 4096, "the next is being made");
         assert_eq!(files.prepared_bytes_wanted(), 16384, "half of the file in use is filled");
         files.handle_ready(1, 16384);
@@ -230,7 +230,7 @@ mod tests {
         assert_eq!(files.place(Sequence(2), 8192), (1, 0), "rolls when it does not fit");
         assert_eq!(files.poll_prepare(0), Some(PrepareFile { number: 2, bytes: 16384 }));
         assert_eq!(files.place(Sequence(3), 8192), (1, 8192));
-        assert!(!files.has_room(4096));
+        assert!(!files.has_capacity(4096));
     }
 
     #[test]
@@ -238,7 +238,7 @@ mod tests {
         let mut files = LogFiles::new(8192, 16384, LOG_BYTES_MAX);
         files.poll_prepare(0);
         files.handle_ready(0, 4096);
-        assert!(files.has_room(4096) && !files.has_room(8192));
+        assert!(files.has_capacity(4096) && !files.has_capacity(8192));
         assert_eq!(files.poll_prepare(0), Some(PrepareFile { number: 1, bytes: 16384 }));
     }
 
@@ -260,7 +260,7 @@ mod tests {
         let mut files = LogFiles::new(4096, 16384, LOG_BYTES_MAX);
         files.poll_prepare(0);
         files.handle_ready(0, 4096);
-        assert!(!files.has_room(8192));
+        assert!(!files.has_capacity(8192));
         assert_eq!(files.poll_prepare(0), None);
         assert_eq!(files.poll_prepare(8192), Some(PrepareFile { number: 1, bytes: 16384 }));
         files.handle_ready(1, 16384);
@@ -299,14 +299,14 @@ mod tests {
         assert_eq!(files.live_bytes(), LOG_BYTES_MAX, "the one ahead counts");
         assert_eq!((files.place(Sequence(15), 8192), files.live_bytes()), ((7, 0), LOG_BYTES_MAX));
         assert_eq!(files.poll_prepare(4096), None);
-        assert!(!files.has_room(4096));
+        assert!(!files.has_capacity(4096));
         files.forget_before(1);
         assert_eq!(files.poll_prepare(4096), Some(PrepareFile { number: 8, bytes: 8192 }));
         assert_eq!(files.live_bytes(), LOG_BYTES_MAX, "so does the one being prepared");
         files.handle_ready(8, 8192);
         files.place(Sequence(16), 8192);
         assert_eq!(files.poll_prepare(4096), None);
-        files.lift_limit();
+        files.remove_limit();
         assert_eq!(files.poll_prepare(4096), Some(PrepareFile { number: 9, bytes: 8192 }));
     }
 

@@ -12,13 +12,13 @@ use crate::group::{ENTRY_HEAD_BYTES, EntryHead, GROUP_HEADER_BYTES, group_bytes}
 /// An entry larger than the chunk size divided by this gets a chunk this many times as large; one that fits no chunk gets exactly what it
 /// needs. The unused rest of a chunk is unaccounted memory, which for entries of just over half a chunk would be as large as the entries
 /// themselves.
-const LARGE_CHUNK_PARTS: usize = 4;
+const LARGE_CHUNK_FACTOR: usize = 4;
 /// Number of blocks pre-faulted at a time.
 const PREFAULT_BLOCKS: usize = 8;
 
 /// A closed group, complete except for its header.
 #[derive(Debug)]
-pub(super) struct GatheredGroup {
+pub(super) struct BufferedGroup {
     /// Whole blocks, aligned to the block; the header's bytes are zero.
     pub(super) bytes: BytesMut,
     pub(super) heads: Vec<EntryHead>,
@@ -52,7 +52,7 @@ impl GroupDurability {
 
 /// The open group, and the full groups that wait to be written.
 #[derive(Debug)]
-pub(super) struct Gather {
+pub(super) struct GroupBuffer {
     group_bytes_max: usize,
     chunk_bytes: usize,
     /// Starts with the open group's bytes. Its capacity serves that group and later ones.
@@ -67,11 +67,11 @@ pub(super) struct Gather {
     heads: Vec<EntryHead>,
     /// The durability that those entries require. Meaningless if there are none.
     durability: GroupDurability,
-    closed: VecDeque<GatheredGroup>,
+    closed: VecDeque<BufferedGroup>,
     closed_bytes: usize,
 }
 
-impl Gather {
+impl GroupBuffer {
     pub(super) fn new(group_bytes_max: usize, chunk_bytes: usize) -> Self {
         Self {
             group_bytes_max,
@@ -152,7 +152,7 @@ impl Gather {
             if !self.needs_prefault() {
                 return;
             }
-            let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
+            let large_bytes = LARGE_CHUNK_FACTOR * self.chunk_bytes;
             let (chunk, position) = match self.prefaulted_bytes.checked_sub(self.chunk_left) {
                 None => (&mut self.chunk, self.prefaulted_bytes),
                 Some(position) => {
@@ -167,7 +167,7 @@ impl Gather {
     }
 
     /// Closes and removes the first waiting group.
-    pub(super) fn pop_front(&mut self) -> Option<GatheredGroup> {
+    pub(super) fn pop_front(&mut self) -> Option<BufferedGroup> {
         if self.closed.is_empty() {
             self.close();
         }
@@ -177,7 +177,7 @@ impl Gather {
     }
 
     /// Recycles a group's list of heads for the next group, unless that has already begun.
-    pub(super) fn give_back(&mut self, mut heads: Vec<EntryHead>) {
+    pub(super) fn recycle_heads(&mut self, mut heads: Vec<EntryHead>) {
         if self.heads.capacity() == 0 {
             heads.clear();
             self.heads = heads;
@@ -188,7 +188,7 @@ impl Gather {
     ///
     /// # Panics
     /// Panics if entries are waiting, because they would lose their promised position in the log.
-    pub(super) fn mark_only(&mut self) -> GatheredGroup {
+    pub(super) fn empty_group(&mut self) -> BufferedGroup {
         assert!(self.heads.is_empty() && self.closed.is_empty(), "a mark-only group would overtake entries");
         self.open(0);
         self.seal()
@@ -205,19 +205,19 @@ impl Gather {
     fn open(&mut self, entry_bytes: usize) {
         let needed = group_bytes(1, entry_bytes);
         if needed > self.chunk_left {
-            self.change_chunk(needed);
+            self.switch_chunk(needed);
         }
         self.chunk.put_bytes(0, GROUP_HEADER_BYTES);
     }
 
     /// Abandons the rest of the chunk and switches to one of at least `needed` bytes.
-    fn change_chunk(&mut self, needed: usize) {
-        let large_bytes = LARGE_CHUNK_PARTS * self.chunk_bytes;
+    fn switch_chunk(&mut self, needed: usize) {
+        let large_bytes = LARGE_CHUNK_FACTOR * self.chunk_bytes;
         if let Some(next) = self.next_chunk.take_if(|_| needed <= self.chunk_bytes) {
             self.prefaulted_bytes = self.prefaulted_bytes.saturating_sub(self.chunk_left);
             (self.chunk, self.chunk_left) = (next, large_bytes);
         } else {
-            let is_large = (self.chunk_bytes / LARGE_CHUNK_PARTS + 1..=self.chunk_bytes).contains(&needed);
+            let is_large = (self.chunk_bytes / LARGE_CHUNK_FACTOR + 1..=self.chunk_bytes).contains(&needed);
             let bytes = if is_large { large_bytes } else { self.chunk_bytes.max(needed) };
             (self.chunk, self.chunk_left, self.prefaulted_bytes) = (aligned_with_capacity(bytes), bytes, 0);
         }
@@ -231,7 +231,7 @@ impl Gather {
         }
     }
 
-    fn seal(&mut self) -> GatheredGroup {
+    fn seal(&mut self) -> BufferedGroup {
         let heads = std::mem::take(&mut self.heads);
         let directory_position = self.chunk.len();
         self.chunk.reserve(heads.len() * ENTRY_HEAD_BYTES);
@@ -246,7 +246,7 @@ impl Gather {
         self.prefaulted_bytes = self.prefaulted_bytes.saturating_sub(bytes.len());
         let directory_position = u32::try_from(directory_position).expect("groups are far below 4 GiB");
         let durability = if heads.is_empty() { GroupDurability::Synced } else { self.durability };
-        GatheredGroup { bytes, heads, directory_position, directory_crc, durability }
+        BufferedGroup { bytes, heads, directory_position, directory_crc, durability }
     }
 }
 
@@ -264,7 +264,7 @@ mod tests {
 
     const CHUNK_BYTES: usize = 16 * BLOCK_BYTES;
 
-    fn append(gather: &mut Gather, bytes: usize) {
+    fn append(gather: &mut GroupBuffer, bytes: usize) {
         let head = bare_head(EntryKind::State, PartitionId::default(), LeaderEpoch(0), Offset::ZERO);
         gather.append(head, &vec![0xab; bytes], AppendOptions::default());
     }
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn groups_of_any_size_leave_a_quarter_of_their_chunks_unused_at_most() {
         for blocks in 1..=80 {
-            let (mut gather, mut taken, mut unused) = (Gather::new(CHUNK_BYTES, CHUNK_BYTES), 0, 0);
+            let (mut gather, mut taken, mut unused) = (GroupBuffer::new(CHUNK_BYTES, CHUNK_BYTES), 0, 0);
             for _ in 0..100 {
                 let left = gather.chunk_left;
                 append(&mut gather, blocks * BLOCK_BYTES - 500);
@@ -286,7 +286,7 @@ mod tests {
 
     #[test]
     fn finding_memory_ahead_comes_to_an_end_and_changes_no_group() {
-        let [mut plain, mut touching] = [(); 2].map(|()| Gather::new(CHUNK_BYTES, CHUNK_BYTES));
+        let [mut plain, mut touching] = [(); 2].map(|()| GroupBuffer::new(CHUNK_BYTES, CHUNK_BYTES));
         for bytes in [100, 40_000, 9_000, 60_000, 5 * CHUNK_BYTES, 100, 3 * CHUNK_BYTES, 40_000].repeat(5) {
             append(&mut plain, bytes);
             append(&mut touching, bytes);

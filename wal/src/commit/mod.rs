@@ -27,8 +27,8 @@ use crate::group::{EntryHead, EntryKind, FileTag, GroupHeader, LogId, Sequence, 
 use crate::state::{Voters, entry_kind_of};
 use entry::bare_head;
 use files::LogFiles;
-use gather::{Gather, GatheredGroup};
-use window::Window;
+use gather::{BufferedGroup, GroupBuffer};
+use window::WriteWindow;
 
 /// The lifecycle phase of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,18 +47,18 @@ enum Phase {
 pub struct GroupCommit {
     config: GroupCommitConfig,
     phase: Phase,
-    gather: Gather,
-    window: Window,
+    gather: GroupBuffer,
+    window: WriteWindow,
     files: LogFiles,
     /// Header CRC of the last group handed out.
     previous_crc: u32,
     /// The newest `durable_upto` handed out.
-    mark_written: Sequence,
+    durable_lsn_written: Sequence,
     /// The last group handed out that has entries.
     entries_upto: Sequence,
     /// No group handed out from this one on has an entry of the metadata partition.
     no_metadata_since: Sequence,
-    mark_reported: Sequence,
+    durable_lsn_reported: Sequence,
     stored_reported: Sequence,
     /// Since when the log has been idle with an open gap, in nanoseconds.
     idle_since_ns: Option<u64>,
@@ -74,14 +74,14 @@ impl GroupCommit {
         config.assert_consistent();
         Self {
             phase: Phase::Open,
-            gather: Gather::new(config.group_bytes_max, config.chunk_bytes),
-            window: Window::new(config.groups_in_flight_max),
+            gather: GroupBuffer::new(config.group_bytes_max, config.chunk_bytes),
+            window: WriteWindow::new(config.groups_in_flight_max),
             files: LogFiles::new(config.first_file_bytes, config.file_bytes, config.log_bytes_max),
             previous_crc: 0,
-            mark_written: Sequence::ZERO,
+            durable_lsn_written: Sequence::ZERO,
             entries_upto: Sequence::ZERO,
             no_metadata_since: Sequence::ZERO.next(),
-            mark_reported: Sequence::ZERO,
+            durable_lsn_reported: Sequence::ZERO,
             stored_reported: Sequence::ZERO,
             idle_since_ns: None,
             config,
@@ -96,7 +96,7 @@ impl GroupCommit {
 
     /// Returns the bytes that wait in memory for their write to begin. The owner stops reading from producers when there are too many.
     #[must_use]
-    pub fn gathered_bytes(&self) -> usize {
+    pub fn buffered_bytes(&self) -> usize {
         self.gather.bytes()
     }
 
@@ -107,7 +107,7 @@ impl GroupCommit {
     }
 
     /// Returns the oldest file that holds a group at or after `needed`, or the current file if none does. Once a [truncation
-    /// point](Self::append_floor) at that file is durable, all files before it may be deleted.
+    /// point](Self::append_truncation_point) at that file is durable, all files before it may be deleted.
     #[must_use]
     pub fn first_file_from(&self, needed: Sequence) -> u32 {
         self.files.first_from(needed)
@@ -142,7 +142,7 @@ impl GroupCommit {
     /// Returns whether the next group cannot be written until another file is ready.
     #[must_use]
     pub fn waits_for_file(&self) -> bool {
-        self.gather.front_bytes().is_some_and(|length| !self.files.has_room(length))
+        self.gather.front_bytes().is_some_and(|length| !self.files.has_capacity(length))
     }
 
     /// Returns how many bytes of the file being prepared should be written by now, or all if a group waits for it. The target grows twice
@@ -158,7 +158,7 @@ impl GroupCommit {
         if self.phase == Phase::Abandoned {
             return self.window.is_empty();
         }
-        let last_group_done = self.phase == Phase::Closed || !self.files.has_room(BLOCK_BYTES);
+        let last_group_done = self.phase == Phase::Closed || !self.files.has_capacity(BLOCK_BYTES);
         self.is_closing() && last_group_done && self.window.is_empty() && self.gather.front_bytes().is_none()
     }
 
@@ -210,7 +210,7 @@ impl GroupCommit {
     ///
     /// # Panics
     /// As [`Self::append_batch`].
-    pub fn append_carried(
+    pub fn append_relogged(
         &mut self,
         partition: PartitionId,
         leader_epoch: LeaderEpoch,
@@ -273,9 +273,12 @@ impl GroupCommit {
     ///
     /// # Errors
     /// Returns an error if the log accepts no more entries.
-    pub fn append_floor(&mut self, first_file: u32) -> Result<Sequence, Refused> {
+    pub fn append_truncation_point(&mut self, first_file: u32) -> Result<Sequence, Refused> {
         let number = Offset(i64::from(first_file));
-        self.append(bare_head(EntryKind::Floor, PartitionId::default(), LeaderEpoch(0), number), &[])
+        self.append(
+            bare_head(EntryKind::TruncationPoint, PartitionId::default(), LeaderEpoch(0), number),
+            &[],
+        )
     }
 
     /// Appends an entry without a payload and returns the group that will make it durable.
@@ -305,7 +308,7 @@ impl GroupCommit {
     pub fn close(&mut self) {
         if self.phase == Phase::Open {
             self.phase = Phase::Closing;
-            self.files.lift_limit();
+            self.files.remove_limit();
         }
     }
 
@@ -376,13 +379,16 @@ impl GroupCommit {
     /// # Panics
     /// Panics if the current file is among them, or one of them holds an in-flight group.
     pub fn forget_files_before(&mut self, first_file: u32) {
-        assert!(self.window.is_behind_file(first_file), "a file was deleted before its groups were durable");
+        assert!(
+            self.window.is_durable_before_file(first_file),
+            "a file was deleted before its groups were durable"
+        );
         self.files.forget_before(first_file);
     }
 
     /// Leaves the rest of the current file unused, if the next one is ready. Returns whether that changed anything.
     pub fn leave_file(&mut self) -> bool {
-        self.files.leave()
+        self.files.skip_to_next_file()
     }
 
     /// Sets whether a waiting group may get a file beyond [`GroupCommitConfig::log_bytes_max`]. Allow this while entries that release files
@@ -411,20 +417,20 @@ impl GroupCommit {
         }
         if let Some(length) = self.gather.front_bytes() {
             self.idle_since_ns = None;
-            if !self.files.has_room(length) {
+            if !self.files.has_capacity(length) {
                 return None;
             }
             let group = self.gather.pop_front().expect("a group waits");
             return Some(self.start(group, false, now_ns));
         }
-        if !self.window.is_empty() || !self.files.has_room(BLOCK_BYTES) {
+        if !self.window.is_empty() || !self.files.has_capacity(BLOCK_BYTES) {
             return None;
         }
         let closed = match self.phase {
             Phase::Closing => true,
-            Phase::Open if self.has_gap() && self.is_mark_affordable() => {
+            Phase::Open if self.has_unrecorded_durable_lsn() && self.can_afford_empty_group() => {
                 let idle_since_ns = *self.idle_since_ns.get_or_insert(now_ns);
-                if now_ns < self.mark_due_ns(idle_since_ns) {
+                if now_ns < self.empty_group_due_ns(idle_since_ns) {
                     return None;
                 }
                 false
@@ -435,7 +441,7 @@ impl GroupCommit {
         if closed {
             self.phase = Phase::Closed;
         }
-        let group = self.gather.mark_only();
+        let group = self.gather.empty_group();
         Some(self.start(group, closed, now_ns))
     }
 
@@ -479,11 +485,11 @@ impl GroupCommit {
     /// Returns the durable LSN if it has advanced since the last call. Everything waiting for a group up to it may proceed.
     pub fn poll_durable(&mut self) -> Option<Sequence> {
         let mark = self.window.mark();
-        if self.phase == Phase::Poisoned || mark == self.mark_reported {
+        if self.phase == Phase::Poisoned || mark == self.durable_lsn_reported {
             return None;
         }
-        assert!(mark > self.mark_reported, "the mark moved back");
-        self.mark_reported = mark;
+        assert!(mark > self.durable_lsn_reported, "the mark moved back");
+        self.durable_lsn_reported = mark;
         Some(mark)
     }
 
@@ -491,9 +497,11 @@ impl GroupCommit {
     /// clock. Call this after both have returned `None`.
     #[must_use]
     pub fn deadline_ns(&self) -> Option<u64> {
-        let is_possible =
-            || self.phase == Phase::Open && self.files.has_room(BLOCK_BYTES) && self.is_mark_affordable();
-        let mark = self.idle_since_ns.filter(|_| is_possible()).map(|since_ns| self.mark_due_ns(since_ns));
+        let is_possible = || {
+            self.phase == Phase::Open && self.files.has_capacity(BLOCK_BYTES) && self.can_afford_empty_group()
+        };
+        let mark =
+            self.idle_since_ns.filter(|_| is_possible()).map(|since_ns| self.empty_group_due_ns(since_ns));
         let sync = self.window.sync_due_ns().filter(|_| self.phase != Phase::Poisoned);
         [mark, sync].into_iter().flatten().min()
     }
@@ -529,13 +537,13 @@ impl GroupCommit {
         }
         self.idle_since_ns = None;
         self.gather.append(head, bytes, options);
-        Ok(Sequence(self.window.sequence_next().0 + self.gather.closed_groups() as u64))
+        Ok(Sequence(self.window.next_sequence().0 + self.gather.closed_groups() as u64))
     }
 
     /// Assigns a group its position, writes its header and hands it out.
-    fn start(&mut self, group: GatheredGroup, closed: bool, now_ns: u64) -> GroupWrite {
-        let GatheredGroup { mut bytes, heads, directory_position, directory_crc, durability } = group;
-        let sequence = self.window.sequence_next();
+    fn start(&mut self, group: BufferedGroup, closed: bool, now_ns: u64) -> GroupWrite {
+        let BufferedGroup { mut bytes, heads, directory_position, directory_crc, durability } = group;
+        let sequence = self.window.next_sequence();
         let length = bytes.len();
         let (file, position) = self.files.place(sequence, length);
         let durable = self.window.start((sequence, durability), (file, position, length as u64), now_ns);
@@ -559,30 +567,30 @@ impl GroupCommit {
                 self.no_metadata_since = sequence.next();
             }
         }
-        assert!(header.durable_upto >= self.mark_written, "the mark moved back");
-        self.mark_written = header.durable_upto;
+        assert!(header.durable_upto >= self.durable_lsn_written, "the mark moved back");
+        self.durable_lsn_written = header.durable_upto;
         if !heads.is_empty() {
             self.entries_upto = sequence;
         }
         let write = GroupWrite::new(sequence, file, position, durable, bytes, &heads);
-        self.gather.give_back(heads);
+        self.gather.recycle_heads(heads);
         write
     }
 
     /// Returns whether there are durable entries that no header on disk records as durable.
-    fn has_gap(&self) -> bool {
-        self.mark_written < self.entries_upto && self.entries_upto <= self.window.mark()
+    fn has_unrecorded_durable_lsn(&self) -> bool {
+        self.durable_lsn_written < self.entries_upto && self.entries_upto <= self.window.mark()
     }
 
     /// Returns whether a block may be spent on a mark-only group. The space of the last files, and half of a first file if the disk has
     /// none for another, is reserved for entries that release files. A mark-only group after each of those would use it up.
-    fn is_mark_affordable(&self) -> bool {
+    fn can_afford_empty_group(&self) -> bool {
         self.files.spare_bytes() >= 2 * self.config.file_bytes
             && self.files.ready_bytes() >= self.config.first_file_bytes / 2
     }
 
-    fn mark_due_ns(&self, idle_since_ns: u64) -> u64 {
-        let delay_ns = u64::try_from(self.config.mark_delay.as_nanos()).unwrap_or(u64::MAX);
+    fn empty_group_due_ns(&self, idle_since_ns: u64) -> u64 {
+        let delay_ns = u64::try_from(self.config.durable_lsn_delay.as_nanos()).unwrap_or(u64::MAX);
         idle_since_ns.saturating_add(delay_ns)
     }
 

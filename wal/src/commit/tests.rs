@@ -131,8 +131,8 @@ fn relogged_batches_states_and_truncation_points_are_ordinary_entries() {
     let mut commit = ready(config());
     let state = [0xee; 200];
     commit.append_state(partition(1), Offset(40), &state).unwrap();
-    commit.append_carried(partition(1), LeaderEpoch(2), Offset(40), 7, &[0xab; 61]).unwrap();
-    commit.append_floor(3).unwrap();
+    commit.append_relogged(partition(1), LeaderEpoch(2), Offset(40), 7, &[0xab; 61]).unwrap();
+    commit.append_truncation_point(3).unwrap();
     let write = commit.poll_group(0).unwrap();
     let view = group::parse(&write.bytes, SALT).unwrap();
     let [settled, carried, floor] = view.heads[..] else { panic!("three entries") };
@@ -152,7 +152,7 @@ fn relogged_batches_states_and_truncation_points_are_ordinary_entries() {
     );
     assert_eq!(
         (floor.kind, floor.partition, floor.offset),
-        (EntryKind::Floor, PartitionId::default(), Offset(3))
+        (EntryKind::TruncationPoint, PartitionId::default(), Offset(3))
     );
     assert!(write.entries[2].bytes.is_empty());
 }
@@ -167,7 +167,7 @@ fn with_k_in_flight_appends_gather_and_full_groups_queue() {
     let promised: Vec<_> = (0..5).map(|_| append(&mut commit, 3000)).collect();
     assert_eq!(promised, [3, 3, 4, 4, 5]);
     assert!(commit.poll_group(0).is_none(), "two are in flight");
-    assert_eq!(commit.gathered_bytes(), 8192 + 8192 + 4096);
+    assert_eq!(commit.buffered_bytes(), 8192 + 8192 + 4096);
     commit.handle_written(Sequence(2));
     assert!(commit.poll_group(0).is_none(), "the mark still waits for the first");
     commit.handle_written(Sequence(1));
@@ -177,7 +177,7 @@ fn with_k_in_flight_appends_gather_and_full_groups_queue() {
     assert_eq!(writes.iter().map(|write| write.entries.len()).collect::<Vec<_>>(), [2, 2]);
     assert_eq!(header(&writes[0]).durable_upto, Sequence(2), "the mark as it is when the group leaves");
     assert_eq!(append(&mut commit, 100), 5);
-    assert_eq!(commit.gathered_bytes(), 4096);
+    assert_eq!(commit.buffered_bytes(), 4096);
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn every_header_names_the_one_before() {
 fn a_batch_larger_than_a_group_gets_one_of_its_own() {
     let mut commit = ready(config());
     assert_eq!([append(&mut commit, 100), append(&mut commit, 20_000), append(&mut commit, 100)], [1, 2, 3]);
-    assert_eq!(commit.gathered_bytes(), 4096 + 20_480 + 4096);
+    assert_eq!(commit.buffered_bytes(), 4096 + 20_480 + 4096);
     commit.poll_group(0).unwrap();
     let write = commit.poll_group(0).unwrap();
     assert_eq!((write.bytes.len(), write.entries.len()), (20_480, 1));

@@ -37,7 +37,7 @@ struct Unsynced {
 /// A group that is written but waits for an earlier one still counts as in flight. Later groups could not be acknowledged sooner anyway,
 /// and recovery finds the durable LSN in headers that are at most K groups old.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct WriteWindow {
     groups_max: usize,
     groups: VecDeque<InFlight>,
     unsynced: VecDeque<Unsynced>,
@@ -53,7 +53,7 @@ pub(super) struct Window {
     syncing: Option<SyncLog>,
 }
 
-impl Window {
+impl WriteWindow {
     pub(super) fn new(groups_max: usize) -> Self {
         Self {
             groups_max,
@@ -96,13 +96,13 @@ impl Window {
     }
 
     /// Returns whether all groups that are not yet durable are in file number `file` or later.
-    pub(super) fn is_behind_file(&self, file: u32) -> bool {
+    pub(super) fn is_durable_before_file(&self, file: u32) -> bool {
         let in_flight = self.groups.iter().map(|group| &group.group);
         in_flight.chain(&self.unsynced).all(|group| group.file >= file)
     }
 
     /// The sequence of the next group to be handed out.
-    pub(super) fn sequence_next(&self) -> Sequence {
+    pub(super) fn next_sequence(&self) -> Sequence {
         let newest = self.groups.back().map(|group| &group.group).or(self.unsynced.back());
         newest.map_or(self.mark, |group| group.sequence).next()
     }
@@ -116,7 +116,7 @@ impl Window {
         started_ns: u64,
     ) -> bool {
         assert!(!self.is_full(), "more groups in flight than allowed");
-        assert_eq!(sequence, self.sequence_next(), "the sequence has a gap");
+        assert_eq!(sequence, self.next_sequence(), "the sequence has a gap");
         assert!(is_whole_blocks(position) && is_whole_blocks(length) && length > 0, "unaligned group");
         for other in &self.groups {
             let apart = position >= other.position + other.length || other.position >= position + length;
@@ -141,7 +141,7 @@ impl Window {
         while let Some(done) = self.groups.pop_front_if(|group| group.written) {
             if done.durable {
                 assert!(self.unsynced.is_empty(), "group {} rests on a sync", done.group.sequence);
-                self.move_mark(done.group.sequence);
+                self.advance_durable_lsn(done.group.sequence);
             } else {
                 self.unsynced.push_back(done.group);
                 self.store(done.group);
@@ -168,7 +168,7 @@ impl Window {
     pub(super) fn handle_synced(&mut self) {
         let SyncLog { upto, .. } = self.syncing.take().expect("no sync is under way");
         while self.unsynced.pop_front_if(|group| group.sequence <= upto).is_some() {}
-        self.move_mark(upto);
+        self.advance_durable_lsn(upto);
         (self.stored_records, self.stored_bound, self.sync_due_ns) = (0, None, None);
         for group in self.unsynced.clone() {
             self.store(group);
@@ -190,7 +190,7 @@ impl Window {
         assert!(!self.find(sequence).written, "group {sequence} failed after it was written");
     }
 
-    fn move_mark(&mut self, mark: Sequence) {
+    fn advance_durable_lsn(&mut self, mark: Sequence) {
         assert!(mark > self.mark, "the mark moved back");
         self.mark = mark;
         self.stored = self.stored.max(mark);
@@ -221,7 +221,7 @@ impl Window {
 mod tests {
     use super::*;
 
-    impl Window {
+    impl WriteWindow {
         fn start_synced(&mut self, sequence: u64, position: u64, length: u64) {
             self.start((Sequence(sequence), GroupDurability::Synced), (0, position, length), 0);
         }
@@ -235,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_mark_moves_in_order_whatever_the_order_of_completion() {
-        let mut window = Window::new(3);
+        let mut window = WriteWindow::new(3);
         for sequence in 1..=3 {
             window.start_synced(sequence, sequence * 4096, 4096);
         }
@@ -247,13 +247,13 @@ mod tests {
         window.complete(Sequence(1));
         assert_eq!(window.mark(), Sequence(3));
         assert!(window.is_empty());
-        assert_eq!(window.sequence_next(), Sequence(4));
+        assert_eq!(window.next_sequence(), Sequence(4));
     }
 
     #[test]
     #[should_panic(expected = "overlap")]
     fn two_groups_on_one_block_are_our_bug() {
-        let mut window = Window::new(2);
+        let mut window = WriteWindow::new(2);
         window.start_synced(1, 0, 8192);
         window.start_synced(2, 4096, 4096);
     }
@@ -261,20 +261,20 @@ mod tests {
     #[test]
     #[should_panic(expected = "completed twice")]
     fn a_group_completes_once() {
-        let mut window = Window::new(2);
+        let mut window = WriteWindow::new(2);
         window.start_synced(1, 0, 4096);
         window.start_synced(2, 4096, 4096);
         window.complete(Sequence(2));
         window.complete(Sequence(2));
     }
 
-    fn marks(window: &Window) -> (u64, u64) {
+    fn marks(window: &WriteWindow) -> (u64, u64) {
         (window.stored().0, window.mark().0)
     }
 
     #[test]
     fn what_counts_once_written_is_stored_in_order_and_durable_with_a_sync() {
-        let mut window = Window::new(3);
+        let mut window = WriteWindow::new(3);
         for sequence in 1..=3 {
             assert!(!window.start_written(sequence, 0, (100, 1_000)));
         }
@@ -294,12 +294,12 @@ mod tests {
         assert_eq!(window.poll_sync(0, true), Some(SyncLog { file: 0, upto: Sequence(3) }));
         window.handle_synced();
         assert!(window.is_empty() && marks(&window) == (3, 3));
-        assert_eq!((window.poll_sync(9_999, true), window.sequence_next()), (None, Sequence(4)));
+        assert_eq!((window.poll_sync(9_999, true), window.next_sequence()), (None, Sequence(4)));
     }
 
     #[test]
     fn what_waits_for_stable_storage_behind_it_waits_for_a_sync() {
-        let mut window = Window::new(3);
+        let mut window = WriteWindow::new(3);
         assert!(window.start((Sequence(1), GroupDurability::Synced), (0, 0, 4096), 0));
         window.start_written(2, 0, (100, 1_000));
         let durable = window.start((Sequence(3), GroupDurability::Synced), (0, 3 * 4096, 4096), 0);
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn no_more_records_are_stored_than_a_loss_of_power_may_take() {
-        let mut window = Window::new(3);
+        let mut window = WriteWindow::new(3);
         for sequence in 1..=3 {
             window.start_written(sequence, 0, (if sequence == 2 { 7 } else { 100 }, 1_000));
             window.complete(Sequence(sequence));
@@ -335,22 +335,22 @@ mod tests {
 
     #[test]
     fn files_are_synced_one_after_the_other() {
-        let mut window = Window::new(4);
+        let mut window = WriteWindow::new(4);
         for (sequence, file) in [(1, 0), (2, 0), (3, 1)] {
             window.start_written(sequence, file, (100, 1_000));
             window.complete(Sequence(sequence));
         }
-        assert!(window.is_behind_file(0) && !window.is_behind_file(1));
+        assert!(window.is_durable_before_file(0) && !window.is_durable_before_file(1));
         assert_eq!(window.poll_sync(0, true), Some(SyncLog { file: 0, upto: Sequence(2) }));
         window.handle_synced();
-        assert!(window.is_behind_file(1));
+        assert!(window.is_durable_before_file(1));
         assert_eq!(marks(&window), (3, 2));
         assert_eq!(window.poll_sync(0, true), Some(SyncLog { file: 1, upto: Sequence(3) }));
     }
 
     #[test]
     fn so_many_wait_for_a_sync_at_most() {
-        let mut window = Window::new(4);
+        let mut window = WriteWindow::new(4);
         for sequence in 1..=UNSYNCED_MAX as u64 {
             assert_eq!((window.is_full(), window.poll_sync(0, false)), (false, None));
             window.start_written(sequence, 0, (u64::MAX, u64::MAX));

@@ -28,7 +28,7 @@ pub enum EntryKind {
     /// A relogged record batch: the same bytes under the same leader epoch as earlier in the log.
     Carried = 6,
     /// A truncation point: this log's files before the one whose number is the offset are obsolete. The partition field is all zero.
-    Floor = 7,
+    TruncationPoint = 7,
     /// The leader epoch begins at the offset. The payload is its [`Voters`](crate::state::Voters). Consumes no offset.
     EpochStart = 8,
     /// This replica has voted in the leader epoch for the node whose number is the offset, or for no node if that is -1.
@@ -43,14 +43,14 @@ pub enum EntryKind {
     /// Like `State`, for a partition that has had transactions, compacted or not.
     TransactionalState = 13,
     /// Like `State`, for a partition with segments that [share their files](crate::segment::shared).
-    SharedState = 14,
+    LinkedState = 14,
 }
 
 impl EntryKind {
     /// Returns whether entries of this kind have a payload.
     #[inline]
     #[must_use]
-    pub const fn has_bytes(self) -> bool {
+    pub const fn has_payload(self) -> bool {
         self.is_batch() || self.is_state() || matches!(self, Self::EpochStart | Self::Restart)
     }
 
@@ -58,7 +58,7 @@ impl EntryKind {
     #[inline]
     #[must_use]
     pub const fn is_state(self) -> bool {
-        matches!(self, Self::State | Self::CompactedState | Self::TransactionalState | Self::SharedState)
+        matches!(self, Self::State | Self::CompactedState | Self::TransactionalState | Self::LinkedState)
     }
 
     /// Whether the bytes are a record batch.
@@ -76,14 +76,14 @@ impl EntryKind {
             4 => Some(Self::PartitionDrop),
             5 => Some(Self::State),
             6 => Some(Self::Carried),
-            7 => Some(Self::Floor),
+            7 => Some(Self::TruncationPoint),
             8 => Some(Self::EpochStart),
             9 => Some(Self::Vote),
             10 => Some(Self::Cut),
             11 => Some(Self::Restart),
             12 => Some(Self::CompactedState),
             13 => Some(Self::TransactionalState),
-            14 => Some(Self::SharedState),
+            14 => Some(Self::LinkedState),
             _ => None,
         }
     }
@@ -107,7 +107,7 @@ pub struct EntryHead {
     pub records: u32,
     /// Where the entry's bytes start, in bytes from the start of the group.
     pub position: u32,
-    /// Bytes of the entry; 0 unless its kind [has bytes](EntryKind::has_bytes).
+    /// Bytes of the entry; 0 unless its kind [has bytes](EntryKind::has_payload).
     pub length: u32,
     /// CRC-32C of the entry's bytes as stored.
     pub crc: u32,

@@ -12,7 +12,7 @@ pub const GROUP_HEADER_BYTES: usize = 64;
 /// The format of groups that this version writes. It reads those of version 1 as well, which do not name their file.
 pub const FORMAT_VERSION: u16 = 2;
 /// The format version whose groups do not name their file. Their files were zero-filled beforehand.
-const WITHOUT_FILE: u16 = 1;
+const FORMAT_VERSION_WITHOUT_FILE: u16 = 1;
 
 const MAGIC: [u8; 4] = *b"RMGL";
 /// Marks the last group of a log that was closed cleanly.
@@ -58,7 +58,7 @@ impl GroupHeader {
         let bytes = &mut bytes[..GROUP_HEADER_BYTES];
         bytes.fill(0);
         put(bytes, 0, &MAGIC);
-        let version = if self.file.is_some() { FORMAT_VERSION } else { WITHOUT_FILE };
+        let version = if self.file.is_some() { FORMAT_VERSION } else { FORMAT_VERSION_WITHOUT_FILE };
         put(bytes, 4, &version.to_le_bytes());
         put(bytes, 6, &(if self.closed { FLAG_CLOSED } else { 0 }).to_le_bytes());
         put(bytes, 8, &salt.0.to_le_bytes());
@@ -96,8 +96,8 @@ impl GroupHeader {
         let file = FileTag(u16_at(bytes, 38));
         let file = match found {
             FORMAT_VERSION => Some(file),
-            WITHOUT_FILE if file.0 == 0 => None,
-            WITHOUT_FILE => return Err(GroupDamage::Bounds),
+            FORMAT_VERSION_WITHOUT_FILE if file.0 == 0 => None,
+            FORMAT_VERSION_WITHOUT_FILE => return Err(GroupDamage::Bounds),
             _ => return Err(GroupDamage::FormatVersion { found }),
         };
         let flags = u16_at(bytes, 6);
@@ -134,7 +134,11 @@ impl GroupHeader {
     }
 
     /// Returns whether `bytes` are a damaged header that is still recognisable as that of group `sequence`.
-    pub(crate) fn is_part_of(bytes: &[u8; GROUP_HEADER_BYTES], salt: LogSalt, sequence: Sequence) -> bool {
+    pub(crate) fn is_damaged_header_of(
+        bytes: &[u8; GROUP_HEADER_BYTES],
+        salt: LogSalt,
+        sequence: Sequence,
+    ) -> bool {
         let is_damaged =
             matches!(Self::decode(bytes, salt), Err(GroupDamage::NotAGroup | GroupDamage::HeaderCrc));
         is_damaged && u64_at(bytes, 8) == salt.0 && u64_at(bytes, 16) == sequence.0

@@ -40,12 +40,12 @@ pub struct FileTag(u16);
 
 impl FileTag {
     /// The number of consecutive files that have distinct tags.
-    pub const DIFFERENT: u32 = 1 << 16;
+    pub const DISTINCT_TAGS: u32 = 1 << 16;
 
     /// The tag of file `number`.
     #[must_use]
     pub const fn of(number: u32) -> Self {
-        Self((number % Self::DIFFERENT) as u16)
+        Self((number % Self::DISTINCT_TAGS) as u16)
     }
 }
 
@@ -211,7 +211,7 @@ pub fn parse_directory(header: &GroupHeader, bytes: &[u8]) -> Result<Vec<EntryHe
     for (which, encoded) in (0..).zip(directory.chunks_exact(ENTRY_HEAD_BYTES)) {
         let head = EntryHead::decode(encoded, which)?;
         // Entries must be back to back, which rules out overlaps and gaps.
-        if head.position as usize != position || head.kind.has_bytes() != (head.length > 0) {
+        if head.position as usize != position || head.kind.has_payload() != (head.length > 0) {
             return Err(GroupDamage::Bounds);
         }
         position = position.checked_add(head.length as usize).ok_or(GroupDamage::Bounds)?;

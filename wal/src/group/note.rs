@@ -16,7 +16,7 @@ const CRC_FIELD_OFFSET: usize = 8;
 /// Writes the note that no group from `since` up to the previous one has a metadata entry. The header must already be in `group`.
 pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
     let header_crc = GroupHeader::crc_at(group);
-    let Some(note) = place(header).and_then(|place| group.get_mut(place)) else { return };
+    let Some(note) = note_range(header).and_then(|note_range| group.get_mut(note_range)) else { return };
     put(note, 0, &since.0.to_le_bytes());
     let crc = crc32c::crc32c_append(header_crc, &note[..CRC_FIELD_OFFSET]);
     put(note, CRC_FIELD_OFFSET, &crc.to_le_bytes());
@@ -24,7 +24,7 @@ pub(crate) fn write(header: &GroupHeader, since: Sequence, group: &mut [u8]) {
 
 /// Reads the group's note. Returns `None` if it is missing or damaged.
 pub(crate) fn read(header: &GroupHeader, group: &[u8]) -> Option<Sequence> {
-    let note = group.get(place(header)?)?;
+    let note = group.get(note_range(header)?)?;
     let crc = crc32c::crc32c_append(GroupHeader::crc_at(group), &note[..CRC_FIELD_OFFSET]);
     let since = Sequence(u64_at(note, 0));
     // The first group has number 1, so zeroes are never a note, whatever the header's CRC.
@@ -32,7 +32,7 @@ pub(crate) fn read(header: &GroupHeader, group: &[u8]) -> Option<Sequence> {
 }
 
 /// Returns the range of the note within the group, if it fits.
-fn place(header: &GroupHeader) -> Option<Range<usize>> {
+fn note_range(header: &GroupHeader) -> Option<Range<usize>> {
     let start = header.directory_range().end;
     let end = start + NOTE_BYTES;
     (end <= header.length as usize).then_some(start..end)

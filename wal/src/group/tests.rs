@@ -202,9 +202,10 @@ fn directories_must_account_for_every_byte_between_header_and_directory() {
 #[test]
 fn every_kind_parses_back_with_bytes_exactly_if_it_has_any() {
     use EntryKind::{
-        Append, Carried, Cut, EpochStart, Floor, LogStart, PartitionDrop, Restart, State, Truncate, Vote,
+        Append, Carried, Cut, EpochStart, LogStart, PartitionDrop, Restart, State, Truncate, TruncationPoint,
+        Vote,
     };
-    let without_bytes = [Truncate, LogStart, PartitionDrop, Floor, Vote, Cut];
+    let without_bytes = [Truncate, LogStart, PartitionDrop, TruncationPoint, Vote, Cut];
     let with_bytes = [Append, State, Carried, EpochStart, Restart];
     for kind in without_bytes.into_iter().chain(with_bytes) {
         for length in [0, 100] {

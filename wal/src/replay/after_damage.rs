@@ -8,16 +8,16 @@ use crate::segment::shared::{TABLE_BYTES, Table};
 
 /// A position in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place {
+pub(super) struct LogPosition {
     pub(super) file: u32,
     pub(super) position: u64,
 }
 
-/// The result of a scan, which may have stopped early; see [`look_ahead`].
+/// The result of a scan, which may have stopped early; see [`scan_ahead`].
 #[derive(Debug, Default)]
-pub(super) struct Ahead {
+pub(super) struct ScanResult {
     /// The first group of this log with an intact header.
-    pub(super) first: Option<(Place, Sequence)>,
+    pub(super) first: Option<(LogPosition, Sequence)>,
     /// The highest durable LSN in an intact header, or the one known before.
     pub(super) durable_upto: Sequence,
     pub(super) groups_complete: u32,
@@ -28,8 +28,8 @@ pub(super) struct Ahead {
 
 /// The parameters of a scan.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Search {
-    pub(super) from: Place,
+pub(super) struct ScanParams {
+    pub(super) from: LogPosition,
     /// Only groups after this one count.
     pub(super) after: Sequence,
     /// The highest durable LSN known so far.
@@ -42,14 +42,14 @@ pub(super) struct Search {
 ///
 /// Stops early once everything that the damage hit is known to have been durable, which makes it corruption. Otherwise every block is
 /// examined.
-pub(super) fn look_ahead(
+pub(super) fn scan_ahead(
     config: &ReplayConfig,
     source: &mut dyn LogSource,
     window: &mut ReadWindow,
-    search: Search,
-) -> Result<Ahead, ReplayError> {
-    let Search { from, after, durable_upto, lost_upto } = search;
-    let mut ahead = Ahead { durable_upto, ..Ahead::default() };
+    search: ScanParams,
+) -> Result<ScanResult, ReplayError> {
+    let ScanParams { from, after, durable_upto, lost_upto } = search;
+    let mut ahead = ScanResult { durable_upto, ..ScanResult::default() };
     let mut newest = after;
     for file in from.file..=config.last_file {
         let mut position = if file == from.file { from.position } else { 0 };
@@ -59,7 +59,7 @@ pub(super) fn look_ahead(
             if lost_upto.is_some_and(|lost_upto| lost_upto <= ahead.durable_upto) {
                 return Ok(ahead);
             }
-            let place = Place { file, position };
+            let place = LogPosition { file, position };
             let block = window.peek(source, file, position, BLOCK_BYTES)?;
             if block.is_empty() {
                 break;

@@ -22,13 +22,13 @@ mod source;
 
 use core::fmt;
 
-pub use report::{Corruption, Cut, Lost, Mended, ReplayReport, ReplayedGroup};
+pub use report::{Corruption, Cut, Lost, RepairedHeader, ReplayReport, ReplayedGroup};
 pub use source::{LogSource, ReadFailed};
 
 use crate::block::BLOCK_BYTES;
 use crate::group::{Generation, GroupDamage, GroupHeader, LogId, LogSalt, Sequence, note, parse_directory};
-use after_damage::{Ahead, Place, Search, look_ahead};
-use repair::HeaderLeft;
+use after_damage::{LogPosition, ScanParams, ScanResult, scan_ahead};
+use repair::HeaderRemnant;
 use source::{ReadWindow, usable_bytes};
 
 /// Bytes read at a time, unless a single group is larger. A group that straddles two chunks is copied into the second, and takes memory in
@@ -118,9 +118,9 @@ pub struct Replay {
     config: ReplayConfig,
     window: ReadWindow,
     /// A second window for scanning ahead.
-    window_ahead: ReadWindow,
+    scan_window: ReadWindow,
     /// Where the expected group should start.
-    place: Place,
+    location: LogPosition,
     expected: Sequence,
     /// Whether the log's beginning was recycled and its first group has not been determined yet.
     is_searching: bool,
@@ -141,8 +141,8 @@ impl Replay {
         let is_whole = config.first_file == 0;
         Self {
             window: ReadWindow::new(WINDOW_BYTES),
-            window_ahead: ReadWindow::new(WINDOW_BYTES),
-            place: Place { file: config.first_file, position: 0 },
+            scan_window: ReadWindow::new(WINDOW_BYTES),
+            location: LogPosition { file: config.first_file, position: 0 },
             expected: Sequence::ZERO.next(),
             is_searching: !is_whole,
             previous_crc: is_whole.then_some(0),
@@ -168,17 +168,17 @@ impl Replay {
     /// Returns an error if the log's contents cannot be determined. That ends the replay.
     pub fn next_group(&mut self, source: &mut dyn LogSource) -> Result<Option<ReplayedGroup>, ReplayError> {
         if self.is_searching {
-            self.find_beginning(source)?;
+            self.find_first_group(source)?;
         }
         while !self.is_ended {
             if !self.is_owned(self.expected) {
                 self.is_ended = true;
                 break;
             }
-            let place @ Place { file, position } = self.place;
+            let location @ LogPosition { file, position } = self.location;
             let block = self.window.peek(source, file, position, BLOCK_BYTES)?;
             let decoded = GroupHeader::decode(block, self.config.salt);
-            let Some(header) = self.expected_header(place, decoded)? else {
+            let Some(header) = self.expected_header(location, decoded)? else {
                 let next_file = self.check_next_file(source)?;
                 if next_file != NextFile::HasIt {
                     self.handle_missing_group(source, next_file)?;
@@ -225,9 +225,9 @@ impl Replay {
 
     /// Determines the first group of a log whose beginning was recycled: the one that the first file begins with or, if that is lost, the
     /// first one found.
-    fn find_beginning(&mut self, source: &mut dyn LogSource) -> Result<(), ReplayError> {
+    fn find_first_group(&mut self, source: &mut dyn LogSource) -> Result<(), ReplayError> {
         self.is_searching = false;
-        let place @ Place { file, position } = self.place;
+        let location @ LogPosition { file, position } = self.location;
         let block = self.window.peek(source, file, position, BLOCK_BYTES)?;
         match GroupHeader::decode(block, self.config.salt) {
             Ok(header) if self.config.owns(&header, file) && self.is_owned(header.sequence) => {
@@ -241,17 +241,17 @@ impl Replay {
             _ => {}
         }
         let durable_upto = self.report.durable_upto;
-        let search = Search { from: place, after: Sequence::ZERO, durable_upto, lost_upto: None };
-        let ahead = look_ahead(&self.config, source, &mut self.window_ahead, search)?;
+        let search = ScanParams { from: location, after: Sequence::ZERO, durable_upto, lost_upto: None };
+        let ahead = scan_ahead(&self.config, source, &mut self.scan_window, search)?;
         let found = ahead.first.filter(|&(_, sequence)| self.is_owned(sequence));
         let lost = found.map_or(self.expected, |(_, sequence)| sequence.previous());
         self.report.rot.push(Corruption { file, position, first: lost, last: lost, lost: Lost::Groups });
         if let Some((next, sequence)) = found {
             self.report.durable_upto = durable_upto.max(lost);
-            self.place = next;
+            self.location = next;
             self.expected = sequence;
         } else {
-            self.cut(place, &ahead);
+            self.cut(location, &ahead);
         }
         Ok(())
     }
@@ -259,10 +259,10 @@ impl Replay {
     /// Returns the decoded header if it is that of the expected group.
     fn expected_header(
         &self,
-        place: Place,
+        location: LogPosition,
         decoded: Result<GroupHeader, GroupDamage>,
     ) -> Result<Option<GroupHeader>, ReplayError> {
-        let Place { file, position } = place;
+        let LogPosition { file, position } = location;
         match decoded {
             Ok(header) if self.is_expected(&header, file) => Ok(Some(header)),
             Err(reason @ GroupDamage::FormatVersion { .. }) => {
@@ -283,7 +283,7 @@ impl Replay {
         source: &mut dyn LogSource,
         header: GroupHeader,
     ) -> Result<Option<ReplayedGroup>, ReplayError> {
-        let place @ Place { file, position } = self.place;
+        let location @ LogPosition { file, position } = self.location;
         let length = header.length as usize;
         self.expected = header.sequence;
         self.report.durable_upto = self.report.durable_upto.max(header.durable_upto);
@@ -303,17 +303,18 @@ impl Replay {
         };
         if let Some(mut lost) = lost {
             let sequence = header.sequence;
-            let behind = Place { file, position: position + u64::from(header.length) };
+            let behind = LogPosition { file, position: position + u64::from(header.length) };
             let durable_upto = self.report.durable_upto;
-            let search = Search { from: behind, after: sequence, durable_upto, lost_upto: Some(sequence) };
-            let mut ahead = look_ahead(&self.config, source, &mut self.window_ahead, search)?;
+            let search =
+                ScanParams { from: behind, after: sequence, durable_upto, lost_upto: Some(sequence) };
+            let mut ahead = scan_ahead(&self.config, source, &mut self.scan_window, search)?;
             self.report.durable_upto = ahead.durable_upto;
             let is_past_mark = sequence > self.report.durable_upto;
-            let is_unreadable = self.window.lacks(file, position, length);
+            let is_unreadable = self.window.has_unreadable(file, position, length);
             let is_gone = is_unreadable && usable_bytes(source, file)?.is_none();
             if is_past_mark && !is_gone && !is_in_header_sector(&header, &lost) {
                 ahead.groups_damaged += 1;
-                self.cut(place, &ahead);
+                self.cut(location, &ahead);
                 return Ok(None);
             }
             if is_past_mark && is_unreadable {
@@ -326,29 +327,29 @@ impl Replay {
             let bytes = self.window.take(length);
             heads.into_iter().map(|head| (head, bytes.slice(head.range()))).collect()
         });
-        self.place.position += u64::from(header.length);
+        self.location.position += u64::from(header.length);
         self.expected = header.sequence.next();
         self.previous_crc = Some(header_crc);
         self.is_ended = header.closed;
         self.report.closed = header.closed;
-        let (sequence, range) = (header.sequence, position..self.place.position);
+        let (sequence, range) = (header.sequence, position..self.location.position);
         Ok(entries.map(|entries| ReplayedGroup { sequence, file, range, entries, no_metadata_since }))
     }
 
     /// Checks whether the log continued in the next file, and if so moves there.
     fn check_next_file(&mut self, source: &mut dyn LogSource) -> Result<NextFile, ReplayError> {
-        if self.place.file == self.config.last_file {
+        if self.location.file == self.config.last_file {
             return Ok(NextFile::LacksIt);
         }
-        let next = Place { file: self.place.file + 1, position: 0 };
+        let next = LogPosition { file: self.location.file + 1, position: 0 };
         let mut window = ReadWindow::new(BLOCK_BYTES);
         let block = window.peek(source, next.file, next.position, BLOCK_BYTES)?;
         let decoded = GroupHeader::decode(block, self.config.salt);
         if self.expected_header(next, decoded)?.is_some() {
-            self.place = next;
+            self.location = next;
             return Ok(NextFile::HasIt);
         }
-        let is_unreadable = window.lacks(next.file, next.position, BLOCK_BYTES);
+        let is_unreadable = window.has_unreadable(next.file, next.position, BLOCK_BYTES);
         Ok(if is_unreadable { NextFile::Unreadable } else { NextFile::LacksIt })
     }
 
@@ -358,22 +359,22 @@ impl Replay {
         source: &mut dyn LogSource,
         next_file: NextFile,
     ) -> Result<(), ReplayError> {
-        let place = self.place;
+        let location = self.location;
         let (after, durable_upto) = (self.expected, self.report.durable_upto);
-        let search = Search { from: place, after, durable_upto, lost_upto: None };
-        let mut ahead = look_ahead(&self.config, source, &mut self.window_ahead, search)?;
+        let search = ScanParams { from: location, after, durable_upto, lost_upto: None };
+        let mut ahead = scan_ahead(&self.config, source, &mut self.scan_window, search)?;
         let durable_upto = self.last_owned(ahead.durable_upto);
         self.report.durable_upto = durable_upto;
         if self.expected > durable_upto {
             match self.repair_header(source)? {
-                HeaderLeft::All => return Ok(()),
-                HeaderLeft::Part => ahead.groups_damaged += 1,
-                HeaderLeft::Nothing => {}
+                HeaderRemnant::Repaired => return Ok(()),
+                HeaderRemnant::Part => ahead.groups_damaged += 1,
+                HeaderRemnant::Nothing => {}
             }
         }
         let mut lost_upto = durable_upto;
         let unreadable = self.unreadable_position(next_file, &ahead);
-        if let Some(Place { file, .. }) = unreadable {
+        if let Some(LogPosition { file, .. }) = unreadable {
             if usable_bytes(source, file)?.is_none() {
                 let last = ahead.first.map_or(self.expected, |(_, sequence)| sequence.previous());
                 lost_upto = lost_upto.max(self.last_owned(last));
@@ -383,18 +384,18 @@ impl Replay {
                 ahead.groups_damaged += 1;
             }
         }
-        let from = unreadable.unwrap_or(place);
+        let from = unreadable.unwrap_or(location);
         match ahead.first {
             Some((next, sequence)) if sequence.previous() <= lost_upto && self.is_owned(sequence) => {
                 self.report_missing(from, sequence.previous());
-                self.place = next;
+                self.location = next;
                 self.expected = sequence;
                 self.previous_crc = None;
             }
             _ => {
                 self.report_missing(from, lost_upto);
                 self.expected = self.expected.max(lost_upto.next());
-                self.cut(place, &ahead);
+                self.cut(location, &ahead);
             }
         }
         Ok(())
@@ -402,13 +403,14 @@ impl Replay {
 
     /// Returns an unreadable position at which the expected group may be: its own, or the start of the next file if no later group is in
     /// this one.
-    fn unreadable_position(&self, next_file: NextFile, ahead: &Ahead) -> Option<Place> {
-        let Place { file, position } = self.place;
-        if self.window.lacks(file, position, BLOCK_BYTES) {
-            return Some(self.place);
+    fn unreadable_position(&self, next_file: NextFile, ahead: &ScanResult) -> Option<LogPosition> {
+        let LogPosition { file, position } = self.location;
+        if self.window.has_unreadable(file, position, BLOCK_BYTES) {
+            return Some(self.location);
         }
         let is_last_here = ahead.first.is_none_or(|(next, _)| next.file > file);
-        (next_file == NextFile::Unreadable && is_last_here).then_some(Place { file: file + 1, position: 0 })
+        (next_file == NextFile::Unreadable && is_last_here)
+            .then_some(LogPosition { file: file + 1, position: 0 })
     }
 
     /// Returns whether a group of this number belongs to the log. None does after the last one that a previous run served.
@@ -422,9 +424,9 @@ impl Replay {
     }
 
     /// Reports the groups from the expected one to `last` as corrupt, if there are any.
-    fn report_missing(&mut self, from: Place, last: Sequence) {
+    fn report_missing(&mut self, from: LogPosition, last: Sequence) {
         if self.expected <= last {
-            let Place { file, position } = from;
+            let LogPosition { file, position } = from;
             self.report.rot.push(Corruption {
                 file,
                 position,
@@ -435,13 +437,13 @@ impl Replay {
         }
     }
 
-    fn cut(&mut self, place: Place, ahead: &Ahead) {
+    fn cut(&mut self, location: LogPosition, ahead: &ScanResult) {
         self.is_ended = true;
-        let Ahead { groups_complete, groups_damaged, blocks_unknown, .. } = *ahead;
+        let ScanResult { groups_complete, groups_damaged, blocks_unknown, .. } = *ahead;
         if groups_complete > 0 || groups_damaged > 0 || blocks_unknown > 0 {
             self.report.cut = Some(Cut {
-                file: place.file,
-                position: place.position,
+                file: location.file,
+                position: location.position,
                 first: self.expected,
                 groups_complete,
                 groups_damaged,

@@ -66,7 +66,7 @@ pub struct Cut {
 /// A corrected single-bit error in the header of a returned group. No durable LSN covered the group, so without the correction it would
 /// have been taken for a torn write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Mended {
+pub struct RepairedHeader {
     /// The file's number.
     pub file: u32,
     /// The position of the corrected byte in that file.
@@ -98,5 +98,5 @@ pub struct ReplayReport {
     pub is_end_lost: bool,
     /// Corrected errors that lost no data, in order. They are still on disk, and the owner must fix them before the groups count as
     /// durable.
-    pub mended: Vec<Mended>,
+    pub mended: Vec<RepairedHeader>,
 }

@@ -9,7 +9,7 @@ use super::ReplayError;
 use crate::block::BLOCK_BYTES;
 
 /// The filler for unreadable blocks. It looks like neither a header nor the end of a log, and is unlikely to match real records.
-const UNREADABLE: u8 = 0xe7;
+const UNREADABLE_FILLER: u8 = 0xe7;
 /// Up to this many unreadable blocks count as isolated bad sectors. More indicate a failing device that may yet recover, so no conclusions
 /// are drawn.
 const UNREADABLE_BLOCKS_MAX: usize = 256;
@@ -80,7 +80,7 @@ impl ReadWindow {
     }
 
     /// Returns whether any of the `length` bytes peeked at `position` of `file` were unreadable.
-    pub(super) fn lacks(&self, file: u32, position: u64, length: usize) -> bool {
+    pub(super) fn has_unreadable(&self, file: u32, position: u64, length: usize) -> bool {
         self.unreadable.range((file, position)..(file, position + length as u64)).next().is_some()
     }
 
@@ -146,7 +146,7 @@ impl ReadWindow {
                 Err(error) if error.is_device_error() && !is_refused => is_refused = true,
                 Err(error) if error.is_device_error() && self.unreadable.len() < UNREADABLE_BLOCKS_MAX => {
                     self.unreadable.insert((self.file, position - in_block));
-                    bytes[filled..end].fill(UNREADABLE);
+                    bytes[filled..end].fill(UNREADABLE_FILLER);
                     filled = end;
                 }
                 Err(error) => return Err(ReplayError::Read { file: self.file, position, error }),

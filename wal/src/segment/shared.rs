@@ -22,10 +22,10 @@ pub const TABLE_BYTES: usize = 32 << 10;
 pub const TRAILER_BYTES: usize = 2 * TABLE_BYTES;
 
 /// `RMSH`, and format version 1.
-const BEGINNING: [u8; 8] = *b"RMSH\x01\0\0\0";
+const MAGIC_AND_VERSION: [u8; 8] = *b"RMSH\x01\0\0\0";
 const CRC_FIELD_OFFSET: usize = TABLE_BYTES - 4;
 const PART_BYTES: usize = 32;
-const PIECE_BYTES: usize = 8;
+const EXTENT_BYTES: usize = 8;
 
 /// Maps partitions to their byte ranges in a linked file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,7 +66,7 @@ impl Table {
     /// Encodes both copies of the table. Returns `None` if it has too many ranges to fit.
     #[must_use]
     pub fn encode(&self) -> Option<Bytes> {
-        let mut out = BEGINNING.to_vec();
+        let mut out = MAGIC_AND_VERSION.to_vec();
         put_count(&mut out, self.parts.len());
         for part in &self.parts {
             out.extend_from_slice(&part.partition.topic.0);
@@ -92,22 +92,23 @@ impl Table {
     /// Whether a table may begin with this block.
     #[must_use]
     pub fn begins(block: &[u8]) -> bool {
-        block.starts_with(&BEGINNING)
+        block.starts_with(&MAGIC_AND_VERSION)
     }
 
     /// Decodes the copy of the table at the start of `bytes`. Returns `None` if it is damaged.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (covered, crc) = bytes.get(..TABLE_BYTES)?.split_at(CRC_FIELD_OFFSET);
-        let fields = covered.strip_prefix(&BEGINNING)?;
+        let fields = covered.strip_prefix(&MAGIC_AND_VERSION)?;
         if crc != crc32c::crc32c(covered).to_le_bytes() {
             return None;
         }
         let parts = Reader::new(fields).list(PART_BYTES, |reader| {
             let partition = PartitionId::new(TopicId(reader.take()?), PartitionIndex(reader.u32()?));
             let base = reader.offset()?;
-            let pieces = reader
-                .list(PIECE_BYTES, |reader| Some(Piece { position: reader.u32()?, length: reader.u32()? }))?;
+            let pieces = reader.list(EXTENT_BYTES, |reader| {
+                Some(Piece { position: reader.u32()?, length: reader.u32()? })
+            })?;
             let is_in_order = pieces.is_sorted_by(|a, b| a.end() <= u64::from(b.position))
                 && pieces.iter().all(|piece| piece.length > 0 && u32::try_from(piece.end()).is_ok());
             is_in_order.then_some(Part { partition, base, pieces })
@@ -117,7 +118,7 @@ impl Table {
 
     /// Decodes the first intact copy of the table, given a whole file or its last bytes.
     #[must_use]
-    pub fn at_end(file: &[u8]) -> Option<Self> {
+    pub fn decode_trailer(file: &[u8]) -> Option<Self> {
         let trailer = &file[file.len().checked_sub(TRAILER_BYTES)?..];
         trailer.chunks(TABLE_BYTES).find_map(Self::decode)
     }
@@ -203,11 +204,11 @@ mod tests {
             let mut flipped = trailer.to_vec();
             flipped[place] ^= 4;
             assert_eq!(Table::decode(&flipped), None, "{place}");
-            assert_eq!(Table::at_end(&flipped).as_ref(), Some(&table));
+            assert_eq!(Table::decode_trailer(&flipped).as_ref(), Some(&table));
             flipped[TABLE_BYTES + place] ^= 4;
-            assert_eq!(Table::at_end(&flipped), None);
+            assert_eq!(Table::decode_trailer(&flipped), None);
         }
-        assert_eq!(Table::at_end(&trailer[1..]), None);
+        assert_eq!(Table::decode_trailer(&trailer[1..]), None);
         assert_eq!(table.clone().into_part(table.parts[1].partition, Offset(40)), Some(part(1, &[(164, 9)])));
         assert_eq!(table.clone().into_part(table.parts[1].partition, Offset(41)), None);
     }

@@ -4,16 +4,16 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Produce
 
 use super::replication::{self, ReplicationState};
 use super::{
-    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_REPLICATED, FORMAT_VERSION_SHARED,
-    FORMAT_VERSION_TRANSACTIONAL, PartitionState, ProducerSnapshot, RememberedBatch, SegmentExtent,
-    SharedFile, StateDamage, TransactionsState,
+    FORMAT_VERSION, FORMAT_VERSION_COMPACTED, FORMAT_VERSION_LINKED, FORMAT_VERSION_REPLICATED,
+    FORMAT_VERSION_TRANSACTIONAL, LinkedFile, PartitionState, ProducerSnapshot, RecentBatch, SegmentExtent,
+    StateDamage, TransactionsState,
 };
 use crate::group::EntryKind;
 use crate::layout::{Reader, put_count};
 
 const SEGMENT_BYTES: usize = 40;
 const COMPACTED_SEGMENT_BYTES: usize = SEGMENT_BYTES + 4;
-const SHARED_BYTES: usize = 16;
+const LINKED_BYTES: usize = 16;
 const EPOCH_BYTES: usize = 12;
 /// The fixed part, without the batches.
 const PRODUCER_BYTES: usize = 14;
@@ -23,7 +23,7 @@ const FLAG_READ_ONLY: u32 = 1;
 /// Used only in the compacted format. Otherwise the version indicates replication.
 const FLAG_REPLICATED: u32 = 2;
 /// The replica may lack tombstones. Used only in the compacted format.
-const FLAG_FORGETFUL: u32 = 4;
+const FLAG_MAY_LACK_TOMBSTONES: u32 = 4;
 
 pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     let mut out = Vec::new();
@@ -33,7 +33,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
             .filter_map(|(segment_index, segment)| Some((segment_index, segment.shared?)))
     };
     if shared().next().is_some() {
-        out.extend_from_slice(&FORMAT_VERSION_SHARED.to_le_bytes());
+        out.extend_from_slice(&FORMAT_VERSION_LINKED.to_le_bytes());
         put_count(&mut out, shared().count());
         for (segment_index, file) in shared() {
             out.extend_from_slice(&segment_index.to_le_bytes());
@@ -54,7 +54,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     out.extend_from_slice(&version.to_le_bytes());
     let read_only = if state.is_read_only { FLAG_READ_ONLY } else { 0 };
     let replicated = if is_compacted && is_replicated { FLAG_REPLICATED } else { 0 };
-    let forgetful = if state.has_forgotten() { FLAG_FORGETFUL } else { 0 };
+    let forgetful = if state.may_lack_tombstones() { FLAG_MAY_LACK_TOMBSTONES } else { 0 };
     out.extend_from_slice(&(read_only | replicated | forgetful).to_le_bytes());
     out.extend_from_slice(&state.log_start.0.to_le_bytes());
     out.extend_from_slice(&state.flushed_end.0.to_le_bytes());
@@ -92,7 +92,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
     }
     if let Some(replicated) = &state.replication {
         replication::encode(replicated, &mut out);
-        if state.has_forgotten() {
+        if state.may_lack_tombstones() {
             out.extend_from_slice(&replicated.forgotten_upto.0.to_le_bytes());
         }
     }
@@ -102,7 +102,7 @@ pub(super) fn encode(state: &PartitionState) -> Vec<u8> {
 /// Returns the entry kind for an encoded state, chosen so that versions that cannot read the state reject the entry.
 pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
     match Reader::new(state).u32() {
-        Some(FORMAT_VERSION_SHARED) => EntryKind::SharedState,
+        Some(FORMAT_VERSION_LINKED) => EntryKind::LinkedState,
         Some(FORMAT_VERSION_TRANSACTIONAL) => EntryKind::TransactionalState,
         Some(FORMAT_VERSION_COMPACTED) => EntryKind::CompactedState,
         _ => EntryKind::State,
@@ -111,18 +111,18 @@ pub(crate) fn entry_kind_of(state: &[u8]) -> EntryKind {
 
 /// Decodes a state without checking that its fields are consistent.
 pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
-    let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_SHARED.to_le_bytes()) else {
-        return decode_unshared(bytes);
+    let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_LINKED.to_le_bytes()) else {
+        return decode_without_links(bytes);
     };
     let mut reader = Reader::new(rest);
-    let shared = reader.list(SHARED_BYTES, |reader| {
-        Some((reader.u32()? as usize, SharedFile { id: reader.u64()?, bytes: reader.u32()? }))
+    let shared = reader.list(LINKED_BYTES, |reader| {
+        Some((reader.u32()? as usize, LinkedFile { id: reader.u64()?, bytes: reader.u32()? }))
     });
     let shared = shared.ok_or(StateDamage::Bounds)?;
     if shared.is_empty() || !shared.is_sorted_by(|a, b| a.0 < b.0) {
         return Err(StateDamage::Order);
     }
-    let mut state = decode_unshared(reader.rest())?;
+    let mut state = decode_without_links(reader.rest())?;
     for (segment_index, file) in shared {
         state.segments.get_mut(segment_index).ok_or(StateDamage::Order)?.shared = Some(file);
     }
@@ -130,7 +130,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
 }
 
 /// Decodes everything except the list of linked segments.
-fn decode_unshared(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
+fn decode_without_links(bytes: &[u8]) -> Result<PartitionState, StateDamage> {
     let Some(rest) = bytes.strip_prefix(&FORMAT_VERSION_TRANSACTIONAL.to_le_bytes()) else {
         return decode_rest(Reader::new(bytes));
     };
@@ -148,16 +148,16 @@ fn decode_rest(mut reader: Reader<'_>) -> Result<PartitionState, StateDamage> {
     };
     let is_compacted = version == FORMAT_VERSION_COMPACTED;
     let flags = reader.u32().ok_or(StateDamage::Bounds)?;
-    let further_flags = if is_compacted { FLAG_REPLICATED | FLAG_FORGETFUL } else { 0 };
+    let further_flags = if is_compacted { FLAG_REPLICATED | FLAG_MAY_LACK_TOMBSTONES } else { 0 };
     if flags & !(FLAG_READ_ONLY | further_flags) != 0 {
         return Err(StateDamage::Bounds);
     }
-    let has_forgotten = flags & FLAG_FORGETFUL != 0;
+    let may_lack_tombstones = flags & FLAG_MAY_LACK_TOMBSTONES != 0;
     let mut state = decode_fields(&mut reader, is_compacted).ok_or(StateDamage::Bounds)?;
     state.is_read_only = flags & FLAG_READ_ONLY != 0;
     if version == FORMAT_VERSION_REPLICATED || flags & FLAG_REPLICATED != 0 {
         let mut replication = ReplicationState::decode(&mut reader).ok_or(StateDamage::Bounds)?;
-        if has_forgotten {
+        if may_lack_tombstones {
             replication.forgotten_upto = reader.offset().ok_or(StateDamage::Bounds)?;
         }
         state.replication = Some(replication);
@@ -166,7 +166,8 @@ fn decode_rest(mut reader: Reader<'_>) -> Result<PartitionState, StateDamage> {
         return Err(StateDamage::Bounds);
     }
     // An uncompacted partition must use an older format, which more versions can read.
-    let is_its_format = is_compacted == state.is_compacted() && has_forgotten == state.has_forgotten();
+    let is_its_format =
+        is_compacted == state.is_compacted() && may_lack_tombstones == state.may_lack_tombstones();
     if is_its_format { Ok(state) } else { Err(StateDamage::Order) }
 }
 
@@ -207,8 +208,8 @@ fn decode_producer(reader: &mut Reader<'_>) -> Option<ProducerSnapshot> {
     })
 }
 
-fn decode_batch(reader: &mut Reader<'_>) -> Option<RememberedBatch> {
-    Some(RememberedBatch {
+fn decode_batch(reader: &mut Reader<'_>) -> Option<RecentBatch> {
+    Some(RecentBatch {
         first: ProducerSequence(reader.i32()?),
         last: ProducerSequence(reader.i32()?),
         base_offset: reader.offset()?,

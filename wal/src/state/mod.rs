@@ -59,10 +59,10 @@ pub const FORMAT_VERSION_COMPACTED: u32 = 3;
 /// The state format of partitions that have had transactions.
 pub const FORMAT_VERSION_TRANSACTIONAL: u32 = 4;
 /// The state format of partitions with linked segments, and the newest that this version reads.
-pub const FORMAT_VERSION_SHARED: u32 = 5;
+pub const FORMAT_VERSION_LINKED: u32 = 5;
 
 /// Batches remembered per producer: as many as a producer may have in flight (KIP-98).
-pub const REMEMBERED_BATCHES_MAX: usize = 5;
+pub const RECENT_BATCHES_MAX: usize = 5;
 
 /// Everything that recovery needs to know of a partition, apart from the entries after its flushed end. View: core.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -106,12 +106,12 @@ pub struct SegmentExtent {
     /// How often compaction has rewritten the segment. Part of its [name](Self::name).
     pub revision: u32,
     /// The linked log file that the segment [shares](crate::segment::shared) with other partitions, or `None` if it has its own file.
-    pub shared: Option<SharedFile>,
+    pub shared: Option<LinkedFile>,
 }
 
 /// A log file that is kept as linked segments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SharedFile {
+pub struct LinkedFile {
     /// Identifies the file across all its segments. Used only to determine how much of it is still needed.
     pub id: u64,
     /// The file's size as a log file. The table starts at this position.
@@ -122,7 +122,7 @@ impl SegmentExtent {
     /// Returns the name that identifies the segment's files.
     #[must_use]
     pub const fn name(&self) -> SegmentName {
-        SegmentName { base: self.base, revision: self.revision, is_shared: self.shared.is_some() }
+        SegmentName { base: self.base, revision: self.revision, is_linked: self.shared.is_some() }
     }
 }
 
@@ -133,13 +133,13 @@ pub struct ProducerSnapshot {
     pub producer: ProducerId,
     /// The producer's latest epoch.
     pub epoch: ProducerEpoch,
-    /// Its last batches, oldest first, from 1 to [`REMEMBERED_BATCHES_MAX`].
-    pub batches: Vec<RememberedBatch>,
+    /// Its last batches, oldest first, from 1 to [`RECENT_BATCHES_MAX`].
+    pub batches: Vec<RecentBatch>,
 }
 
 /// A batch that a producer may send again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct RememberedBatch {
+pub struct RecentBatch {
     /// Sequence of its first record.
     pub first: ProducerSequence,
     /// Sequence of its last record.
@@ -175,11 +175,11 @@ impl PartitionState {
     #[must_use]
     pub fn is_compacted(&self) -> bool {
         let has_compacted = self.segments.iter().any(|segment| segment.revision > 0);
-        self.compacted_upto > Offset::ZERO || has_compacted || self.has_forgotten()
+        self.compacted_upto > Offset::ZERO || has_compacted || self.may_lack_tombstones()
     }
 
     /// Returns whether the partition may lack tombstones.
-    fn has_forgotten(&self) -> bool {
+    fn may_lack_tombstones(&self) -> bool {
         let replication = self.replication.as_ref();
         replication.is_some_and(|replication| replication.forgotten_upto > Offset::ZERO)
     }
@@ -220,7 +220,7 @@ impl PartitionState {
 
 impl ProducerSnapshot {
     fn is_in_order(&self) -> bool {
-        (1..=REMEMBERED_BATCHES_MAX).contains(&self.batches.len())
+        (1..=RECENT_BATCHES_MAX).contains(&self.batches.len())
             && self.batches.iter().all(|batch| Offset::ZERO <= batch.base_offset)
             && self.batches.iter().all(|batch| batch.base_offset < batch.next_offset)
             && self.batches.is_sorted_by(|a, b| a.next_offset <= b.base_offset)
@@ -248,7 +248,7 @@ impl fmt::Display for StateDamage {
                 write!(
                     out,
                     "the partition's state has format version {found}, this version reads up to \
-                     {FORMAT_VERSION_SHARED}"
+                     {FORMAT_VERSION_LINKED}"
                 )
             }
             Self::Bounds => out.write_str("the partition's state is not as long as its lists say"),

@@ -18,12 +18,12 @@ fn segment(base: i64, end: i64) -> SegmentExtent {
     }
 }
 
-fn batch(base: i64, next: i64) -> RememberedBatch {
+fn batch(base: i64, next: i64) -> RecentBatch {
     let (first, last) = (ProducerSequence(i32::MAX), ProducerSequence(3));
-    RememberedBatch { first, last, base_offset: Offset(base), next_offset: Offset(next) }
+    RecentBatch { first, last, base_offset: Offset(base), next_offset: Offset(next) }
 }
 
-fn producer(id: i64, batches: Vec<RememberedBatch>) -> ProducerSnapshot {
+fn producer(id: i64, batches: Vec<RecentBatch>) -> ProducerSnapshot {
     ProducerSnapshot { producer: ProducerId(id), epoch: ProducerEpoch(2), batches }
 }
 
@@ -61,11 +61,11 @@ fn replicated() -> PartitionState {
 fn linked_segments_precede_a_state_that_older_versions_refuse() {
     for bare in [sample(), replicated()] {
         let mut state = bare.clone();
-        state.segments[1].shared = Some(SharedFile { id: 7 << 48 | 9, bytes: 1 << 26 });
+        state.segments[1].shared = Some(LinkedFile { id: 7 << 48 | 9, bytes: 1 << 26 });
         let encoded = state.encode();
         let front = [5, 1, 1, 9, 7 << 16, 1 << 26].map(u32::to_le_bytes).concat();
         assert_eq!(encoded, [front, bare.encode()].concat());
-        assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::SharedState);
+        assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::LinkedState);
         assert_eq!(PartitionState::decode(&encoded), Ok(state));
         // Corrupt the bytes to name a nonexistent segment, and a table that starts inside a block.
         for place in [9, 20] {
@@ -90,7 +90,7 @@ fn transactions_precede_a_state_that_older_versions_refuse() {
         let encoded = state.encode();
         assert_eq!(
             encoded.len(),
-            16 + TransactionsState::BYTES_EACH.iter().sum::<usize>() + bare.encode().len()
+            16 + TransactionsState::ENCODED_SIZES.iter().sum::<usize>() + bare.encode().len()
         );
         assert!(encoded.ends_with(&bare.encode()));
         assert_eq!(entry_kind_of(&encoded), crate::group::EntryKind::TransactionalState);

@@ -53,7 +53,7 @@ pub struct AbortedTransaction {
 
 impl TransactionsState {
     /// The encoded sizes of an open transaction, a marker and an aborted transaction, in bytes.
-    pub const BYTES_EACH: [usize; 3] = [18, 30, 24];
+    pub const ENCODED_SIZES: [usize; 3] = [18, 30, 24];
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         put_count(out, self.open.len());
@@ -79,7 +79,7 @@ impl TransactionsState {
     }
 
     pub(super) fn decode(reader: &mut Reader<'_>) -> Option<Self> {
-        let [open_bytes, marker_bytes, aborted_bytes] = Self::BYTES_EACH;
+        let [open_bytes, marker_bytes, aborted_bytes] = Self::ENCODED_SIZES;
         let open = reader.list(open_bytes, |reader| {
             let (producer, epoch) = (ProducerId(reader.i64()?), ProducerEpoch(reader.i16()?));
             Some(OpenTransaction { producer, epoch, first: reader.offset()? })

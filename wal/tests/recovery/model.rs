@@ -193,7 +193,7 @@ impl Log {
     pub(crate) fn carry(&mut self, partition: u32, length: usize) {
         let (id, end) = (partition_id(partition), Offset(self.offset));
         self.commit.append_state(id, end, &vec![0xee; length]).unwrap();
-        self.commit.append_carried(id, LeaderEpoch(1), end, 1, &vec![0xcc; length]).unwrap();
+        self.commit.append_relogged(id, LeaderEpoch(1), end, 1, &vec![0xcc; length]).unwrap();
     }
 
     /// Logs a truncation point `groups_behind` commit groups before the durable LSN. Earlier files are released once it is durable.
@@ -203,7 +203,7 @@ impl Log {
         let is_taken = |write: &GroupWrite| write.sequence >= needed && write.file < first_file;
         let was_taken = self.writes.iter().any(|write| is_taken(write) && write.file >= self.first_file());
         assert!(!was_taken, "a file that is needed would be recycled");
-        self.floors.push((self.commit.append_floor(first_file).unwrap(), first_file));
+        self.floors.push((self.commit.append_truncation_point(first_file).unwrap(), first_file));
     }
 
     /// Returns the first file that has not been recycled.

@@ -2,7 +2,7 @@
 
 use ringmain_wal::commit::PartitionChange;
 use ringmain_wal::group::{FileTag, GROUP_HEADER_BYTES, Generation, GroupHeader, LogSalt, Sequence};
-use ringmain_wal::replay::{Cut, Lost, Mended};
+use ringmain_wal::replay::{Cut, Lost, RepairedHeader};
 use ringmain_wire::ids::LeaderEpoch;
 
 use crate::model::{
@@ -110,7 +110,7 @@ fn one_wrong_bit_in_the_header_of_the_last_group_hides_nothing() {
         assert_eq!((sequences(&groups), report.cut, report.rot.len()), (vec![1, 2], None, 0), "bit {bit}");
         log.assert_same(&groups[1], 0);
         let position = last.position + place as u64;
-        let mended = Mended { file: 0, position, sequence: Sequence(2), byte: last.bytes[place] };
+        let mended = RepairedHeader { file: 0, position, sequence: Sequence(2), byte: last.bytes[place] };
         assert_eq!(report.mended, [mended]);
         log.disk.group_mut(&last)[place] = last.bytes[place];
     }

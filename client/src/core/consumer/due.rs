@@ -10,18 +10,18 @@ use crate::core::routes::NodeShard;
 
 /// The partitions that are waiting for their next fetch.
 #[derive(Debug, Default)]
-pub(super) struct Due {
+pub(super) struct FetchSchedule {
     /// Partitions that may be ready to fetch and whose owner must be looked up.
     changed: Vec<PartitionId>,
     /// Partitions that move to `changed` at a given time.
-    later: BTreeSet<(Duration, PartitionId)>,
+    delayed: BTreeSet<(Duration, PartitionId)>,
     /// Partitions that are ready to fetch, by owner; `None` if the owner is unknown.
-    owned: BTreeMap<Option<NodeShard>, BTreeSet<PartitionId>>,
-    /// The metadata edition from which `owned` was built.
-    edition: u64,
+    by_owner: BTreeMap<Option<NodeShard>, BTreeSet<PartitionId>>,
+    /// The metadata edition from which `by_owner` was built.
+    metadata_version: u64,
 }
 
-impl Due {
+impl FetchSchedule {
     /// Marks a partition as ready to fetch.
     pub(super) fn add(&mut self, partition: PartitionId) {
         self.changed.push(partition);
@@ -29,50 +29,50 @@ impl Due {
 
     /// Marks a partition as ready to fetch from time `at`.
     pub(super) fn add_at(&mut self, at: Duration, partition: PartitionId) {
-        self.later.insert((at, partition));
+        self.delayed.insert((at, partition));
     }
 
     /// Removes a partition from those ready to fetch.
     pub(super) fn remove(&mut self, partition: PartitionId) {
-        self.owned.retain(|_, partitions| {
+        self.by_owner.retain(|_, partitions| {
             partitions.remove(&partition);
             !partitions.is_empty()
         });
     }
 
     /// Returns the partitions whose owner must be looked up. The caller [records](Self::note_owner) it for those still ready to fetch.
-    pub(super) fn poll_changed(&mut self, now: Duration, edition: u64) -> Vec<PartitionId> {
-        while self.later.first().is_some_and(|&(at, _)| at <= now)
-            && let Some((_, partition)) = self.later.pop_first()
+    pub(super) fn poll_changed(&mut self, now: Duration, metadata_version: u64) -> Vec<PartitionId> {
+        while self.delayed.first().is_some_and(|&(at, _)| at <= now)
+            && let Some((_, partition)) = self.delayed.pop_first()
         {
             self.changed.push(partition);
         }
-        if self.edition != edition {
-            self.edition = edition;
-            self.changed.extend(core::mem::take(&mut self.owned).into_values().flatten());
+        if self.metadata_version != metadata_version {
+            self.metadata_version = metadata_version;
+            self.changed.extend(core::mem::take(&mut self.by_owner).into_values().flatten());
         }
         core::mem::take(&mut self.changed)
     }
 
     /// Records the owner of a partition that is ready to fetch.
     pub(super) fn note_owner(&mut self, partition: PartitionId, owner: Option<NodeShard>) {
-        self.owned.entry(owner).or_default().insert(partition);
+        self.by_owner.entry(owner).or_default().insert(partition);
     }
 
     /// Returns the shards that have partitions ready to fetch.
     pub(super) fn shards(&self) -> Vec<NodeShard> {
-        self.owned.keys().copied().flatten().collect()
+        self.by_owner.keys().copied().flatten().collect()
     }
 
     /// Takes all partitions of a shard that are ready to fetch.
     pub(super) fn take(&mut self, shard: NodeShard) -> Vec<PartitionId> {
-        self.owned.remove(&Some(shard)).into_iter().flatten().collect()
+        self.by_owner.remove(&Some(shard)).into_iter().flatten().collect()
     }
 
     /// Returns the next time after `now` at which a partition becomes due.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let behind = (now.saturating_add(Duration::from_nanos(1)), PartitionId::default());
-        self.later.range(behind..).next().map(|&(at, _)| at)
+        self.delayed.range(behind..).next().map(|&(at, _)| at)
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn owners_are_looked_up_once_for_each_edition_of_the_metadata() {
-        let mut due = Due::default();
+        let mut due = FetchSchedule::default();
         (0..10_000).for_each(|index| due.add(partition(index)));
         due.add_at(LATER, partition(10_000));
         let changed = due.poll_changed(NOW, 1);
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn what_is_taken_or_not_to_be_fetched_is_gone() {
-        let mut due = Due::default();
+        let mut due = FetchSchedule::default();
         (0..3).for_each(|index| due.note_owner(partition(index), Some(SHARD)));
         due.note_owner(partition(3), None);
         due.remove(partition(1));

@@ -18,7 +18,7 @@ use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse, Fe
 pub use self::config::ConsumerConfig;
 pub use self::record::{Fetched, Position, Record};
 
-use self::due::Due;
+use self::due::FetchSchedule;
 use self::record::{next_offset, read_batch};
 use super::Topic;
 use super::backoff::Jitter;
@@ -40,10 +40,10 @@ pub(crate) struct SentFetch {
 pub(crate) struct Consumer {
     config: ConsumerConfig,
     assignments: BTreeMap<PartitionId, Assignment>,
-    due: Due,
+    due: FetchSchedule,
     fetched: VecDeque<Chunk>,
     /// The batch whose records are being taken.
-    opened: Option<Opened>,
+    opened: Option<OpenBatch>,
     /// Partitions that have failed and are no longer fetched.
     failures: BTreeMap<PartitionId, ClientError>,
     /// The most recently skipped range of offsets without records in each partition.
@@ -91,7 +91,7 @@ struct Chunk {
 
 /// The records of a batch that have not been taken yet; never empty.
 #[derive(Debug)]
-struct Opened {
+struct OpenBatch {
     partition: PartitionId,
     generation: u64,
     records: VecDeque<Record>,
@@ -110,7 +110,7 @@ impl Consumer {
         Self {
             config,
             assignments: BTreeMap::new(),
-            due: Due::default(),
+            due: FetchSchedule::default(),
             fetched: VecDeque::new(),
             opened: None,
             failures: BTreeMap::new(),
@@ -154,7 +154,7 @@ impl Consumer {
         self.assignments.insert(partition, assignment);
         self.failures.remove(&partition);
         self.due.add(partition);
-        self.drop_outdated();
+        self.drop_stale_batches();
     }
 
     /// Starts reading a newly added partition, unless it is already assigned.
@@ -174,15 +174,15 @@ impl Consumer {
         self.skipped.remove(&partition);
         self.failures.remove(&partition);
         self.due.remove(partition);
-        self.drop_outdated();
+        self.drop_stale_batches();
     }
 
     /// Stops reading all partitions.
     pub(crate) fn unassign_all(&mut self) {
         self.assignments.clear();
         self.failures.clear();
-        self.due = Due::default();
-        self.drop_outdated();
+        self.due = FetchSchedule::default();
+        self.drop_stale_batches();
     }
 
     /// Pauses or resumes the delivery of a partition's records.
@@ -206,7 +206,7 @@ impl Consumer {
         } else {
             self.due.add(partition);
         }
-        self.drop_outdated();
+        self.drop_stale_batches();
     }
 
     /// Returns the partitions that have become due, and due partitions whose owner may have changed in this metadata edition. The caller
@@ -216,7 +216,7 @@ impl Consumer {
         due.retain(|partition| {
             let assignment = self.assignments.get(partition);
             assignment.is_some_and(|it| {
-                !it.in_fetch && !it.paused && now >= it.retry_at && it.reaches(it.fetch_offset)
+                !it.in_fetch && !it.paused && now >= it.retry_at && it.is_before_end(it.fetch_offset)
             }) && !self.failures.contains_key(partition)
         });
         due
@@ -345,7 +345,7 @@ impl Consumer {
             self.failures.insert(partition, error.clone());
             self.due.remove(partition);
         }
-        self.drop_outdated();
+        self.drop_stale_batches();
     }
 
     /// Returns the partitions that no longer exist and have not been reported yet.
@@ -362,7 +362,7 @@ impl Consumer {
         {
             return Some(failed);
         }
-        let Opened { partition, records, next, high_watermark, .. } = self.opened.take()?;
+        let OpenBatch { partition, records, next, high_watermark, .. } = self.opened.take()?;
         self.move_position(partition, next);
         Some(Fetched::Records { records: records.into(), high_watermark })
     }
@@ -430,7 +430,7 @@ impl Consumer {
             if chunk.batches.is_empty() {
                 self.fetched.pop_front();
             }
-            match read.map(|read| assignment.within(read)) {
+            match read.map(|read| assignment.clamp_to_range(read)) {
                 // A batch of markers, or of records below the wanted offset, yields no records.
                 Ok((next, records)) if records.is_empty() => {
                     let next = next.max(wanted);
@@ -441,7 +441,7 @@ impl Consumer {
                 }
                 Ok((next, records)) => {
                     let records = records.into();
-                    self.opened = Some(Opened { partition, generation, records, next, high_watermark });
+                    self.opened = Some(OpenBatch { partition, generation, records, next, high_watermark });
                     return None;
                 }
                 Err(error) => {
@@ -496,7 +496,7 @@ impl Consumer {
         if batches.is_empty() {
             return None;
         }
-        let batches = assignment.needed(batches);
+        let batches = assignment.truncate_to_range(batches);
         match next_offset(&batches, sent.offset) {
             Ok(next) => {
                 assignment.fetch_offset = next;
@@ -539,7 +539,7 @@ impl Consumer {
                     ),
                     _ => message,
                 };
-                ClientError::Refused { code, message }.naming_topic(topic)
+                ClientError::Refused { code, message }.with_topic_name(topic)
             }
             other => other,
         };
@@ -562,7 +562,7 @@ impl Consumer {
     }
 
     /// Drops batches that were fetched for assignments that no longer exist.
-    fn drop_outdated(&mut self) {
+    fn drop_stale_batches(&mut self) {
         let (assignments, fetched_bytes) = (&self.assignments, &mut self.fetched_bytes);
         let is_current = |partition: PartitionId, generation| {
             assignments.get(&partition).is_some_and(|assignment| assignment.generation == generation)

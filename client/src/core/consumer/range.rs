@@ -44,23 +44,23 @@ impl Consumer {
             && self.opened.is_none()
             && self.fetched.is_empty()
             && self.failures.is_empty()
-            && self.assignments.values().all(|it| !it.reaches(it.position.offset))
+            && self.assignments.values().all(|it| !it.is_before_end(it.position.offset))
     }
 }
 
 impl Assignment {
     /// Returns whether `offset` is before the end of the range.
-    pub(super) fn reaches(&self, offset: Offset) -> bool {
+    pub(super) fn is_before_end(&self, offset: Offset) -> bool {
         self.end.is_none_or(|end| offset < end)
     }
 
     /// Truncates fetched batches after the one that reaches the end of the range.
-    pub(super) fn needed(&self, mut batches: Bytes) -> Bytes {
+    pub(super) fn truncate_to_range(&self, mut batches: Bytes) -> Bytes {
         if self.end.is_some() {
             let mut bytes = 0;
             let last = Batches::new(&batches).map_while(Result::ok).find(|(header, batch)| {
                 bytes += batch.len();
-                !self.reaches(header.next_offset())
+                !self.is_before_end(header.next_offset())
             });
             if last.is_some() {
                 batches.truncate(bytes);
@@ -70,7 +70,7 @@ impl Assignment {
     }
 
     /// Limits a batch's next offset and records to the end of the range.
-    pub(super) fn within(&self, (next, mut records): (Offset, Vec<Record>)) -> (Offset, Vec<Record>) {
+    pub(super) fn clamp_to_range(&self, (next, mut records): (Offset, Vec<Record>)) -> (Offset, Vec<Record>) {
         let Some(end) = self.end else { return (next, records) };
         records.retain(|record| record.offset < end);
         (next.min(end), records)

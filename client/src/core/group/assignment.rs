@@ -41,20 +41,20 @@ impl Assignor {
         members: &[JoinedGroupMember],
         partitions: &BTreeMap<String, u32>,
     ) -> (Vec<GroupAssignment>, bool) {
-        let mut readers: Vec<Reader<'_>> = members.iter().map(Reader::new).collect();
+        let mut readers: Vec<Subscriber<'_>> = members.iter().map(Subscriber::new).collect();
         // Kafka's order: static members first, sorted by instance ID.
         readers.sort_by_key(|reader| {
             let JoinedGroupMember { member, instance, .. } = reader.member;
             (instance.is_none(), instance.as_deref().unwrap_or(member), member.as_str())
         });
         match self {
-            Self::Cooperative => assign_with_few_moves(&mut readers, partitions),
+            Self::Cooperative => assign_sticky(&mut readers, partitions),
             Self::Range => assign_ranges(&mut readers, partitions),
             Self::RoundRobin => assign_round_robin(&mut readers, partitions),
         }
         withhold(&mut readers);
         let withholds = readers.iter().any(|reader| !reader.promised.is_empty());
-        let assignments = readers.into_iter().map(|Reader { member, shares, promised, .. }| {
+        let assignments = readers.into_iter().map(|Subscriber { member, shares, promised, .. }| {
             let mut assignment = encode_assignment(
                 shares.iter().map(|(topic, partitions)| (topic.as_str(), partitions.as_slice())),
             );
@@ -67,7 +67,7 @@ impl Assignor {
     }
 }
 
-struct Reader<'a> {
+struct Subscriber<'a> {
     member: &'a JoinedGroupMember,
     topics: BTreeSet<&'a str>,
     /// The partitions that the member keeps reading while it joins.
@@ -77,7 +77,7 @@ struct Reader<'a> {
     promised: Shares,
 }
 
-impl<'a> Reader<'a> {
+impl<'a> Subscriber<'a> {
     fn new(member: &'a JoinedGroupMember) -> Self {
         // A member whose metadata cannot be decoded is assigned nothing.
         let topics = decode_subscription(&member.metadata).unwrap_or_default();
@@ -98,7 +98,7 @@ impl<'a> Reader<'a> {
 }
 
 /// Removes from each assignment the partitions that another member still owns.
-fn withhold(readers: &mut [Reader<'_>]) {
+fn withhold(readers: &mut [Subscriber<'_>]) {
     let mut owners: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
     for (index, reader) in readers.iter().enumerate() {
         for (topic, partitions) in &reader.kept {
@@ -108,7 +108,7 @@ fn withhold(readers: &mut [Reader<'_>]) {
             }
         }
     }
-    for (index, Reader { shares, promised, .. }) in readers.iter_mut().enumerate() {
+    for (index, Subscriber { shares, promised, .. }) in readers.iter_mut().enumerate() {
         shares.retain(|topic, partitions| {
             let Some(owners) = owners.get(topic) else { return true };
             let is_kept = |partition: &mut PartitionIndex| {
@@ -123,7 +123,7 @@ fn withhold(readers: &mut [Reader<'_>]) {
 }
 
 /// Members keep their partitions, the least loaded get the unowned ones, and then partitions move until no move improves the balance.
-fn assign_with_few_moves(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_sticky(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
     let mut loads = vec![0_usize; readers.len()];
     // For each topic: its subscribers with their partitions, and the unowned partitions.
     let mut topics = Vec::new();
@@ -174,7 +174,7 @@ fn move_one(holdings: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
     true
 }
 
-fn assign_ranges(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_ranges(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
     for (topic, &count) in partitions {
         let readers = readers.iter_mut().filter(|reader| reader.topics.contains(topic.as_str()));
         let mut readers: Vec<_> = readers.collect();
@@ -191,7 +191,7 @@ fn assign_ranges(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>)
     }
 }
 
-fn assign_round_robin(readers: &mut [Reader<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_round_robin(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
     let count = readers.len();
     let mut turn = 0;
     for (topic, &partitions) in partitions {

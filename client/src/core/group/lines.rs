@@ -17,24 +17,24 @@ pub(crate) struct Line {
 
 /// Records waiting to start, numbered in arrival order. The owner limits their number.
 #[derive(Debug)]
-pub(crate) struct Lines<T> {
+pub(crate) struct KeyedQueue<T> {
     number_next: u64,
     /// The first record of each line that has no record in progress.
     ready: BTreeMap<u64, (Line, T)>,
     /// The remaining records of each keyed line that has a record ready or in progress.
     behind: BTreeMap<Line, VecDeque<(u64, T)>>,
     /// The number of the last record started in each partition.
-    begun: BTreeMap<Partition, u64>,
+    last_started: BTreeMap<Partition, u64>,
     waiting: usize,
 }
 
-impl<T> Lines<T> {
+impl<T> KeyedQueue<T> {
     pub(crate) const fn new() -> Self {
         Self {
             number_next: 0,
             ready: BTreeMap::new(),
             behind: BTreeMap::new(),
-            begun: BTreeMap::new(),
+            last_started: BTreeMap::new(),
             waiting: 0,
         }
     }
@@ -56,21 +56,21 @@ impl<T> Lines<T> {
         self.ready.insert(number, (line, record));
     }
 
-    /// Returns the next record to start. Its line is blocked until [`Lines::finish`].
+    /// Returns the next record to start. Its line is blocked until [`KeyedQueue::finish`].
     ///
     /// In a partition that is being revoked, only records that precede an already started one are returned: a commit is a single offset, so
     /// the next member would otherwise repeat the started record. The others are dropped.
     pub(crate) fn poll(&mut self, standing: impl Fn(&T) -> Standing) -> Option<(Line, T)> {
         while let Some((number, (line, record))) = self.ready.pop_first() {
             self.waiting -= 1;
-            let is_passed = self.begun.get(&line.partition).is_some_and(|&last| number < last);
+            let is_passed = self.last_started.get(&line.partition).is_some_and(|&last| number < last);
             match standing(&record) {
-                Standing::Held | Standing::Awaited if is_passed => return Some((line, record)),
+                Standing::Held | Standing::Revoking if is_passed => return Some((line, record)),
                 Standing::Held => {
-                    self.begun.insert(line.partition.clone(), number);
+                    self.last_started.insert(line.partition.clone(), number);
                     return Some((line, record));
                 }
-                Standing::Awaited | Standing::Void => self.finish(line),
+                Standing::Revoking | Standing::Stale => self.finish(line),
             }
         }
         None
@@ -99,13 +99,13 @@ mod tests {
         }
     }
 
-    fn lines(keys: &str) -> Lines<usize> {
-        let mut lines = Lines::new();
+    fn lines(keys: &str) -> KeyedQueue<usize> {
+        let mut lines = KeyedQueue::new();
         keys.chars().enumerate().for_each(|(offset, key)| lines.push(line(key), offset));
         lines
     }
 
-    fn begin_all(lines: &mut Lines<usize>, standing: Standing) -> Vec<usize> {
+    fn begin_all(lines: &mut KeyedQueue<usize>, standing: Standing) -> Vec<usize> {
         core::iter::from_fn(|| lines.poll(|_| standing)).map(|(_, offset)| offset).collect()
     }
 
@@ -126,9 +126,9 @@ mod tests {
         let mut lines = lines("aabab");
         assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
         "ab".chars().for_each(|key| lines.finish(line(key)));
-        assert_eq!(begin_all(&mut lines, Standing::Awaited), [1]);
+        assert_eq!(begin_all(&mut lines, Standing::Revoking), [1]);
         lines.finish(line('a'));
-        assert_eq!((begin_all(&mut lines, Standing::Awaited), lines.waiting()), (vec![], 0));
+        assert_eq!((begin_all(&mut lines, Standing::Revoking), lines.waiting()), (vec![], 0));
     }
 
     #[test]
@@ -136,6 +136,6 @@ mod tests {
         let mut lines = lines("aab");
         assert_eq!(begin_all(&mut lines, Standing::Held), [0, 2]);
         lines.finish(line('a'));
-        assert_eq!((begin_all(&mut lines, Standing::Void), lines.waiting()), (vec![], 0));
+        assert_eq!((begin_all(&mut lines, Standing::Stale), lines.waiting()), (vec![], 0));
     }
 }

@@ -21,14 +21,14 @@ use ringmain_wire::ids::Offset;
 use super::{ClientCore, ConsumerKey, RequestId};
 use crate::error::ClientError;
 
-pub(crate) use self::lines::{Line, Lines};
-pub(crate) use self::loans::{Loan, Standing};
+pub(crate) use self::lines::{KeyedQueue, Line};
+pub(crate) use self::loans::{Lease, Standing};
 pub use self::member::LeaveError;
-pub(crate) use self::member::{Aside, Counted, Member, Task, Terms};
+pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask, Task};
 pub use self::positions::Uncommitted;
-pub(crate) use self::positions::{Begun, Partition};
+pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
-pub(crate) use self::requests::{Asked, GroupRequests, Loaded, Question};
+pub(crate) use self::requests::{Asked, GroupRequests, Question, RequestWithPayload};
 
 impl ClientCore {
     /// Sends a group request, on the connection of `member` if one is given.
@@ -50,7 +50,7 @@ impl ClientCore {
     }
 
     /// Returns a seed for a value that must differ between the clients of a broker.
-    pub(crate) const fn draw_seed(&mut self) -> u64 {
+    pub(crate) const fn next_seed(&mut self) -> u64 {
         self.jitter.next()
     }
 

@@ -40,13 +40,13 @@ impl<T: Body + fmt::Debug + Send> Question for Asked<T> {
 
 /// A request whose body may be followed by a batch.
 #[derive(Debug)]
-pub(crate) struct Loaded<T> {
+pub(crate) struct RequestWithPayload<T> {
     pub(crate) api: Api,
     pub(crate) body: T,
     pub(crate) payload: Option<Bytes>,
 }
 
-impl<T: Body + fmt::Debug + Send> Question for Loaded<T> {
+impl<T: Body + fmt::Debug + Send> Question for RequestWithPayload<T> {
     fn api(&self) -> Api {
         self.api
     }
@@ -60,7 +60,7 @@ impl<T: Body + fmt::Debug + Send> Question for Loaded<T> {
 #[derive(Debug, Default)]
 pub(crate) struct GroupRequests {
     pending: BTreeMap<RequestId, Pending>,
-    answers: VecDeque<(RequestId, Result<Bytes, ClientError>)>,
+    responses: VecDeque<(RequestId, Result<Bytes, ClientError>)>,
 }
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl GroupRequests {
     /// Discards a request whose response is no longer needed.
     pub(in crate::core) fn forget(&mut self, id: RequestId) {
         self.pending.remove(&id);
-        self.answers.retain(|(answered, _)| *answered != id);
+        self.responses.retain(|(answered, _)| *answered != id);
     }
 
     /// Returns the requests that are ready to send, each with its lane.
@@ -112,7 +112,7 @@ impl GroupRequests {
     /// Handles the broker's response.
     pub(in crate::core) fn handle_response(&mut self, id: RequestId, body: Result<Bytes, ClientError>) {
         if self.pending.remove(&id).is_some() {
-            self.answers.push_back((id, body));
+            self.responses.push_back((id, body));
         }
     }
 
@@ -140,7 +140,7 @@ impl GroupRequests {
 
     /// Returns the next completed request.
     pub(in crate::core) fn poll_answer(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
-        self.answers.pop_front()
+        self.responses.pop_front()
     }
 
     /// Returns the earliest deadline.

@@ -24,8 +24,10 @@ pub use self::record::{
     Stored,
 };
 
-use self::buffers::Buffers;
-use self::queue::{Batch, Fate, IN_FLIGHT_MAX, Identity, Joined, Opening, Queue, SendRules};
+use self::buffers::BufferPool;
+use self::queue::{
+    Batch, BatchSlot, IN_FLIGHT_MAX, Identity, NewBatchContext, Queue, SendRules, StoreStatus,
+};
 use super::backoff::Jitter;
 use super::{ConnectionId, Latencies, Topic};
 use crate::error::ClientError;
@@ -68,7 +70,7 @@ pub(crate) struct Producer {
     buffered_bytes: usize,
     /// Whether an append found the buffer full.
     awaits_capacity: bool,
-    buffers: Buffers,
+    buffers: BufferPool,
     deliveries: VecDeque<Delivery>,
     /// Whether the producer has stopped accepting records.
     ended: bool,
@@ -120,7 +122,7 @@ impl Producer {
             serial_next: 0,
             buffered_bytes: 0,
             awaits_capacity: false,
-            buffers: Buffers::default(),
+            buffers: BufferPool::default(),
             deliveries: VecDeque::new(),
             ended: false,
             is_resumed: false,
@@ -223,17 +225,18 @@ impl Producer {
             queue = queue_of(&mut self.queues, topic, partition);
         }
         let sent = SentRecord { tag, timestamp: record.timestamp.unwrap_or(NO_TIMESTAMP) };
-        let opening = Opening { now, serial: self.serial_next, buffers: &mut self.buffers };
-        let Joined { batch, place, fills } = queue.append(&self.config, opening, record, sent, bytes);
+        let opening = NewBatchContext { now, serial: self.serial_next, buffers: &mut self.buffers };
+        let BatchSlot { batch, place, fills_batch } =
+            queue.append(&self.config, opening, record, sent, bytes);
         let begins = place == 0;
         // Without a free slot, sending is triggered by the response that frees one.
-        let is_due = (begins || fills) && queue.has_slot(in_flight_max(&self.config));
+        let is_due = (begins || fills_batch) && queue.has_slot(in_flight_max(&self.config));
         if begins {
             self.filled.insert(partition);
         }
         self.serial_next += u64::from(begins);
         self.buffered_bytes += bytes;
-        if fills && sticky {
+        if fills_batch && sticky {
             self.move_sticky(topic.id, topic.partitions());
         }
         Ok(Appended { batch, place, is_due })
@@ -279,8 +282,8 @@ impl Producer {
 
     /// Returns the partitions with a batch that may be sent now.
     pub(crate) fn due(&self, now: Duration) -> Vec<PartitionId> {
-        let rules = self.rules();
-        self.filled().filter(|queue| queue.is_due(now, rules)).map(|queue| queue.partition).collect()
+        let send_rules = self.send_rules();
+        self.filled().filter(|queue| queue.is_due(now, send_rules)).map(|queue| queue.partition).collect()
     }
 
     /// Builds a request with at most one batch from each of `partitions`, which the shard behind `connection` must own. Returns `None` if
@@ -361,7 +364,7 @@ impl Producer {
                     self.identity.renew();
                 }
                 for batch in queue.take_all() {
-                    self.settle(&queue, batch, Err(error.clone()));
+                    self.complete(&queue, batch, Err(error.clone()));
                 }
             }
         }
@@ -387,7 +390,7 @@ impl Producer {
                     last_error.as_deref().unwrap_or_default()
                 ),
             };
-            self.fail(partition, serial, Fate::Unknown, error);
+            self.fail(partition, serial, StoreStatus::Unknown, error);
         }
     }
 
@@ -396,7 +399,7 @@ impl Producer {
         let mut queues = core::mem::take(&mut self.queues);
         for queue in queues.values_mut() {
             for batch in queue.take_all() {
-                self.settle(queue, batch, Err(error.clone()));
+                self.complete(queue, batch, Err(error.clone()));
             }
         }
     }
@@ -430,7 +433,7 @@ impl Producer {
         if self.awaits_capacity { Duration::ZERO } else { self.config.linger }
     }
 
-    fn rules(&self) -> SendRules {
+    fn send_rules(&self) -> SendRules {
         SendRules {
             linger: self.linger(),
             in_flight_max: in_flight_max(&self.config),
@@ -454,13 +457,13 @@ impl Producer {
     ) -> Option<TakenBatch> {
         loop {
             // Recomputed on each pass, because a failure may have invalidated the identity.
-            let rules = self.rules();
+            let send_rules = self.send_rules();
             let queue = self.queues.get_mut(&partition)?;
-            if !queue.is_due(now, rules) || !queue.can_use(connection) || queue.next_bytes() > room {
+            if !queue.is_due(now, send_rules) || !queue.can_use(connection) || queue.next_bytes() > room {
                 return None;
             }
             let is_retry = queue.is_retry();
-            let sent = queue.send(rules, connection);
+            let sent = queue.send(send_rules, connection);
             if !queue.has_open()
                 && let Some(stuck) = self.sticky.get_mut(&partition.topic)
                 && *stuck == partition.index
@@ -479,7 +482,7 @@ impl Producer {
                         code: ErrorCode::MessageTooLarge,
                         message: format!("batch of {length} bytes: this broker takes {batch_bytes_max}"),
                     };
-                    self.fail(partition, serial, Fate::NotStored, error);
+                    self.fail(partition, serial, StoreStatus::NotStored, error);
                 }
                 Err(error) => {
                     let batch = queue.take_next();
@@ -527,7 +530,7 @@ impl Producer {
         next
     }
 
-    fn fail(&mut self, partition: PartitionId, serial: u64, fate: Fate, error: ClientError) {
+    fn fail(&mut self, partition: PartitionId, serial: u64, fate: StoreStatus, error: ClientError) {
         let Some(queue) = self.queues.get_mut(&partition) else { return };
         let failed = queue.handle_failed(serial, fate);
         let mut error = Some(error);
@@ -547,7 +550,7 @@ impl Producer {
         }
     }
 
-    fn settle(&mut self, queue: &Queue, batch: Batch, outcome: Result<Stored, ClientError>) {
+    fn complete(&mut self, queue: &Queue, batch: Batch, outcome: Result<Stored, ClientError>) {
         self.buffered_bytes -= batch.bytes;
         self.deliveries.push_back(queue.delivery(batch, outcome));
     }

@@ -16,36 +16,36 @@ use crate::error::ClientError;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     config: ProducerConfig,
-    holder: Incarnation,
+    incarnation: Incarnation,
     queues: BTreeMap<PartitionId, Queue>,
     /// How often keyless records have moved on to the next partition.
-    moves: BTreeMap<TopicId, u64>,
+    sticky_rotations: BTreeMap<TopicId, u64>,
     /// Selects the first partition for keyless records.
     seed: u64,
     buffered_bytes: usize,
     /// Whether a caller is waiting for the buffered records, so that nothing lingers.
-    is_hurried: bool,
+    is_flushing: bool,
     failure: Option<ClientError>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    batches: VecDeque<Gathered>,
+    batches: VecDeque<PendingBatch>,
     sequence_next: i32,
     /// Whether a task is sending this queue's batches until none are left.
-    is_carried: bool,
+    has_sender: bool,
 }
 
 /// A batch and the buffer space that it uses.
 #[derive(Debug)]
-pub(crate) struct Gathered {
+pub(crate) struct PendingBatch {
     pub(crate) builder: BatchBuilder,
     pub(crate) bytes: usize,
 }
 
 /// The result of appending a record.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Placed {
+pub(crate) struct AppendOutcome {
     pub(crate) partition: PartitionId,
     /// Whether a task must be started to send this partition's batches.
     pub(crate) needs_sender: bool,
@@ -54,15 +54,15 @@ pub(crate) struct Placed {
 }
 
 impl Outbox {
-    pub(crate) const fn new(config: ProducerConfig, holder: Incarnation, seed: u64) -> Self {
+    pub(crate) const fn new(config: ProducerConfig, incarnation: Incarnation, seed: u64) -> Self {
         Self {
             config,
-            holder,
+            incarnation,
             queues: BTreeMap::new(),
-            moves: BTreeMap::new(),
+            sticky_rotations: BTreeMap::new(),
             seed,
             buffered_bytes: 0,
-            is_hurried: false,
+            is_flushing: false,
             failure: None,
         }
     }
@@ -73,19 +73,19 @@ impl Outbox {
     }
 
     /// Returns whether all accepted records are stored or never will be.
-    pub(crate) const fn is_settled(&self) -> bool {
+    pub(crate) const fn is_drained(&self) -> bool {
         self.buffered_bytes == 0 || self.failure.is_some()
     }
 
     /// Returns whether [`Outbox::append`] has space for the record. An empty outbox accepts any record.
     pub(crate) fn has_capacity_for(&self, record: &ProduceRecord<'_>) -> bool {
         let bytes = record_bytes(record) + RECORD_OVERHEAD_BYTES;
-        self.is_settled() || self.buffered_bytes + bytes <= self.config.buffer_bytes_max
+        self.is_drained() || self.buffered_bytes + bytes <= self.config.buffer_bytes_max
     }
 
     /// Returns whether a partition's next batch should be sent without waiting for more records.
     pub(crate) fn is_due(&self, partition: PartitionId) -> bool {
-        self.is_hurried || self.queues.get(&partition).is_none_or(|queue| queue.batches.len() != 1)
+        self.is_flushing || self.queues.get(&partition).is_none_or(|queue| queue.batches.len() != 1)
     }
 
     /// Appends a record, choosing its partition as a normal producer would.
@@ -94,7 +94,7 @@ impl Outbox {
         topic: &Topic,
         record: &ProduceRecord<'_>,
         timestamp: TimestampMs,
-    ) -> Result<Placed, AppendError> {
+    ) -> Result<AppendOutcome, AppendError> {
         if let Some(failure) = &self.failure {
             return Err(AppendError::Refused(failure.clone()));
         }
@@ -116,32 +116,36 @@ impl Outbox {
         if closes_batch || queue.batches.is_empty() {
             let mut builder = BatchBuilder::new(self.config.codec);
             builder.set_producer(
-                self.holder.producer,
-                self.holder.epoch,
+                self.incarnation.producer,
+                self.incarnation.epoch,
                 ProducerSequence(queue.sequence_next),
             );
             builder.set_transactional();
-            queue.batches.push_back(Gathered { builder, bytes: 0 });
+            queue.batches.push_back(PendingBatch { builder, bytes: 0 });
         }
         let batch = queue.batches.back_mut().expect("begun above");
         batch.builder.append(timestamp, record.key, record.value, record.headers);
         batch.bytes += bytes;
         queue.sequence_next = queue.sequence_next.checked_add(1).unwrap_or(0);
         self.buffered_bytes += bytes;
-        self.is_hurried = false;
-        Ok(Placed { partition, needs_sender: !core::mem::replace(&mut queue.is_carried, true), closes_batch })
+        self.is_flushing = false;
+        Ok(AppendOutcome {
+            partition,
+            needs_sender: !core::mem::replace(&mut queue.has_sender, true),
+            closes_batch,
+        })
     }
 
     /// Sends all batches without lingering.
-    pub(crate) const fn hurry(&mut self) {
-        self.is_hurried = true;
+    pub(crate) const fn start_flush(&mut self) {
+        self.is_flushing = true;
     }
 
     /// Takes the next batch of a partition; call it once the previous one is stored. After `None`, the partition needs a new sending task.
-    pub(crate) fn poll_batch(&mut self, partition: PartitionId) -> Option<Gathered> {
+    pub(crate) fn poll_batch(&mut self, partition: PartitionId) -> Option<PendingBatch> {
         let queue = self.queues.get_mut(&partition)?;
         let batch = queue.batches.pop_front();
-        queue.is_carried = batch.is_some();
+        queue.has_sender = batch.is_some();
         batch
     }
 
@@ -173,16 +177,16 @@ impl Outbox {
             return topic.partition(partition_for_key(key, partitions));
         }
         let seed = self.seed;
-        let after = |moves: u64| {
-            let index = seed.wrapping_add(moves) % u64::from(partitions);
+        let after = |sticky_rotations: u64| {
+            let index = seed.wrapping_add(sticky_rotations) % u64::from(partitions);
             PartitionId::new(topic.id, PartitionIndex(index as u32))
         };
-        let mut moves = self.moves.get(&topic.id).copied().unwrap_or(0);
-        if self.is_full_for(after(moves), bytes) {
-            moves += 1;
-            self.moves.insert(topic.id, moves);
+        let mut sticky_rotations = self.sticky_rotations.get(&topic.id).copied().unwrap_or(0);
+        if self.is_full_for(after(sticky_rotations), bytes) {
+            sticky_rotations += 1;
+            self.sticky_rotations.insert(topic.id, sticky_rotations);
         }
-        Ok(after(moves))
+        Ok(after(sticky_rotations))
     }
 
     /// Returns whether adding `bytes` would make a partition's last batch too large.

@@ -9,10 +9,10 @@ use ringmain_wire::batch::{BatchBuilder, BatchError, HEADER_BYTES, stamp_produce
 use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequence};
 use ringmain_wire::native::errors::ErrorCode;
 
-use super::buffers::Buffers;
+use super::buffers::BufferPool;
 use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, Stored};
 use crate::core::ConnectionId;
-use crate::core::attempts::Tries;
+use crate::core::attempts::AttemptTracker;
 use crate::error::ClientError;
 use crate::progress::Progress;
 
@@ -49,7 +49,7 @@ pub(super) struct Batch {
     /// has the batch and knows the producer.
     may_be_replicated: bool,
     /// All attempts, under any sequence; used to report progress if the batch fails.
-    tries: Tries,
+    tries: AttemptTracker,
 }
 
 #[derive(Debug)]
@@ -94,25 +94,25 @@ pub(super) struct Queue {
 
 /// The batch that a record was added to.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Joined {
+pub(super) struct BatchSlot {
     pub(super) batch: BatchSerial,
     /// The record's index in the batch.
     pub(super) place: u32,
     /// Whether the batch is now full.
-    pub(super) fills: bool,
+    pub(super) fills_batch: bool,
 }
 
 /// What is needed to open a new batch, if one is required.
-pub(super) struct Opening<'a> {
+pub(super) struct NewBatchContext<'a> {
     pub(super) now: Duration,
     /// The new batch's serial.
     pub(super) serial: u64,
-    pub(super) buffers: &'a mut Buffers,
+    pub(super) buffers: &'a mut BufferPool,
 }
 
 /// Whether a batch that failed permanently may have been stored anyway.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum StoreStatus {
     NotStored,
     Unknown,
 }
@@ -151,15 +151,15 @@ impl Queue {
     pub(super) fn append(
         &mut self,
         config: &ProducerConfig,
-        opening: Opening<'_>,
+        opening: NewBatchContext<'_>,
         record: &ProduceRecord<'_>,
         sent: SentRecord,
         bytes: usize,
-    ) -> Joined {
+    ) -> BatchSlot {
         if !self.has_open() || self.is_full_for(bytes, config) {
             self.close_open();
             // Round the size up, so that a slightly larger batch needs no reallocation.
-            let Opening { now, serial, buffers } = opening;
+            let NewBatchContext { now, serial, buffers } = opening;
             let buffer = buffers.take(HEADER_BYTES + self.sealed_bytes.next_power_of_two());
             self.batches.push_back(Batch {
                 serial,
@@ -173,7 +173,7 @@ impl Queue {
                 in_flight: false,
                 may_be_stored: false,
                 may_be_replicated: false,
-                tries: Tries::default(),
+                tries: AttemptTracker::default(),
             });
         }
         let batch = self.batches.back_mut().expect("one is open");
@@ -183,7 +183,7 @@ impl Queue {
         let place = batch.records.len() as u32;
         batch.records.push(sent);
         batch.bytes += bytes;
-        Joined { batch: BatchSerial(batch.serial), place, fills: batch.closed }
+        BatchSlot { batch: BatchSerial(batch.serial), place, fills_batch: batch.closed }
     }
 
     /// Closes the open batch, so that it is sent without lingering.
@@ -199,17 +199,17 @@ impl Queue {
     }
 
     /// Returns whether a batch may be sent now, on a connection that [`Queue::can_use`] accepts.
-    pub(super) fn is_due(&self, now: Duration, rules: SendRules) -> bool {
+    pub(super) fn is_due(&self, now: Duration, send_rules: SendRules) -> bool {
         let in_flight = self.in_flight();
-        if in_flight >= rules.in_flight_max || now < self.retry_at || (self.draining && in_flight > 0) {
+        if in_flight >= send_rules.in_flight_max || now < self.retry_at || (self.draining && in_flight > 0) {
             return false;
         }
         let Some(batch) = self.batches.get(in_flight) else { return false };
-        if rules.idempotent && batch.sequence.is_none() {
+        if send_rules.idempotent && batch.sequence.is_none() {
             match self.identity {
                 Some(_) => {}
                 // A new identity is used only once no batch of the previous one is in flight.
-                None if in_flight > 0 || rules.identity.is_none() => return false,
+                None if in_flight > 0 || send_rules.identity.is_none() => return false,
                 None => {}
             }
         }
@@ -220,7 +220,7 @@ impl Queue {
         if oldest.sequence.is_some() && ordinal - oldest.ordinal >= IN_FLIGHT_MAX as u64 {
             return false;
         }
-        batch.closed || now >= batch.created.saturating_add(rules.linger)
+        batch.closed || now >= batch.created.saturating_add(send_rules.linger)
     }
 
     /// Returns whether one more batch may be in flight.
@@ -253,7 +253,7 @@ impl Queue {
     /// Returns an error if the batch cannot be built. The caller must then drop it.
     pub(super) fn send(
         &mut self,
-        rules: SendRules,
+        send_rules: SendRules,
         connection: ConnectionId,
     ) -> Result<(u64, Bytes), BatchError> {
         let place = self.in_flight();
@@ -262,9 +262,9 @@ impl Queue {
         }
         let batch = &mut self.batches[place];
         batch.closed = true;
-        let needs_sequence = rules.idempotent && batch.sequence.is_none();
+        let needs_sequence = send_rules.idempotent && batch.sequence.is_none();
         let identity = needs_sequence
-            .then(|| self.identity.or(rules.identity).expect("due only with an identity"))
+            .then(|| self.identity.or(send_rules.identity).expect("due only with an identity"))
             .map(|identity| (identity, self.sequence_next));
         batch.content = match core::mem::replace(&mut batch.content, Content::Sealed(Bytes::new())) {
             Content::Open(mut builder) => {
@@ -277,7 +277,7 @@ impl Queue {
                 Content::Sealed(builder.finish_smallest()?)
             }
             Content::Sealed(bytes) => Content::Sealed(match identity {
-                Some((identity, sequence)) => stamped(bytes, identity, sequence),
+                Some((identity, sequence)) => restamp(bytes, identity, sequence),
                 None => bytes,
             }),
         };
@@ -348,13 +348,13 @@ impl Queue {
 
     /// Handles a batch that was rejected because the broker has evicted this producer in favour of many newer ones. Returns whether all
     /// batches are resent under a new identity, which is not done if any may be stored under the old one.
-    pub(super) fn handle_forgotten(&mut self, serial: u64) -> bool {
-        !self.batches.iter().any(|batch| batch.may_be_stored) && self.begin_anew(serial)
+    pub(super) fn handle_producer_evicted(&mut self, serial: u64) -> bool {
+        !self.batches.iter().any(|batch| batch.may_be_stored) && self.reset_sequence(serial)
     }
 
     /// Restarts the sequence, given that nothing from this batch on is stored. Returns whether all batches are resent under a new identity.
     /// They are not if this batch was already abandoned, since its rejection then says nothing about the others.
-    pub(super) fn begin_anew(&mut self, serial: u64) -> bool {
+    pub(super) fn reset_sequence(&mut self, serial: u64) -> bool {
         let oldest = self.batches.front().filter(|oldest| oldest.serial == serial);
         let follows =
             oldest.is_some_and(|oldest| oldest.sequence.is_some_and(|it| it != ProducerSequence(0)));
@@ -388,12 +388,12 @@ impl Queue {
     }
 
     /// Removes a batch that failed permanently. Returns it and the batches that must fail with it.
-    pub(super) fn handle_failed(&mut self, serial: u64, fate: Fate) -> Vec<Batch> {
+    pub(super) fn handle_failed(&mut self, serial: u64, fate: StoreStatus) -> Vec<Batch> {
         let Some(place) = self.place(serial) else { return Vec::new() };
         let failed = self.batches.remove(place).expect("found above");
         let broke_sequence = failed.sequence.is_some();
         // A batch rejected now may have been accepted earlier, along with those after it.
-        let fate = if failed.may_be_stored || failed.may_be_replicated { Fate::Unknown } else { fate };
+        let fate = if failed.may_be_stored || failed.may_be_replicated { StoreStatus::Unknown } else { fate };
         let mut taken = vec![failed];
         if broke_sequence {
             // Later batches would leave a sequence gap, so this partition continues under a new identity.
@@ -402,12 +402,12 @@ impl Queue {
             self.draining = true;
             match fate {
                 // The gap proves that no later batch was stored, so they get new sequences when resent.
-                Fate::NotStored => {
+                StoreStatus::NotStored => {
                     for batch in self.batches.iter_mut().skip(place) {
                         (batch.sequence, batch.may_be_stored, batch.may_be_replicated) = (None, false, false);
                     }
                 }
-                Fate::Unknown => {
+                StoreStatus::Unknown => {
                     while self.batches.get(place).is_some_and(|batch| batch.sequence.is_some()) {
                         taken.extend(self.batches.remove(place));
                     }
@@ -433,7 +433,7 @@ impl Queue {
 
     /// Adds the topic's name to an error from the broker, which knows only the topic ID.
     pub(super) fn named(&self, error: ClientError) -> ClientError {
-        error.naming_topic(&self.topic)
+        error.with_topic_name(&self.topic)
     }
 
     /// Returns the number of consecutive failed attempts.
@@ -506,7 +506,7 @@ impl Batch {
 }
 
 /// Restamps a sealed batch with a new identity and sequence.
-fn stamped(batch: Bytes, identity: Identity, sequence: ProducerSequence) -> Bytes {
+fn restamp(batch: Bytes, identity: Identity, sequence: ProducerSequence) -> Bytes {
     let mut batch = batch.try_into_mut().unwrap_or_else(|shared| BytesMut::from(&shared[..]));
     stamp_producer(&mut batch, identity.producer, identity.epoch, sequence);
     batch.freeze()
@@ -523,24 +523,24 @@ mod tests {
     fn a_late_answer_to_a_batch_that_was_given_up_says_nothing_of_those_behind_it() {
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         let mut queue = Queue::new(partition, "orders".into());
-        let (config, mut buffers) = (ProducerConfig::default(), Buffers::default());
+        let (config, mut buffers) = (ProducerConfig::default(), BufferPool::default());
         let identity = Some(Identity { producer: ProducerId(7), epoch: ProducerEpoch(0) });
-        let rules = SendRules { linger: Duration::ZERO, in_flight_max: 5, idempotent: true, identity };
+        let send_rules = SendRules { linger: Duration::ZERO, in_flight_max: 5, idempotent: true, identity };
         let record = ProduceRecord { partition: None, timestamp: None, key: None, value: None, headers: &[] };
         let mut send = |queue: &mut Queue, serial| {
-            let opening = Opening { now: Duration::ZERO, serial, buffers: &mut buffers };
+            let opening = NewBatchContext { now: Duration::ZERO, serial, buffers: &mut buffers };
             let sent = SentRecord { tag: RecordTag(serial), timestamp: TimestampMs(0) };
             queue.append(&config, opening, &record, sent, 1);
-            queue.send(rules, ConnectionId(serial)).unwrap();
+            queue.send(send_rules, ConnectionId(serial)).unwrap();
         };
         send(&mut queue, 0);
-        queue.handle_failed(0, Fate::Unknown);
+        queue.handle_failed(0, StoreStatus::Unknown);
         send(&mut queue, 1);
         queue.handle_stored(1).unwrap();
         send(&mut queue, 2);
         queue.handle_lost(2);
-        assert!(!queue.begin_anew(0));
-        assert!(!queue.handle_forgotten(2), "it may be stored, and would be twice");
-        assert!(queue.begin_anew(2));
+        assert!(!queue.reset_sequence(0));
+        assert!(!queue.handle_producer_evicted(2), "it may be stored, and would be twice");
+        assert!(queue.reset_sequence(2));
     }
 }

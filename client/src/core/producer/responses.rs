@@ -6,7 +6,7 @@ use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::errors::{Blame, ErrorCode};
 use ringmain_wire::native::messages::{ProduceResponse, ProducedPart};
 
-use super::queue::Fate;
+use super::queue::StoreStatus;
 use super::{Acks, Producer, SentBatch, Stored};
 use crate::error::ClientError;
 use crate::progress::implies_no_effect;
@@ -55,7 +55,7 @@ impl Producer {
             if self.config.acks == Acks::None {
                 // The broker may have closed the connection because of this batch, in which case every retry would be rejected too.
                 let error = ClientError::ConnectionLost { request: "produce" };
-                self.fail(batch.partition, batch.serial, Fate::Unknown, error);
+                self.fail(batch.partition, batch.serial, StoreStatus::Unknown, error);
             } else if let Some(queue) = self.queues.get_mut(&batch.partition) {
                 queue.handle_lost(batch.serial);
                 queue.note_connection_lost();
@@ -94,11 +94,11 @@ impl Producer {
         }
         let restarts_sequence = !self.is_resumed
             && match code {
-                ErrorCode::UnknownProducer => queue.handle_forgotten(sent.serial),
+                ErrorCode::UnknownProducer => queue.handle_producer_evicted(sent.serial),
                 // A leader was lost with records that only it had, a risk that acks=1 accepts. The gap proves that nothing after it is
                 // stored, whatever became of earlier attempts.
                 ErrorCode::OutOfOrderSequence if self.config.acks == Acks::Leader => {
-                    queue.begin_anew(sent.serial)
+                    queue.reset_sequence(sent.serial)
                 }
                 _ => false,
             };
@@ -125,8 +125,8 @@ impl Producer {
             | ErrorCode::InvalidBatch
             | ErrorCode::CorruptBatch
             | ErrorCode::MessageTooLarge
-            | ErrorCode::InvalidTimestamp => Fate::NotStored,
-            _ => Fate::Unknown,
+            | ErrorCode::InvalidTimestamp => StoreStatus::NotStored,
+            _ => StoreStatus::Unknown,
         };
         let error = queue.named(error);
         self.fail(sent.partition, sent.serial, fate, error);

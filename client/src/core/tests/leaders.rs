@@ -176,7 +176,7 @@ fn unreachable_leader_is_written_to_through_another_node_and_reported_once() {
         told.extend(core::iter::from_fn(|| world.core.poll_outage()));
     }
     assert!(asked(&mut world).iter().all(|&node| node == 0));
-    assert!(matches!(&told[..], [Outage::Roundabout { endpoint, .. }] if endpoint.host == "two"), "{told:?}");
+    assert!(matches!(&told[..], [Outage::Rerouted { endpoint, .. }] if endpoint.host == "two"), "{told:?}");
 
     world.unreachable = None;
     for tag in 40..60 {

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 
 use crate::core::ConsumerKey;
 use crate::core::group::{Asked, Question};
-use crate::driver::{Client, Forget, Phase};
+use crate::driver::{CancelGuard, Client, Phase};
 use crate::error::ClientError;
 
 /// The delay between attempts while a coordinator is unavailable.
@@ -124,7 +124,7 @@ impl Client {
         let shared = self.shared();
         let began = shared.now();
         let deadline = began + shared.request_timeout;
-        let patient_until = began.saturating_add(self.group_patience).min(deadline);
+        let patient_until = began.saturating_add(self.group_retry_timeout).min(deadline);
         loop {
             let left = deadline.saturating_sub(shared.now());
             let response: A = self.ask_group(None, api, request.clone(), left).await?;
@@ -190,7 +190,7 @@ impl Client {
             state.group_responses.insert(id, sender);
             Ok(id)
         })?;
-        let _forget = Forget { shared: self.shared(), id };
+        let _forget = CancelGuard { shared: self.shared(), id };
         receiver.await.unwrap_or(Err(ClientError::Closed))
     }
 }

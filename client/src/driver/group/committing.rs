@@ -33,7 +33,7 @@ impl Committer {
     /// Those of [`GroupConsumer::commit`]; [`ClientError::Closed`] if the member has left.
     pub async fn commit(&self) -> Result<(), ClientError> {
         let commit = |member: &mut Member| {
-            member.commit_done();
+            member.commit_finished();
             Ok(())
         };
         self.committed(commit).await
@@ -53,7 +53,7 @@ impl Committer {
                     refused = Err(error);
                 }
             }
-            member.commit_done();
+            member.commit_finished();
             Ok(())
         };
         self.committed(commit).await.and(refused)

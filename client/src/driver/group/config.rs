@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use ringmain_wire::ids::{Offset, PartitionIndex};
 
 use crate::core::ConsumerConfig;
-use crate::core::group::{Partition, Terms};
+use crate::core::group::{MemberSettings, Partition};
 use crate::driver::Start;
 
 /// Configures how a group member reads, commits and sends heartbeats.
@@ -21,7 +21,7 @@ pub struct GroupConfig {
     pub(super) start: Start,
     pub(super) consumer: ConsumerConfig,
     pub(super) listener: Listener,
-    pub(super) terms: Terms,
+    pub(super) settings: MemberSettings,
 }
 
 impl Default for GroupConfig {
@@ -30,7 +30,7 @@ impl Default for GroupConfig {
             start: Start::Beginning,
             consumer: ConsumerConfig::default(),
             listener: Listener::default(),
-            terms: Terms {
+            settings: MemberSettings {
                 client: "ringmain-client".to_owned(),
                 instance: None,
                 commit_every: Some(Duration::from_secs(5)),
@@ -54,7 +54,7 @@ impl GroupConfig {
     /// ones are requested; a [`Job`](crate::Job) is done when it is marked so.
     #[must_use]
     pub fn commit_every(mut self, often: Duration) -> Self {
-        self.terms.commit_every = Some(often);
+        self.settings.commit_every = Some(often);
         self
     }
 
@@ -62,7 +62,7 @@ impl GroupConfig {
     /// [`GroupConfig::commit_every`]].
     #[must_use]
     pub fn commit_by_hand(mut self) -> Self {
-        self.terms.commit_every = None;
+        self.settings.commit_every = None;
         self
     }
 
@@ -70,7 +70,7 @@ impl GroupConfig {
     /// partitions and other members are unaffected. The ID must be unique in the group [default: none, so that each start is a new member].
     #[must_use]
     pub fn instance(mut self, id: impl Into<String>) -> Self {
-        self.terms.instance = Some(id.into());
+        self.settings.instance = Some(id.into());
         self
     }
 
@@ -78,7 +78,7 @@ impl GroupConfig {
     /// 30 min.
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
-        self.terms.session_timeout = timeout;
+        self.settings.session_timeout = timeout;
         self
     }
 
@@ -86,7 +86,7 @@ impl GroupConfig {
     /// [default: 5 min]. After that, this member's partitions are reassigned.
     #[must_use]
     pub fn rebalance_timeout(mut self, timeout: Duration) -> Self {
-        self.terms.rebalance_timeout = timeout;
+        self.settings.rebalance_timeout = timeout;
         self
     }
 
@@ -95,14 +95,14 @@ impl GroupConfig {
     /// the partitions that move, provided that all of them support this.]
     #[must_use]
     pub fn rebalance_eagerly(mut self) -> Self {
-        self.terms.is_eager = true;
+        self.settings.is_eager = true;
         self
     }
 
     /// Sets the member's name in group descriptions [default: `ringmain-client`].
     #[must_use]
     pub fn client_name(mut self, name: impl Into<String>) -> Self {
-        self.terms.client = name.into();
+        self.settings.client = name.into();
         self
     }
 
@@ -158,11 +158,11 @@ impl Rebalance {
     }
 }
 
-type Hear = dyn FnMut(&mut Rebalance) + Send;
+type RebalanceCallback = dyn FnMut(&mut Rebalance) + Send;
 
 /// The application's optional rebalance listener.
 #[derive(Clone, Default)]
-pub(super) struct Listener(Option<Arc<Mutex<Hear>>>);
+pub(super) struct Listener(Option<Arc<Mutex<RebalanceCallback>>>);
 
 impl Listener {
     /// Calls the listener, if there is one. Returns the offsets that it wants committed.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures_core::Stream;
 use ringmain_wire::native::errors::ErrorCode;
 
-use super::{Committer, GroupConsumer, State, attendance_of, behind};
-use crate::core::group::{Loan, Member, Standing};
+use super::{Committer, GroupConsumer, State, behind, member_state};
+use crate::core::group::{Lease, Member, Standing};
 use crate::core::{Fetched, Record};
 use crate::error::ClientError;
 
@@ -23,7 +23,7 @@ use crate::error::ClientError;
 #[must_use = "it is delivered again unless it is marked as done"]
 pub struct Job {
     record: Record,
-    loan: Loan,
+    lease: Lease,
     member: Committer,
     is_done: bool,
 }
@@ -123,10 +123,10 @@ impl GroupConsumer {
             if jobs.len() >= min {
                 return Some(Ok(()));
             }
-            let is_first = |&at: &usize| at == 0 || jobs[at].loan.partition != jobs[at - 1].loan.partition;
+            let is_first = |&at: &usize| at == 0 || jobs[at].lease.partition != jobs[at - 1].lease.partition;
             firsts.extend((seen..jobs.len()).filter(is_first));
             seen = jobs.len();
-            firsts.iter().any(|&first| jobs[first].standing_in(state) != Standing::Held).then_some(Ok(()))
+            firsts.iter().any(|&first| jobs[first].lease_status_in(state) != Standing::Held).then_some(Ok(()))
         };
         shared.wait_for(check).await
     }
@@ -140,21 +140,21 @@ impl GroupConsumer {
         max: usize,
     ) -> Result<(), ClientError> {
         let (key, shared) = (committer.key, committer.client.shared());
-        let (core, attendance) = attendance_of(state, key)?;
+        let (core, attendance) = member_state(state, key)?;
         if !attendance.member.may_deliver_remainder() {
             // The partition's new owner reads these records again.
             self.rest.clear();
         }
         let now = shared.now();
         while jobs.len() < max {
-            let (record, loan) = if let Some(again) = attendance.member.lend_again(now) {
+            let (record, lease) = if let Some(again) = attendance.member.redeliver(now) {
                 again
             } else if let Some(record) = self.rest.pop_front() {
                 let next = behind(core, key, &record, self.rest.is_empty());
-                let loan = attendance.member.lend(now, &record, next);
-                (record, loan)
+                let lease = attendance.member.lend(now, &record, next);
+                (record, lease)
             } else {
-                match attendance.poll_fetched(shared, core, key, Member::skip_among_loans) {
+                match attendance.poll_fetched(shared, core, key, Member::skip_between_leases) {
                     Some(Fetched::Records { records, high_watermark }) => {
                         (self.rest, self.high_watermark) = (records.into(), high_watermark);
                         continue;
@@ -163,13 +163,13 @@ impl GroupConsumer {
                     None => break,
                 }
             };
-            jobs.push(Job { record, loan, member: committer.clone(), is_done: false });
+            jobs.push(Job { record, lease, member: committer.clone(), is_done: false });
         }
         Ok(())
     }
 
     fn has_ended(&self) -> bool {
-        attendance_of(&mut self.client.shared().lock(), self.consumer.key()).is_err()
+        member_state(&mut self.client.shared().lock(), self.consumer.key()).is_err()
     }
 }
 
@@ -182,23 +182,23 @@ impl Job {
     /// Returns whether the member has lost the partition or left, so that another member gets the record regardless of what happens here.
     /// Long-running work can check this and stop early.
     pub fn is_lost(&self) -> bool {
-        self.standing() == Standing::Void
+        self.standing() == Standing::Stale
     }
 
     pub(super) fn standing(&self) -> Standing {
-        self.standing_in(&self.member.client.shared().lock())
+        self.lease_status_in(&self.member.client.shared().lock())
     }
 
     /// Sets whether processing starts now or the job is queued. Time in the queue does not count against its limit.
     pub(super) fn set_begun(&self, has_begun: bool) {
         let shared = self.member.client.shared();
         if let Some(attendance) = shared.lock().members.get_mut(&self.member.key) {
-            attendance.member.set_begun(&self.loan, has_begun.then(|| shared.now()));
+            attendance.member.set_begun(&self.lease, has_begun.then(|| shared.now()));
         }
     }
 
-    fn standing_in(&self, state: &State) -> Standing {
-        state.members.get(&self.member.key).map_or(Standing::Void, |it| it.member.standing(&self.loan))
+    fn lease_status_in(&self, state: &State) -> Standing {
+        state.members.get(&self.member.key).map_or(Standing::Stale, |it| it.member.standing(&self.lease))
     }
 }
 
@@ -217,7 +217,7 @@ impl Drop for Job {
         // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
         if let Ok(mut state) = shared.state.lock()
             && let Some(attendance) = state.members.get_mut(&self.member.key)
-            && attendance.member.settle(&self.loan, unfinished)
+            && attendance.member.settle(&self.lease, unfinished)
         {
             attendance.bell.notify_one();
         }

@@ -7,7 +7,7 @@ use crate::core::group::{LeaveError, Member};
 use crate::error::ClientError;
 
 /// The default time limit for leaving.
-const LEFT_WITHIN: Duration = Duration::from_secs(10);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl GroupConsumer {
     /// Commits finished records and leaves the group, so that other members get the partitions immediately. Returns `within` that time,
@@ -24,7 +24,7 @@ impl GroupConsumer {
         self.change(|member| {
             member.come_back();
         });
-        self.depart(within, Member::time_for_loans(within)).await
+        self.leave_with_timeouts(within, Member::drain_timeout(within)).await
     }
 
     /// Calls [`GroupConsumer::leave_within`] with 10 s.
@@ -32,7 +32,7 @@ impl GroupConsumer {
     /// # Errors
     /// Those of `leave_within`, converted to a [`ClientError`].
     pub async fn leave(self) -> Result<(), ClientError> {
-        Ok(self.leave_within(LEFT_WITHIN).await?)
+        Ok(self.leave_within(LEAVE_TIMEOUT).await?)
     }
 
     /// Like `leave`, but the last delivered records count as not done and jobs are not awaited, so other members read them again.
@@ -40,23 +40,27 @@ impl GroupConsumer {
     /// # Errors
     /// Those of [`GroupConsumer::leave`].
     pub async fn abandon(self) -> Result<(), ClientError> {
-        Ok(self.depart(LEFT_WITHIN, Duration::ZERO).await?)
+        Ok(self.leave_with_timeouts(LEAVE_TIMEOUT, Duration::ZERO).await?)
     }
 
     /// Leaves with a time limit of `within`, of which `for_jobs` is spent waiting for jobs.
-    pub(super) async fn depart(self, within: Duration, for_jobs: Duration) -> Result<(), LeaveError> {
+    pub(super) async fn leave_with_timeouts(
+        self,
+        within: Duration,
+        for_jobs: Duration,
+    ) -> Result<(), LeaveError> {
         let (key, shared) = (self.consumer.key(), self.client.shared());
         self.change(|member| member.leave_within(shared.now(), within, for_jobs));
         let over = shared.wait_for(|state| {
-            let is_over = state.members.get(&key).is_none_or(|attendance| attendance.member.is_over());
-            (is_over || matches!(state.phase, Phase::Closed)).then_some(())
+            let has_ended = state.members.get(&key).is_none_or(|attendance| attendance.member.has_ended());
+            (has_ended || matches!(state.phase, Phase::Closed)).then_some(())
         });
         // The member itself knows whether it finished in time.
         drop(tokio::time::timeout(within, over).await);
-        self.attending.abort();
+        self.driver_task.abort();
         let mut state = shared.lock();
         let is_closed = matches!(state.phase, Phase::Closed);
         // The entry is removed only when this handle is dropped.
-        state.members.get_mut(&key).map_or(Ok(()), |attendance| attendance.member.conclude(is_closed))
+        state.members.get_mut(&key).map_or(Ok(()), |attendance| attendance.member.finish_leaving(is_closed))
     }
 }

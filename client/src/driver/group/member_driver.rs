@@ -13,8 +13,8 @@ use tokio::sync::Notify;
 use tokio::time::timeout_at;
 
 use super::config::{GroupConfig, RebalanceKind};
-use super::{Attendance, Client, Consumer, State, Waiter, assigned_partitions, start_offsets};
-use crate::core::group::{Aside, Counted, Member, Partition, Task};
+use super::{Client, Consumer, MemberState, State, Waiter, assigned_partitions, start_offsets};
+use crate::core::group::{Member, Partition, PartitionCounts, SideTask, Task};
 use crate::core::{ConsumerKey, Topic};
 use crate::error::ClientError;
 
@@ -30,9 +30,9 @@ pub(super) struct MemberDriver {
 }
 
 /// On drop, notifies the application that its member is no longer being driven.
-struct Ending(Client, ConsumerKey);
+struct EndGuard(Client, ConsumerKey);
 
-impl Drop for Ending {
+impl Drop for EndGuard {
     fn drop(&mut self) {
         let shared = self.0.shared();
         // A poisoned lock means that a bug caused a panic, and this is part of the cleanup.
@@ -53,14 +53,15 @@ impl MemberDriver {
     /// Drives the member until it has ended.
     pub(super) async fn drive_member(self) {
         // A panicking listener also ends the member, so that callers waiting for records do not hang.
-        let _ending = Ending(self.client.clone(), self.consumer.key());
+        let _ending = EndGuard(self.client.clone(), self.consumer.key());
         loop {
             let Some((task, waiters)) = self.poll(Member::poll_task) else { return };
             match task {
                 Task::End => return,
                 Task::Wait(until) => self.wait(until).await,
                 Task::Join(request) => {
-                    let timeout = self.config.terms.rebalance_timeout + self.client.shared().request_timeout;
+                    let timeout =
+                        self.config.settings.rebalance_timeout + self.client.shared().request_timeout;
                     let pending =
                         self.client.request_as_member(self.consumer.key(), Api::JoinGroup, request, timeout);
                     tokio::select! {
@@ -74,9 +75,9 @@ impl MemberDriver {
                         && self.tell(|member, _| member.is_returning_leader()) == Some(true)
                     {
                         // The topics may have gained partitions while the member was away.
-                        match self.shared_out(topics.clone()).await {
+                        match self.count_assigned(topics.clone()).await {
                             Ok(before) => {
-                                self.tell(|member, now| member.handle_counted(now, Ok(before)));
+                                self.tell(|member, now| member.handle_partition_counts(now, Ok(before)));
                             }
                             // Retry, whatever the error is.
                             Err(error) => {
@@ -84,14 +85,15 @@ impl MemberDriver {
                             }
                         }
                     }
-                    self.tell(|member, now| member.handle_counted(now, counted));
+                    self.tell(|member, now| member.handle_partition_counts(now, counted));
                 }
                 Task::Sync(request) => {
-                    let timeout = self.config.terms.rebalance_timeout + self.client.shared().request_timeout;
+                    let timeout =
+                        self.config.settings.rebalance_timeout + self.client.shared().request_timeout;
                     let synced =
                         self.client.request_as_member(self.consumer.key(), Api::SyncGroup, request, timeout);
                     tokio::select! {
-                        synced = synced => self.take_share(synced),
+                        synced = synced => self.apply_assignment(synced),
                         () = self.run_side_tasks() => None,
                     };
                 }
@@ -100,7 +102,7 @@ impl MemberDriver {
                     let waits = self.tell(|member, now| member.waits_for_leaders(now)) == Some(true);
                     let found = start_offsets::find(&self, partitions, waits).await;
                     // Some partitions may be found later than others.
-                    let is_first = self.tell(|member, _| member.is_beginning()) == Some(true);
+                    let is_first = self.tell(|member, _| member.is_starting()) == Some(true);
                     if let Ok(found) = &found
                         && is_assignment
                         && (is_first || !found.begun.is_empty())
@@ -116,7 +118,7 @@ impl MemberDriver {
                     self.client.shared().command(|state, now| start_offsets::begin(state, now, key, found));
                 }
                 Task::Heartbeat(request) => {
-                    let timeout = self.config.terms.session_timeout / 2;
+                    let timeout = self.config.settings.session_timeout / 2;
                     let response = self
                         .client
                         .request_as_member(self.consumer.key(), Api::GroupHeartbeat, request, timeout)
@@ -129,18 +131,18 @@ impl MemberDriver {
                         member.handle_committed(now, &request, outcome)
                     });
                 }
-                Task::Yield(partitions) => self.give_back(partitions),
+                Task::Yield(partitions) => self.revoke_partitions(partitions),
                 Task::Release { partitions, is_lost } => {
                     self.client.shared().command(|state, _| state.core.unassign_all(self.consumer.key()));
                     let kind = if is_lost { RebalanceKind::Lost } else { RebalanceKind::Revoked };
                     let commits = self.config.listener.tell(kind, partitions);
-                    self.attend(|attendance, _| {
+                    self.with_member(|attendance, _| {
                         attendance.has_lost |= attendance.member.handle_released(&commits);
                         if is_lost {
                             let lost = attendance.member.lost();
                             notify_committers(core::mem::take(&mut attendance.commits), &Err(lost));
                         }
-                        attendance.settle_commits();
+                        attendance.complete_commits();
                     });
                 }
                 Task::Leave(request) => {
@@ -161,20 +163,20 @@ impl MemberDriver {
 
     /// Runs the member's side tasks on the control connection while other members are slow to join. Returns when it stops waiting for them.
     async fn run_side_tasks(&self) {
-        while let Some((aside, waiters)) = self.poll(Member::poll_aside) {
+        while let Some((aside, waiters)) = self.poll(Member::poll_side_task) {
             match aside {
-                Aside::Stop => return,
-                Aside::Wait(until) => self.wait(until).await,
-                Aside::Yield(partitions) => self.give_back(partitions),
-                Aside::Heartbeat(request) => {
-                    let timeout = self.config.terms.session_timeout / 2;
+                SideTask::Stop => return,
+                SideTask::Wait(until) => self.wait(until).await,
+                SideTask::Yield(partitions) => self.revoke_partitions(partitions),
+                SideTask::Heartbeat(request) => {
+                    let timeout = self.config.settings.session_timeout / 2;
                     let response = self.client.ask_group(None, Api::GroupHeartbeat, request, timeout).await;
-                    self.tell(|member, now| member.handle_heartbeat_aside(now, response));
+                    self.tell(|member, now| member.handle_side_heartbeat(now, response));
                 }
-                Aside::Commit(request) => {
+                SideTask::Commit(request) => {
                     let outcome = self.commit(None, &request).await;
                     self.report_commit(waiters, |member, now| {
-                        member.handle_committed_aside(now, &request, outcome)
+                        member.handle_side_commit(now, &request, outcome)
                     });
                 }
             }
@@ -188,20 +190,20 @@ impl MemberDriver {
             let attendance = members.get_mut(&self.consumer.key())?;
             // Notify the member before the application, which may be slow to notice.
             core.lost(self.consumer.key())
-                .for_each(|partition| attendance.member.miss_topic(now, &partition));
+                .for_each(|partition| attendance.member.handle_topic_deleted(now, &partition));
             let wanted = poll(&mut attendance.member, now);
-            attendance.settle_commits();
+            attendance.complete_commits();
             Some((wanted, attendance.commits.len()))
         })
     }
 
     /// Applies a sync response and immediately stops delivering partitions that are not in the new assignment.
-    fn take_share(&self, synced: Result<SyncGroupResponse, ClientError>) -> Option<()> {
+    fn apply_assignment(&self, synced: Result<SyncGroupResponse, ClientError>) -> Option<()> {
         let key = self.consumer.key();
         self.client.shared().command(|State { core, members, .. }, now| {
             let member = &mut members.get_mut(&key)?.member;
             member.handle_synced(now, synced);
-            for (topic, index) in member.going() {
+            for (topic, index) in member.revoking() {
                 if let Some(partition) = core.partition(topic, *index) {
                     core.unassign(key, partition);
                 }
@@ -210,9 +212,9 @@ impl MemberDriver {
         })
     }
 
-    fn give_back(&self, partitions: Vec<Partition>) {
+    fn revoke_partitions(&self, partitions: Vec<Partition>) {
         let commits = self.config.listener.tell(RebalanceKind::Revoked, partitions.clone());
-        self.tell(|member, _| member.handle_yielded(partitions, &commits));
+        self.tell(|member, _| member.handle_revoked(partitions, &commits));
     }
 
     async fn commit(
@@ -222,7 +224,7 @@ impl MemberDriver {
     ) -> Result<GroupResults, ClientError> {
         let current = CommitOffsetsRequest {
             from: request.from.clone(),
-            offsets: self.of_current_topics(&request.offsets),
+            offsets: self.without_deleted_topics(&request.offsets),
         };
         if current.offsets.is_empty() {
             return Ok(GroupResults::default());
@@ -236,7 +238,7 @@ impl MemberDriver {
         waiters: usize,
         handle: impl FnOnce(&mut Member, Duration) -> Option<Result<(), ClientError>>,
     ) {
-        self.attend(|attendance, now| {
+        self.with_member(|attendance, now| {
             let Some(result) = handle(&mut attendance.member, now) else { return };
             // The partitions may have been released without this commit, and without the one that was to follow.
             let is_last = result.is_err() && !attendance.member.can_commit();
@@ -247,7 +249,7 @@ impl MemberDriver {
     }
 
     /// Omits the offsets of deleted topics. A new topic may have the same name, and its records would be skipped.
-    fn of_current_topics(&self, offsets: &[GroupOffset]) -> Vec<GroupOffset> {
+    fn without_deleted_topics(&self, offsets: &[GroupOffset]) -> Vec<GroupOffset> {
         let State { core, members, .. } = &mut *self.client.shared().lock();
         let begun = members.get(&self.consumer.key()).map(|attendance| &attendance.topics);
         let is_current = |offset: &&GroupOffset| {
@@ -258,20 +260,20 @@ impl MemberDriver {
     }
 
     /// Returns the partition counts of topics, omitting those that do not exist.
-    async fn count(&self, topics: BTreeSet<String>) -> Result<Counted, ClientError> {
+    async fn count(&self, topics: BTreeSet<String>) -> Result<PartitionCounts, ClientError> {
         let metadata = self.client.metadata(Some(topics.into_iter().collect())).await?;
         let count = |partitions: usize| u32::try_from(partitions).unwrap_or(u32::MAX);
         let known = start_offsets::existing(metadata)?;
         for topic in &known {
             // If a topic was recreated, no offset of the old one must be committed when its partitions are released.
-            start_offsets::renew(&self.client, topic).await?;
+            start_offsets::refresh_if_stale(&self.client, topic).await?;
         }
         let known = known.into_iter();
         Ok(known.map(|topic| (topic.name, (topic.id, count(topic.partitions.len())))).collect())
     }
 
     /// Replaces the partition counts in `topics` with the number of partitions assigned to the group's members.
-    async fn shared_out(&self, mut topics: Counted) -> Result<Counted, ClientError> {
+    async fn count_assigned(&self, mut topics: PartitionCounts) -> Result<PartitionCounts, ClientError> {
         let group = self.client.describe_group(&self.group).await?;
         topics.values_mut().for_each(|(_, partitions)| *partitions = 0);
         for (topic, _) in group.members.iter().filter_map(assigned_partitions).flatten() {
@@ -292,18 +294,18 @@ impl MemberDriver {
     }
 
     fn tell<T>(&self, change: impl FnOnce(&mut Member, Duration) -> T) -> Option<T> {
-        self.attend(|attendance, now| change(&mut attendance.member, now))
+        self.with_member(|attendance, now| change(&mut attendance.member, now))
     }
 
-    pub(super) fn attend<T>(&self, change: impl FnOnce(&mut Attendance, Duration) -> T) -> Option<T> {
+    pub(super) fn with_member<T>(&self, change: impl FnOnce(&mut MemberState, Duration) -> T) -> Option<T> {
         let key = self.consumer.key();
         self.client.shared().command(|state, now| Some(change(state.members.get_mut(&key)?, now)))
     }
 }
 
-impl Attendance {
+impl MemberState {
     /// Completes the waiting commit calls if there is nothing left to commit.
-    fn settle_commits(&mut self) {
+    fn complete_commits(&mut self) {
         if !self.member.can_commit() {
             notify_committers(core::mem::take(&mut self.commits), &Ok(()));
         }

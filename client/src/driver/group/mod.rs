@@ -50,14 +50,14 @@ pub struct GroupConsumer {
     /// A partition error that occurred after the records of a chunk and has yet to be reported.
     unreported: Option<ClientError>,
     /// Aborts the task that drives the member.
-    attending: AbortHandle,
+    driver_task: AbortHandle,
 }
 
 type Waiter = oneshot::Sender<Result<(), ClientError>>;
 
 /// The driver's state for one member.
 #[derive(Debug)]
-pub(super) struct Attendance {
+pub(super) struct MemberState {
     member: Member,
     /// Wakes the task that drives the member.
     bell: Arc<Notify>,
@@ -95,11 +95,11 @@ impl Client {
         let bell = Arc::new(Notify::new());
         let group = group.to_owned();
         self.shared().command(|state, _| {
-            let seed = state.core.draw_seed();
+            let seed = state.core.next_seed();
             let topics = known.keys().cloned().collect();
-            let member = Member::new(&group, topics, config.terms.clone(), seed);
+            let member = Member::new(&group, topics, config.settings.clone(), seed);
             let bell = Arc::clone(&bell);
-            let attendance = Attendance {
+            let attendance = MemberState {
                 member,
                 bell,
                 commits: Vec::new(),
@@ -110,7 +110,7 @@ impl Client {
             state.members.insert(consumer.key(), attendance);
         });
         let (client, reader) = (self.clone(), consumer.clone());
-        let attending = tokio::spawn(
+        let driver_task = tokio::spawn(
             MemberDriver { client, consumer: reader, config, group, known, bell }.drive_member(),
         );
         Ok(GroupConsumer {
@@ -119,7 +119,7 @@ impl Client {
             rest: VecDeque::new(),
             high_watermark: Offset::ZERO,
             unreported: None,
-            attending: attending.abort_handle(),
+            driver_task: driver_task.abort_handle(),
         })
     }
 }
@@ -134,7 +134,7 @@ impl GroupConsumer {
         tokio::task::coop::consume_budget().await;
         self.come_back();
         if self.rest.is_empty() {
-            return self.client.shared().wait_for(|state| self.look(state)).await;
+            return self.client.shared().wait_for(|state| self.poll_delivery(state)).await;
         }
         let records: Vec<Record> = core::mem::take(&mut self.rest).into();
         records.last().into_iter().for_each(|last| self.give(last));
@@ -150,7 +150,7 @@ impl GroupConsumer {
         tokio::task::coop::consume_budget().await;
         self.come_back();
         if self.rest.is_empty() {
-            match self.client.shared().wait_for(|state| self.look(state)).await? {
+            match self.client.shared().wait_for(|state| self.poll_delivery(state)).await? {
                 Fetched::Records { records, high_watermark } => {
                     (self.rest, self.high_watermark) = (records.into(), high_watermark);
                 }
@@ -263,11 +263,11 @@ impl GroupConsumer {
         let shared = self.client.shared();
         // Only the member's first transaction can coincide with a cooperative rebalance.
         let offsets = shared.wait_for(|state| {
-            let Some(Attendance { member, .. }) = state.members.get_mut(&self.consumer.key()) else {
+            let Some(MemberState { member, .. }) = state.members.get_mut(&self.consumer.key()) else {
                 return Some(Err(ClientError::Closed));
             };
             member.use_transactions();
-            (!member.is_keeping() || member.is_over()).then(|| member.offsets_for_transaction())
+            (!member.is_retaining() || member.has_ended()).then(|| member.offsets_for_transaction())
         });
         let timed_out =
             |_| ClientError::TimedOut { waited_for: "the end of the group's rebalance".to_owned() };
@@ -301,7 +301,7 @@ impl GroupConsumer {
             // The partition's new owner reads these records again.
             self.rest.clear();
         } else if !self.rest.is_empty() {
-            attendance.member.work_on(shared.now());
+            attendance.member.mark_busy(shared.now());
         }
     }
 
@@ -315,9 +315,9 @@ impl GroupConsumer {
     }
 
     /// Returns the next records or failure to deliver, if any.
-    fn look(&self, state: &mut State) -> Option<Result<Fetched, ClientError>> {
+    fn poll_delivery(&self, state: &mut State) -> Option<Result<Fetched, ClientError>> {
         let (key, shared) = (self.consumer.key(), self.client.shared());
-        let (core, attendance) = match attendance_of(state, key) {
+        let (core, attendance) = match member_state(state, key) {
             Ok(found) => found,
             Err(error) => return Some(Err(error)),
         };
@@ -342,10 +342,10 @@ impl GroupConsumer {
 }
 
 /// Returns the state of a member, or the error that prevents it from delivering records.
-fn attendance_of(
+fn member_state(
     state: &mut State,
     key: ConsumerKey,
-) -> Result<(&mut ClientCore, &mut Attendance), ClientError> {
+) -> Result<(&mut ClientCore, &mut MemberState), ClientError> {
     let State { core, phase, members, .. } = state;
     let attendance =
         members.get_mut(&key).filter(|_| !matches!(phase, Phase::Closed)).ok_or(ClientError::Closed)?;
@@ -361,7 +361,7 @@ fn behind(core: &ClientCore, key: ConsumerKey, record: &Record, is_last: bool) -
     is_last.then(behind_batch).flatten().map_or(record.offset.plus(1), |position| position.offset)
 }
 
-impl Attendance {
+impl MemberState {
     /// Returns the next batch or the failure of a partition. Offsets without records are reported to the member through `skip`.
     fn poll_fetched(
         &mut self,
@@ -388,7 +388,7 @@ impl Attendance {
                     member.mark_out_of_range(partition);
                     continue;
                 }
-                ErrorCode::UnknownTopicOrPartition => member.miss_topic(shared.now(), &partition),
+                ErrorCode::UnknownTopicOrPartition => member.handle_topic_deleted(shared.now(), &partition),
                 _ => member.note_failure(),
             }
             return fetched;
@@ -404,7 +404,7 @@ impl Drop for GroupConsumer {
         attendance.is_abandoned = true;
         attendance.member.leave();
         attendance.bell.notify_one();
-        if attendance.member.is_over() {
+        if attendance.member.has_ended() {
             state.members.remove(&key);
         }
     }

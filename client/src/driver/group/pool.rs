@@ -13,7 +13,7 @@ use tokio::task::{Id, JoinError, JoinSet};
 
 use super::{GroupConsumer, Job};
 use crate::core::Record;
-use crate::core::group::{LeaveError, Line, Lines, Member, Standing};
+use crate::core::group::{KeyedQueue, LeaveError, Line, Member, Standing};
 use crate::error::ClientError;
 
 /// The default number of queued records per task.
@@ -63,7 +63,7 @@ pub enum PoolError<E> {
 
 /// The running tasks and the queued jobs.
 struct PoolState<E> {
-    lines: Lines<Job>,
+    lines: KeyedQueue<Job>,
     tasks: JoinSet<Result<(), E>>,
     running: HashMap<Id, (Line, Job)>,
     failure: Option<PoolError<E>>,
@@ -110,7 +110,7 @@ impl WorkerPool {
         E: Send + 'static,
     {
         let mut pool = PoolState {
-            lines: Lines::new(),
+            lines: KeyedQueue::new(),
             tasks: JoinSet::new(),
             running: HashMap::new(),
             failure: None,
@@ -139,10 +139,10 @@ impl WorkerPool {
                 pool.lines.push(line, job);
             }
         }
-        self.wind_up(member, pool, work).await
+        self.shut_down(member, pool, work).await
     }
 
-    async fn wind_up<F, E>(
+    async fn shut_down<F, E>(
         self,
         member: GroupConsumer,
         mut pool: PoolState<E>,
@@ -153,7 +153,7 @@ impl WorkerPool {
         E: Send + 'static,
     {
         let stopped_at = member.client.shared().now();
-        let standing = |job: &Job| if job.is_lost() { Standing::Void } else { Standing::Awaited };
+        let standing = |job: &Job| if job.is_lost() { Standing::Stale } else { Standing::Revoking };
         let drained = async {
             loop {
                 pool.begin(self.tasks, &mut work, standing);
@@ -162,11 +162,11 @@ impl WorkerPool {
             }
         };
         // Records still running at the timeout stay uncommitted.
-        drop(tokio::time::timeout(Member::time_for_loans(self.stop_within), drained).await);
+        drop(tokio::time::timeout(Member::drain_timeout(self.stop_within), drained).await);
         let PoolState { lines, tasks, running, failure, panic } = pool;
         drop((tasks, lines));
         let left = self.stop_within.saturating_sub(member.client.shared().now() - stopped_at);
-        let left = member.depart(left, Duration::ZERO).await;
+        let left = member.leave_with_timeouts(left, Duration::ZERO).await;
         drop(running);
         if let Err(error) = &left
             && (failure.is_some() || panic.is_some())

@@ -13,8 +13,8 @@ use ringmain_wire::native::groups::{
 use ringmain_wire::native::messages::TopicMetadata;
 
 use super::member_driver::MemberDriver;
-use super::{Attendance, State};
-use crate::core::group::{Begun, Partition};
+use super::{MemberState, State};
+use crate::core::group::{Partition, StartOffset};
 use crate::core::{ClientCore, ConsumerKey, PartitionEnds};
 use crate::driver::{Client, Start};
 use crate::error::ClientError;
@@ -22,7 +22,7 @@ use crate::error::ClientError;
 /// The start offsets that were found.
 #[derive(Debug)]
 pub(super) struct Found {
-    pub(super) begun: Vec<Begun>,
+    pub(super) begun: Vec<StartOffset>,
     /// The IDs of the topics that these offsets belong to.
     topics: BTreeMap<Arc<str>, TopicId>,
 }
@@ -31,11 +31,11 @@ pub(super) struct Found {
 /// either it has not learned of them yet, or they no longer exist, which the leader will notice. Leaderless partitions are also omitted,
 /// unless the member `waits` for them.
 pub(super) async fn find(
-    attending: &MemberDriver,
+    driver_task: &MemberDriver,
     partitions: Vec<(Partition, Option<Offset>)>,
     waits: bool,
 ) -> Result<Found, ClientError> {
-    find_all(attending, partitions, waits).await.map_err(passing)
+    find_all(driver_task, partitions, waits).await.map_err(make_retriable)
 }
 
 /// Starts reading all of the partitions, or none. The member is updated in the same step, because records delivered before that would not
@@ -47,46 +47,48 @@ pub(super) fn begin(
     found: Result<Found, ClientError>,
 ) {
     let State { core, members, .. } = state;
-    let Some(attendance) = members.get_mut(&reader) else { return };
-    let begun = found.and_then(|found| assign(core, now, reader, attendance, found).map_err(passing));
-    attendance.member.handle_begun(now, begun);
+    let Some(confirmation_status) = members.get_mut(&reader) else { return };
+    let begun =
+        found.and_then(|found| assign(core, now, reader, confirmation_status, found).map_err(make_retriable));
+    confirmation_status.member.handle_started(now, begun);
 }
 
 fn assign(
     core: &mut ClientCore,
     now: Duration,
     reader: ConsumerKey,
-    attendance: &mut Attendance,
+    confirmation_status: &mut MemberState,
     found: Found,
-) -> Result<Vec<Begun>, ClientError> {
+) -> Result<Vec<StartOffset>, ClientError> {
     let Found { begun, topics } = found;
     let mut known = Vec::with_capacity(begun.len());
-    for Begun { partition: (name, index), .. } in &begun {
+    for StartOffset { partition: (name, index), .. } in &begun {
         let topic = core.topic(name)?.filter(|topic| topics.get(name) == Some(&topic.id));
         let anew = || ClientError::TimedOut { waited_for: format!("metadata of topic {name:?}") };
         let topic = topic.ok_or_else(anew)?;
         topic.partition(*index)?;
         known.push(topic);
     }
-    for (topic, Begun { partition, offset, .. }) in known.iter().zip(&begun) {
+    for (topic, StartOffset { partition, offset, .. }) in known.iter().zip(&begun) {
         core.assign(reader, topic, partition.1, *offset)?;
         core.set_paused(
             reader,
             topic.partition(partition.1)?,
-            attendance.member.paused().contains(partition),
+            confirmation_status.member.paused().contains(partition),
         );
     }
     // Partitions of an older topic with the same name that are still being released must not be committed for this one.
-    let is_former =
-        |(name, _): &&Partition| topics.get(name).is_some_and(|id| attendance.topics.get(name) != Some(id));
-    let former: Vec<Partition> = attendance.member.going().filter(is_former).cloned().collect();
-    former.iter().for_each(|partition| attendance.member.miss_topic(now, partition));
-    attendance.topics.extend(topics);
+    let is_former = |(name, _): &&Partition| {
+        topics.get(name).is_some_and(|id| confirmation_status.topics.get(name) != Some(id))
+    };
+    let former: Vec<Partition> = confirmation_status.member.revoking().filter(is_former).cloned().collect();
+    former.iter().for_each(|partition| confirmation_status.member.handle_topic_deleted(now, partition));
+    confirmation_status.topics.extend(topics);
     Ok(begun)
 }
 
 /// Makes an unknown-topic error retriable. A topic deleted in the meantime is omitted on the retry.
-fn passing(error: ClientError) -> ClientError {
+fn make_retriable(error: ClientError) -> ClientError {
     match error {
         ClientError::Refused { code: ErrorCode::UnknownTopicOrPartition, message } => {
             ClientError::TimedOut { waited_for: message }
@@ -96,24 +98,24 @@ fn passing(error: ClientError) -> ClientError {
 }
 
 async fn find_all(
-    attending: &MemberDriver,
+    driver_task: &MemberDriver,
     partitions: Vec<(Partition, Option<Offset>)>,
     waits: bool,
 ) -> Result<Found, ClientError> {
     if partitions.is_empty() {
         return Ok(Found { begun: Vec::new(), topics: BTreeMap::new() });
     }
-    let client = &attending.client;
-    let committed = committed(attending, &partitions).await?;
+    let client = &driver_task.client;
+    let committed = committed(driver_task, &partitions).await?;
     let mut names: Vec<String> = partitions.iter().map(|((topic, _), _)| topic.to_string()).collect();
     names.dedup();
     let topics = existing(client.metadata(Some(names)).await?)?;
     let ends = client.ends(&topics).await?;
     for topic in &topics {
-        renew(client, topic).await?;
+        refresh_if_stale(client, topic).await?;
     }
     let topics: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
-    let mut begun: Vec<Begun> = Vec::new();
+    let mut begun: Vec<StartOffset> = Vec::new();
     for (partition, at) in partitions {
         let Some(topic) = topics.get(&*partition.0) else { continue };
         if topic.partitions.iter().all(|known| known.index != partition.1) {
@@ -128,12 +130,12 @@ async fn find_all(
         };
         let committed = committed.get(&partition).copied();
         let offset = match at.or(committed) {
-            Some(offset) => within(offset, ends, &partition),
-            None => first(attending, topic, &partition, ends).await?,
+            Some(offset) => clamp_to_range(offset, ends, &partition),
+            None => first(driver_task, topic, &partition, ends).await?,
         };
-        begun.push(Begun { partition, offset, committed });
+        begun.push(StartOffset { partition, offset, committed });
     }
-    let id = |begun: &Begun| (Arc::clone(&begun.partition.0), topics[&*begun.partition.0].id);
+    let id = |begun: &StartOffset| (Arc::clone(&begun.partition.0), topics[&*begun.partition.0].id);
     let topics = begun.iter().map(id).collect();
     Ok(Found { begun, topics })
 }
@@ -151,28 +153,28 @@ pub(super) fn existing(mut topics: Vec<TopicMetadata>) -> Result<Vec<TopicMetada
 }
 
 /// Refreshes the client's metadata unless it has this topic with all its partitions, as opposed to an older topic of that name or none.
-pub(super) async fn renew(client: &Client, topic: &TopicMetadata) -> Result<(), ClientError> {
+pub(super) async fn refresh_if_stale(client: &Client, topic: &TopicMetadata) -> Result<(), ClientError> {
     let last = topic.partitions.last().map(|partition| partition.index).unwrap_or_default();
     let known = client.shared().lock().core.partition(&topic.name, last);
     if known != Some(PartitionId::new(topic.id, last)) {
-        client.refreshed_topic(&topic.name).await.map_err(passing)?;
+        client.refreshed_topic(&topic.name).await.map_err(make_retriable)?;
     }
     Ok(())
 }
 
 /// Returns the group's committed offsets for the partitions.
 async fn committed(
-    attending: &MemberDriver,
+    driver_task: &MemberDriver,
     partitions: &[(Partition, Option<Offset>)],
 ) -> Result<BTreeMap<Partition, Offset>, ClientError> {
     let requested = partitions
         .iter()
         .map(|((topic, partition), _)| GroupPartition { topic: topic.to_string(), partition: *partition });
-    let group = attending.group.clone();
+    let group = driver_task.group.clone();
     let request = CommittedOffsetsRequest { group: group.clone(), partitions: Some(requested.collect()) };
-    let (key, timeout) = (attending.consumer.key(), attending.client.shared().request_timeout);
+    let (key, timeout) = (driver_task.consumer.key(), driver_task.client.shared().request_timeout);
     let response: CommittedOffsetsResponse =
-        attending.client.request_as_member(key, Api::CommittedOffsets, request, timeout).await?;
+        driver_task.client.request_as_member(key, Api::CommittedOffsets, request, timeout).await?;
     if response.error != 0 {
         let code = GroupErrorCode::from_number(response.error).unwrap_or(GroupErrorCode::Unavailable);
         return Err(ClientError::Group { group, code });
@@ -182,7 +184,7 @@ async fn committed(
 }
 
 /// Clamps a group's offset to the partition's range, since its records may be gone.
-fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -> Offset {
+fn clamp_to_range(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -> Offset {
     let found = offset.max(ends.start).min(ends.stored_end);
     if found != offset {
         tracing::warn!(
@@ -194,19 +196,19 @@ fn within(offset: Offset, ends: PartitionEnds, (topic, partition): &Partition) -
 
 /// Returns the start offset for a group that has committed nothing.
 async fn first(
-    attending: &MemberDriver,
+    driver_task: &MemberDriver,
     topic: &TopicMetadata,
     partition: &Partition,
     ends: PartitionEnds,
 ) -> Result<Offset, ClientError> {
-    let known = attending.known.get(&topic.name).filter(|known| known.id == topic.id);
+    let known = driver_task.known.get(&topic.name).filter(|known| known.id == topic.id);
     if known.is_none_or(|known| known.partition(partition.1).is_err()) {
         // The partition was added, or its topic recreated, while the group existed, so none of its records may be skipped.
         return Ok(ends.start);
     }
-    match attending.config.start {
+    match driver_task.config.start {
         Start::Beginning => Ok(ends.start),
         Start::End => Ok(ends.end),
-        start => attending.client.offset_of(&topic.name, partition.1, start).await,
+        start => driver_task.client.offset_of(&topic.name, partition.1, start).await,
     }
 }

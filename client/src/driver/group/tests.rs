@@ -6,7 +6,7 @@ use ringmain_wire::native::groups::{GroupErrorCode, JoinGroupResponse, SyncGroup
 use tokio::time::timeout;
 
 use super::*;
-use crate::core::group::Begun;
+use crate::core::group::StartOffset;
 use crate::core::{ClientConfig, ConsumerConfig, ProduceRecord, ProducerConfig};
 use crate::driver::tests::{Elsewhere, Served};
 
@@ -18,7 +18,7 @@ async fn member(client: &Client) -> GroupConsumer {
     let consumer = client.consumer(ConsumerConfig::default());
     consumer.assign(TOPIC, FIRST, Start::Beginning).await.unwrap();
     let now = Duration::ZERO;
-    let mut member = Member::new("readers", vec![TOPIC.to_owned()], GroupConfig::default().terms, 1);
+    let mut member = Member::new("readers", vec![TOPIC.to_owned()], GroupConfig::default().settings, 1);
     let joined = JoinGroupResponse {
         generation: 1,
         protocol: Some("range".to_owned()),
@@ -29,9 +29,9 @@ async fn member(client: &Client) -> GroupConsumer {
     member.handle_joined(now, Ok(joined));
     member.handle_synced(now, Ok(SyncGroupResponse::default()));
     let partition = (Arc::from(TOPIC), FIRST);
-    member.handle_begun(now, Ok(vec![Begun { partition, offset: Offset::ZERO, committed: None }]));
+    member.handle_started(now, Ok(vec![StartOffset { partition, offset: Offset::ZERO, committed: None }]));
     assert!(member.is_reading());
-    let attendance = Attendance {
+    let attendance = MemberState {
         member,
         bell: Arc::default(),
         commits: Vec::new(),
@@ -40,14 +40,14 @@ async fn member(client: &Client) -> GroupConsumer {
         is_abandoned: false,
     };
     client.shared().lock().members.insert(consumer.key(), attendance);
-    let attending = tokio::spawn(async {}).abort_handle();
+    let driver_task = tokio::spawn(async {}).abort_handle();
     GroupConsumer {
         client: client.clone(),
         consumer,
         rest: VecDeque::new(),
         high_watermark: Offset::ZERO,
         unreported: None,
-        attending,
+        driver_task,
     }
 }
 
@@ -70,7 +70,7 @@ async fn records_that_come_after_others_were_lost_can_be_committed() {
 }
 
 /// Returns the state of the task that drives a member.
-fn attending(client: &Client, member: &GroupConsumer) -> MemberDriver {
+fn driver_task(client: &Client, member: &GroupConsumer) -> MemberDriver {
     MemberDriver {
         client: client.clone(),
         consumer: member.consumer.clone(),
@@ -87,8 +87,9 @@ async fn a_partition_that_is_found_late_is_read_when_the_member_knows_of_it_and_
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let member = member(&client).await;
     let second: Partition = (Arc::from(TOPIC), PartitionIndex(1));
-    let found =
-        start_offsets::find(&attending(&client, &member), vec![(second.clone(), None)], true).await.unwrap();
+    let found = start_offsets::find(&driver_task(&client, &member), vec![(second.clone(), None)], true)
+        .await
+        .unwrap();
     let key = member.consumer.key();
     let is_read = || member.consumer.position(TOPIC, second.1).is_some();
     // The application may take records at any time, and nothing would mark these as processed.
@@ -103,11 +104,11 @@ async fn leaderless_partition_does_not_block_the_others_forever() {
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let member = member(&client).await;
     served.broker.lock().unwrap().leaderless = Some(PartitionIndex(1));
-    let attending = attending(&client, &member);
+    let driver_task = driver_task(&client, &member);
     let find = async |waits| {
         let partition = |index| -> Partition { (Arc::from(TOPIC), PartitionIndex(index)) };
         let partitions = (1..4).map(|index| (partition(index), None)).collect();
-        let found = start_offsets::find(&attending, partitions, waits).await;
+        let found = start_offsets::find(&driver_task, partitions, waits).await;
         found.map(|found| found.begun.iter().map(|begun| begun.partition.1.get()).collect::<Vec<u32>>())
     };
     let early = find(true).await;

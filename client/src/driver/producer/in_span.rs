@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Producer, Taken};
+use super::{Enqueued, Producer};
 use crate::core::{AppendError, ProduceRecord};
 use crate::driver::State;
 use crate::driver::spans::SendSpan;
@@ -15,11 +15,11 @@ impl Producer {
     }
 
     /// Calls [`Producer::take`] within spans that end with the record's outcome.
-    pub(super) async fn take_in_span<T>(
+    pub(super) async fn enqueue_in_span<T>(
         &self,
         topic: &str,
         record: &ProduceRecord<'_>,
-        then: impl Fn(&mut State, Taken) -> T,
+        then: impl Fn(&mut State, Enqueued) -> T,
     ) -> Result<T, ClientError> {
         let span = self.begin_span(topic, record);
         let headers = span.as_ref().map(|span| span.headers(record));
@@ -34,11 +34,11 @@ impl Producer {
     }
 
     /// Calls [`Producer::try_take`] within spans that end with the record's outcome.
-    pub(super) fn try_take_in_span<T>(
+    pub(super) fn try_enqueue_in_span<T>(
         &self,
         topic: &str,
         record: &ProduceRecord<'_>,
-        then: impl Fn(&mut State, Taken) -> T,
+        then: impl Fn(&mut State, Enqueued) -> T,
     ) -> Result<T, AppendError> {
         let Some(span) = self.begin_span(topic, record) else { return self.try_take(topic, record, then) };
         let headers = span.headers(record);
@@ -56,7 +56,12 @@ impl Producer {
         self.has_spans().then(|| Arc::new(SendSpan::begin(&self.handle.client, topic, record)))
     }
 
-    fn keep<'a>(&self, state: &'a mut State, taken: &Taken, span: Option<&Arc<SendSpan>>) -> &'a mut State {
+    fn keep<'a>(
+        &self,
+        state: &'a mut State,
+        taken: &Enqueued,
+        span: Option<&Arc<SendSpan>>,
+    ) -> &'a mut State {
         if let Some(span) = span {
             let receipts = state.receipts.get_mut(&self.handle.key).expect("kept as long as the handle");
             receipts.spans.keep(taken.appended, span);

@@ -8,7 +8,7 @@ use ringmain_wire::native::transactions::{
 };
 
 use super::line::{Attempts, check};
-use crate::core::group::{Asked, Loaded};
+use crate::core::group::{Asked, RequestWithPayload};
 use crate::driver::Client;
 use crate::error::ClientError;
 
@@ -65,7 +65,7 @@ impl Client {
     async fn abort_once(&self, id: &str, target: Option<AbortTarget>) -> Result<(), ClientError> {
         let (body, payload) =
             (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
-        let question = Box::new(Loaded { api: Api::AbortTransaction, body, payload });
+        let question = Box::new(RequestWithPayload { api: Api::AbortTransaction, body, payload });
         let response = self.wait_for_response(None, question, self.shared().request_timeout).await?;
         let TransactionResponse { error, message, .. } = frame::decode(&response)?;
         check(id, error, message)
@@ -92,6 +92,6 @@ impl Client {
     }
 
     fn admin_attempts(&self) -> Attempts<'_> {
-        Attempts::within(self, self.group_patience.min(self.shared().request_timeout))
+        Attempts::within(self, self.group_retry_timeout.min(self.shared().request_timeout))
     }
 }

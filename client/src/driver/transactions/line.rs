@@ -14,13 +14,13 @@ use ringmain_wire::native::transactions::{
 };
 
 use crate::core::ConsumerConfig;
-use crate::core::group::{Asked, Loaded};
+use crate::core::group::{Asked, RequestWithPayload};
 use crate::driver::{Client, Consumer};
 use crate::error::ClientError;
 
 /// The delay between the first two attempts; it doubles after each.
-const PAUSE_MIN: Duration = Duration::from_millis(5);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
 /// The backoff and deadline of a retried request.
 pub(super) struct Attempts<'a> {
@@ -30,14 +30,14 @@ pub(super) struct Attempts<'a> {
 }
 
 impl<'a> Attempts<'a> {
-    pub(super) fn within(client: &'a Client, patience: Duration) -> Self {
-        Self { client, deadline: client.shared().now().saturating_add(patience), pause: PAUSE_MIN }
+    pub(super) fn within(client: &'a Client, retry_timeout: Duration) -> Self {
+        Self { client, deadline: client.shared().now().saturating_add(retry_timeout), pause: BACKOFF_MIN }
     }
 
     /// Returns the timeout of the next attempt.
     pub(super) fn timeout(&self) -> Duration {
         let shared = self.client.shared();
-        self.deadline.saturating_sub(shared.now()).max(PAUSE_MAX).min(shared.request_timeout)
+        self.deadline.saturating_sub(shared.now()).max(BACKOFF_MAX).min(shared.request_timeout)
     }
 
     /// Waits before the next attempt, or returns the error if it is not worth retrying.
@@ -46,7 +46,7 @@ impl<'a> Attempts<'a> {
             return Err(error);
         }
         tokio::time::sleep(self.pause).await;
-        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        self.pause = (self.pause * 2).min(BACKOFF_MAX);
         Ok(())
     }
 }
@@ -58,38 +58,38 @@ pub(super) struct Line {
     pub(super) id: Arc<str>,
     /// Reads nothing. It provides a dedicated connection, as for a group member, so that other requests do not wait behind batches.
     owner: Consumer,
-    patience: Duration,
+    retry_timeout: Duration,
 }
 
 impl Line {
-    pub(super) fn new(client: &Client, id: &str, patience: Duration) -> Self {
+    pub(super) fn new(client: &Client, id: &str, retry_timeout: Duration) -> Self {
         Self {
             client: client.clone(),
             id: id.into(),
             owner: client.consumer(ConsumerConfig::default()),
-            patience,
+            retry_timeout,
         }
     }
 
     pub(super) fn attempts(&self) -> Attempts<'_> {
-        Attempts::within(&self.client, self.patience)
+        Attempts::within(&self.client, self.retry_timeout)
     }
 
     /// Takes over the transactional ID.
     pub(super) async fn init(&self, timeout: Duration) -> Result<Incarnation, ClientError> {
         let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
         let request = InitTransactionsRequest { id: self.id.to_string(), timeout_ms };
-        self.insist(Api::InitTransactions, request, None).await
+        self.request_with_retries(Api::InitTransactions, request, None).await
     }
 
     pub(super) async fn produce(&self, partition: PartitionId, batch: Bytes) -> Result<(), ClientError> {
         let request = ProduceInTransactionRequest { id: self.id.to_string(), partition };
-        self.insist(Api::ProduceInTransaction, request, Some(batch)).await.map(drop)
+        self.request_with_retries(Api::ProduceInTransaction, request, Some(batch)).await.map(drop)
     }
 
     pub(super) async fn abort(&self, holder: Incarnation) -> Result<Incarnation, ClientError> {
         let request = EndTransactionRequest { id: self.id.to_string(), holder, commits: false };
-        self.insist(Api::EndTransaction, request, None).await
+        self.request_with_retries(Api::EndTransaction, request, None).await
     }
 
     /// Sends the request once, even if the connection is lost, because the meaning of a rejection depends on whether it was sent before.
@@ -100,7 +100,7 @@ impl Line {
         timeout: Duration,
     ) -> Result<Incarnation, ClientError> {
         let request = EndTransactionRequest { id: self.id.to_string(), holder, commits };
-        self.ask(Api::EndTransaction, request, None, timeout).await
+        self.request_once(Api::EndTransaction, request, None, timeout).await
     }
 
     pub(super) async fn commit_offsets(
@@ -137,20 +137,25 @@ impl Line {
         }
     }
 
-    async fn insist<Q>(&self, api: Api, request: Q, batch: Option<Bytes>) -> Result<Incarnation, ClientError>
+    async fn request_with_retries<Q>(
+        &self,
+        api: Api,
+        request: Q,
+        batch: Option<Bytes>,
+    ) -> Result<Incarnation, ClientError>
     where
         Q: Body + Clone + fmt::Debug + Send + 'static,
     {
         let mut attempts = self.attempts();
         loop {
-            match self.ask(api, request.clone(), batch.clone(), attempts.timeout()).await {
+            match self.request_once(api, request.clone(), batch.clone(), attempts.timeout()).await {
                 Ok(holder) => return Ok(holder),
                 Err(error) => attempts.after(error).await?,
             }
         }
     }
 
-    async fn ask<Q>(
+    async fn request_once<Q>(
         &self,
         api: Api,
         body: Q,
@@ -160,7 +165,7 @@ impl Line {
     where
         Q: Body + fmt::Debug + Send + 'static,
     {
-        let question = Box::new(Loaded { api, body, payload });
+        let question = Box::new(RequestWithPayload { api, body, payload });
         let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
         let TransactionResponse { error, message, holder, .. } = frame::decode(&response)?;
         check(&self.id, error, message).map(|()| holder)

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 
 use super::line::Line;
 use super::{Standing, TransactionalProducer};
-use crate::core::producer::outbox::{Gathered, Outbox};
+use crate::core::producer::outbox::{Outbox, PendingBatch};
 use crate::core::{AppendError, ProduceRecord, Topic};
 use crate::driver::spans::SendSpan;
 use crate::driver::{GroupConsumer, since_epoch};
@@ -38,7 +38,7 @@ pub struct Transaction<'a> {
 
 impl<'a> Transaction<'a> {
     pub(super) fn new(producer: &'a mut TransactionalProducer) -> Self {
-        let seed = producer.line.client.shared().lock().core.draw_seed();
+        let seed = producer.line.client.shared().lock().core.next_seed();
         let outbox = watch::Sender::new(Outbox::new(producer.config.clone(), producer.holder, seed));
         Self { producer, outbox, senders: JoinSet::new(), topics: BTreeMap::new(), has_begun: false }
     }
@@ -58,7 +58,7 @@ impl<'a> Transaction<'a> {
             .take(topic, &record)
             .await
             .inspect_err(|error| span.iter().for_each(|span| span.fail(error)));
-        self.note(taken)
+        self.fail_on_error(taken)
     }
 
     /// Adds to this transaction the offsets of all records that a group member has delivered so far. The member must [commit
@@ -70,7 +70,7 @@ impl<'a> Transaction<'a> {
     pub async fn commit_consumed(&mut self, consumer: &GroupConsumer) -> Result<(), ClientError> {
         match consumer.offsets_for_transaction().await {
             Ok(commit) => self.add_offsets(commit).await,
-            Err(error) => self.note(Err(error)),
+            Err(error) => self.fail_on_error(Err(error)),
         }
     }
 
@@ -92,8 +92,8 @@ impl<'a> Transaction<'a> {
     /// # Errors
     /// Returns the first failure of the transaction.
     pub async fn flush(&mut self) -> Result<(), ClientError> {
-        self.outbox.send_modify(Outbox::hurry);
-        until(&self.outbox, Outbox::is_settled).await;
+        self.outbox.send_modify(Outbox::start_flush);
+        until(&self.outbox, Outbox::is_drained).await;
         self.outbox.borrow().failure().cloned().map_or(Ok(()), Err)
     }
 
@@ -164,14 +164,14 @@ impl<'a> Transaction<'a> {
                 Err(AppendError::Refused(error)) => return Err(error),
                 Err(AppendError::Full | AppendError::AwaitingMetadata) => {}
             }
-            self.outbox.send_modify(Outbox::hurry);
+            self.outbox.send_modify(Outbox::start_flush);
             until(&self.outbox, |outbox| outbox.has_capacity_for(record)).await;
         };
         self.has_begun = true;
         if placed.needs_sender {
             while self.senders.try_join_next().is_some() {}
             let TransactionalProducer { line, config, runtime, .. } = &*self.producer;
-            let carrier = Carrier { line: line.clone(), outbox: self.outbox.clone(), topic };
+            let carrier = PartitionSender { line: line.clone(), outbox: self.outbox.clone(), topic };
             self.senders.spawn_on(carrier.carry(placed.partition, config.linger.max(LINGER_MIN)), runtime);
         }
         Ok(())
@@ -199,16 +199,16 @@ impl<'a> Transaction<'a> {
         }
         self.has_begun = true;
         // Offsets usually come last, so send the records in parallel.
-        self.outbox.send_modify(Outbox::hurry);
+        self.outbox.send_modify(Outbox::start_flush);
         let is_member = !commit.from.member.is_empty();
-        let mut guard = Unanswered(Some(&self.outbox));
+        let mut guard = AddOffsetsGuard(Some(&self.outbox));
         let added = self.producer.line.commit_offsets(self.producer.holder, commit).await;
         guard.0 = None;
-        self.note(if is_member { added.map_err(ClientError::for_member) } else { added })
+        self.fail_on_error(if is_member { added.map_err(ClientError::for_member) } else { added })
     }
 
     /// Fails the whole transaction if `outcome` is an error.
-    fn note(&self, outcome: Result<(), ClientError>) -> Result<(), ClientError> {
+    fn fail_on_error(&self, outcome: Result<(), ClientError>) -> Result<(), ClientError> {
         outcome.inspect_err(|error| self.outbox.send_modify(|outbox| outbox.handle_failed(error.clone())))
     }
 }
@@ -227,9 +227,9 @@ impl Drop for Transaction<'_> {
 }
 
 /// Fails the transaction if the future that adds offsets is dropped, because it is then unknown whether they were added.
-struct Unanswered<'a>(Option<&'a watch::Sender<Outbox>>);
+struct AddOffsetsGuard<'a>(Option<&'a watch::Sender<Outbox>>);
 
-impl Drop for Unanswered<'_> {
+impl Drop for AddOffsetsGuard<'_> {
     fn drop(&mut self) {
         if let Some(outbox) = self.0 {
             let error = ClientError::TimedOut { waited_for: "the offsets of a transaction".to_owned() };
@@ -239,13 +239,13 @@ impl Drop for Unanswered<'_> {
 }
 
 /// Sends the batches of one partition, one after the other.
-struct Carrier {
+struct PartitionSender {
     line: Line,
     outbox: watch::Sender<Outbox>,
     topic: Arc<Topic>,
 }
 
-impl Carrier {
+impl PartitionSender {
     async fn carry(self, partition: PartitionId, linger: Duration) {
         loop {
             // Send the batch once it is due or the linger time has passed.
@@ -256,7 +256,7 @@ impl Carrier {
                 next = outbox.poll_batch(partition);
                 false
             });
-            let Some(Gathered { builder, bytes }) = next else { return };
+            let Some(PendingBatch { builder, bytes }) = next else { return };
             let stored = match builder.finish_smallest() {
                 Ok(batch) => self.line.produce(partition, batch).await,
                 Err(error) => Err(ClientError::Batch { partition: None, error }),

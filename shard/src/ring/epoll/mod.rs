@@ -23,7 +23,7 @@ use rustix::thread::CpuSet;
 
 use self::sockets::Attempt;
 use self::threads::{Job, Threads};
-use self::watched::{Side, Watched};
+use self::watched::{Direction, Registrations};
 use super::RingCounters;
 use super::doorbell::{Doorbell, ring};
 use super::engine::{Completion, Engine};
@@ -42,7 +42,7 @@ const WAIT_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 /// The epoll engine. Owns the in-flight operations, their epoll registrations and the file threads.
 pub(super) struct Epoll {
     threads: Threads,
-    watched: Watched,
+    watched: Registrations,
     /// Rung by other shards, and by threads with results.
     bell: Doorbell,
     slots: Slots<Stage>,
@@ -68,7 +68,7 @@ pub(super) struct Epoll {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Queued for an attempt, or held by a thread.
-    Begun,
+    Started,
     /// Waiting for epoll to report readiness.
     Waits,
     /// Its completion is available.
@@ -78,9 +78,9 @@ enum Stage {
 impl Epoll {
     /// Creates the engine with a receive buffer of `bytes` and threads that run on any of `cores`.
     pub(super) fn create(bytes: u32, cores: Option<CpuSet>) -> Result<Self, RingError> {
-        let watched = Watched::create().map_err(|errno| call_failed("epoll_create1", errno))?;
+        let watched = Registrations::create().map_err(|errno| call_failed("epoll_create1", errno))?;
         let bell = Doorbell::create().map_err(|error| RingError::call("eventfd2", &error))?;
-        watched.add_bell(bell.as_fd()).map_err(|errno| call_failed("epoll_ctl", errno))?;
+        watched.add_doorbell(bell.as_fd()).map_err(|errno| call_failed("epoll_ctl", errno))?;
         let threads =
             Threads::start(bell.clone(), cores).map_err(|error| RingError::call("clone", &error))?;
         Ok(Self {
@@ -104,10 +104,10 @@ impl Epoll {
 
     /// Attempts the operation `id` unless it has ended. Returns its completion, or `None` if it has to wait.
     fn attempt(&mut self, id: OperationId) -> Option<Completion> {
-        let Some((operation, &mut Stage::Begun)) = self.slots.find(id) else { return None };
+        let Some((operation, &mut Stage::Started)) = self.slots.find(id) else { return None };
         let (descriptor, owner, side) = sockets::place(operation);
         let attempt = sockets::attempt(operation, &mut self.lent);
-        if side == Side::In && matches!(attempt, Attempt::Waits | Attempt::Ended { emptied: true, .. }) {
+        if side == Direction::In && matches!(attempt, Attempt::Waits | Attempt::Ended { emptied: true, .. }) {
             self.watched.emptied(descriptor, owner);
         }
         match attempt {
@@ -126,7 +126,7 @@ impl Epoll {
                 None
             }
             Err(errno) => {
-                if let Operation::Hear { .. } = operation {
+                if let Operation::ReadDoorbell { .. } = operation {
                     self.failure = Some(errno);
                 }
                 Some(self.end(id, Err(errno.raw_os_error()), false))
@@ -171,7 +171,7 @@ impl Epoll {
     }
 
     /// Waits up to `timeout`, in whole milliseconds, for epoll events and marks their operations ready.
-    fn look(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
+    fn poll_events(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
         let timeout = timeout.map(|timeout| timespec(timeout.min(WAIT_MAX)));
         self.events.clear();
         match epoll::wait(&self.watched, spare_capacity(&mut self.events), timeout.as_ref()) {
@@ -181,7 +181,7 @@ impl Epoll {
         for event in &self.events {
             for id in self.watched.handle(event).into_iter().flatten() {
                 let (_, stage) = self.slots.find(id).expect("who waits is under way");
-                *stage = Stage::Begun;
+                *stage = Stage::Started;
                 self.ready.push_back(id);
             }
         }
@@ -191,11 +191,11 @@ impl Epoll {
     /// Sleeps until epoll has an event or `timeout` elapses.
     fn sleep(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
         self.counters.enters += 1;
-        let Some(timeout) = timeout else { return self.look(None) };
+        let Some(timeout) = timeout else { return self.poll_events(None) };
         let rest = Duration::from_nanos(u64::from(timeout.subsec_nanos() % NANOS_PER_MILLI));
         let whole = timeout - rest;
         if whole > Duration::ZERO {
-            self.look(Some(whole))?;
+            self.poll_events(Some(whole))?;
             if !self.events.is_empty() || rest == Duration::ZERO {
                 return Ok(());
             }
@@ -203,7 +203,7 @@ impl Epoll {
         // The remainder is below the resolution of epoll_wait before Linux 5.11.
         match poll(&mut [PollFd::new(&self.watched, PollFlags::IN)], Some(&timespec(rest))) {
             Ok(0) | Err(Errno::INTR) => Ok(()),
-            Ok(_) => self.look(Some(Duration::ZERO)),
+            Ok(_) => self.poll_events(Some(Duration::ZERO)),
             Err(errno) => Err(call_failed("ppoll", errno)),
         }
     }
@@ -224,7 +224,7 @@ impl Engine for Epoll {
 
     fn start(&mut self, operation: Operation) -> OperationId {
         self.has_writes |= operation.is_write();
-        let id = self.slots.reserve(Stage::Begun);
+        let id = self.slots.reserve(Stage::Started);
         let operation = match operation {
             Operation::File { token, call } => {
                 self.threads.push(Job { id, token, call });
@@ -267,7 +267,7 @@ impl Engine for Epoll {
             Stage::Ended => return,
             Stage::Waits => self.watched.forget(id, sockets::place(operation).0),
             // The operation stays queued and is skipped when it is reached.
-            Stage::Begun => {}
+            Stage::Started => {}
         }
         let completion = self.end(id, Err(libc::ECANCELED), false);
         self.completed.push_back(completion);
@@ -308,7 +308,7 @@ impl Engine for Epoll {
 
     fn submit(&mut self) -> Result<(), RingError> {
         self.begin()?;
-        self.look(Some(Duration::ZERO))
+        self.poll_events(Some(Duration::ZERO))
     }
 
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
@@ -319,12 +319,12 @@ impl Engine for Epoll {
     }
 
     fn submit_and_wait(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
-        if self.pacing.holds_back() {
+        if self.pacing.has_deferred() {
             return self.submit();
         }
         self.begin()?;
         if timeout == Some(Duration::ZERO) || self.has_completions() {
-            return self.look(Some(Duration::ZERO));
+            return self.poll_events(Some(Duration::ZERO));
         }
         self.threads.prepare_sleep();
         let outcome = if self.collect() { Ok(()) } else { self.sleep(timeout) };

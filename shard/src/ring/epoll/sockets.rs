@@ -9,10 +9,10 @@ use rustix::net::{RecvFlags, SendFlags, SocketFlags, accept_with, recv, send};
 use socket2::{SockAddr, SockRef};
 
 use super::borrow;
-use super::watched::{Owner, Side};
+use super::watched::{Direction, Owner};
 use crate::ring::operations::Operation;
 use crate::ring::outgoing::{Outgoing, Piece};
-use crate::ring::pacing::PIECE_BYTES;
+use crate::ring::pacing::CHUNK_BYTES;
 
 /// The outcome of attempting an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,16 +32,18 @@ pub(super) enum Attempt {
 ///
 /// # Panics
 /// Panics for a file operation, which does not use epoll.
-pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Side) {
+pub(super) fn place(operation: &Operation) -> (RawFd, Owner, Direction) {
     match operation {
-        Operation::Accept { socket, .. } => (*socket, Owner::Shard, Side::In),
-        Operation::Hear { doorbell, .. } => (*doorbell, Owner::Shard, Side::In),
-        Operation::Connect { socket, .. } => (socket.as_raw_fd(), Owner::Dial, Side::Out),
+        Operation::Accept { socket, .. } => (*socket, Owner::Shard, Direction::In),
+        Operation::ReadDoorbell { doorbell, .. } => (*doorbell, Owner::Shard, Direction::In),
+        Operation::Connect { socket, .. } => (socket.as_raw_fd(), Owner::Dial, Direction::Out),
         Operation::ReceiveProvided { connection, socket, .. }
         | Operation::ReceiveInto { connection, socket, .. } => {
-            (*socket, Owner::Connection(*connection), Side::In)
+            (*socket, Owner::Connection(*connection), Direction::In)
         }
-        Operation::Send { connection, socket, .. } => (*socket, Owner::Connection(*connection), Side::Out),
+        Operation::Send { connection, socket, .. } => {
+            (*socket, Owner::Connection(*connection), Direction::Out)
+        }
         Operation::File { .. } => unreachable!("files are the threads' matter"),
     }
 }
@@ -73,13 +75,13 @@ fn attempt_once(operation: &mut Operation, lent: &mut [u8]) -> Attempt {
         }
         Operation::ReceiveInto { socket, buffer, .. } => {
             let spare = buffer.spare_capacity_mut();
-            let length = spare.len().min(PIECE_BYTES);
+            let length = spare.len().min(CHUNK_BYTES);
             let count = recv(borrow(*socket), &mut spare[..length], RecvFlags::DONTWAIT);
             received(count.map(|(_, count)| count), length)
         }
-        Operation::Send { socket, outgoing, .. } => ended(send_piece(*socket, outgoing), false),
+        Operation::Send { socket, outgoing, .. } => ended(send_chunk(*socket, outgoing), false),
         // The eventfd's counter is irrelevant; only the wake-up matters.
-        Operation::Hear { .. } => ended(Ok(0), true),
+        Operation::ReadDoorbell { .. } => ended(Ok(0), true),
         Operation::File { .. } => unreachable!("files are the threads' matter"),
     }
 }
@@ -109,9 +111,9 @@ fn connect(socket: &OwnedFd, address: &SockAddr) -> Attempt {
     }
 }
 
-fn send_piece(socket: RawFd, outgoing: &mut Outgoing) -> Result<usize, Errno> {
+fn send_chunk(socket: RawFd, outgoing: &mut Outgoing) -> Result<usize, Errno> {
     let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
-    match outgoing.piece() {
+    match outgoing.next_send() {
         Piece::One(bytes) => send(borrow(socket), bytes, flags),
         Piece::Several(message) => {
             // SAFETY: the message points to a list of segments, and `outgoing` keeps both alive. The call only reads them.

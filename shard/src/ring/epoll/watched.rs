@@ -25,7 +25,7 @@ pub(super) enum Owner {
 
 /// What an operation waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Side {
+pub(super) enum Direction {
     /// Readability: bytes, a new client or the doorbell.
     In,
     /// Writability: buffer space, or the end of a connection attempt.
@@ -34,13 +34,13 @@ pub(super) enum Side {
 
 /// A shard's epoll registrations, indexed by descriptor number.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct Registrations {
     epoll: OwnedFd,
-    places: Vec<Place>,
+    entries: Vec<Registration>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Place {
+struct Registration {
     /// `None` if no relevant registration exists under this number.
     owner: Option<Owner>,
     /// Identifies the registration, so that late events of a previous one are ignored.
@@ -60,25 +60,25 @@ const INTEREST: EventFlags =
     EventFlags::IN.union(EventFlags::OUT).union(EventFlags::RDHUP).union(EventFlags::ET);
 const BROKEN: EventFlags = EventFlags::HUP.union(EventFlags::ERR);
 
-impl Watched {
+impl Registrations {
     pub(super) fn create() -> Result<Self, Errno> {
-        Ok(Self { epoll: epoll::create(CreateFlags::CLOEXEC)?, places: Vec::new() })
+        Ok(Self { epoll: epoll::create(CreateFlags::CLOEXEC)?, entries: Vec::new() })
     }
 
     /// Registers `eventfd` so that it interrupts waits. It is edge-triggered and never has to be read.
-    pub(super) fn add_bell(&self, eventfd: BorrowedFd<'_>) -> Result<(), Errno> {
+    pub(super) fn add_doorbell(&self, eventfd: BorrowedFd<'_>) -> Result<(), Errno> {
         epoll::add(&self.epoll, eventfd, EventData::new_u64(OTHER), EventFlags::IN | EventFlags::ET)
     }
 
     /// Returns whether a read from `descriptor` may find data.
     pub(super) fn is_readable(&self, descriptor: RawFd, owner: Owner) -> bool {
-        let entry = self.places.get(number(descriptor));
+        let entry = self.entries.get(number(descriptor));
         entry.is_some_and(|entry| entry.owner == Some(owner) && entry.is_readable)
     }
 
     /// Records that `owner` has read everything available on `descriptor`.
     pub(super) fn emptied(&mut self, descriptor: RawFd, owner: Owner) {
-        let entry = self.places.get_mut(number(descriptor));
+        let entry = self.entries.get_mut(number(descriptor));
         if let Some(entry) = entry.filter(|entry| entry.owner == Some(owner)) {
             entry.is_readable = entry.has_ended;
         }
@@ -91,16 +91,16 @@ impl Watched {
         operation: OperationId,
         descriptor: RawFd,
         owner: Owner,
-        side: Side,
+        side: Direction,
     ) -> Result<(), Errno> {
         let number = number(descriptor);
-        if self.places.len() <= number {
-            self.places.resize(number + 1, Place::default());
+        if self.entries.len() <= number {
+            self.entries.resize(number + 1, Registration::default());
         }
-        let entry = &mut self.places[number];
+        let entry = &mut self.entries[number];
         if entry.owner != Some(owner) {
             let serial = entry.serial.wrapping_add(1);
-            *entry = Place { serial, ..Place::default() };
+            *entry = Registration { serial, ..Registration::default() };
             let data = EventData::new_u64(u64::from(serial) << 32 | number as u64);
             // Both add and modify report existing readiness immediately.
             match epoll::add(&self.epoll, borrow(descriptor), data, INTEREST) {
@@ -111,15 +111,15 @@ impl Watched {
             entry.owner = Some(owner);
         }
         match side {
-            Side::In => entry.reader = Some(operation),
-            Side::Out => entry.writer = Some(operation),
+            Direction::In => entry.reader = Some(operation),
+            Direction::Out => entry.writer = Some(operation),
         }
         Ok(())
     }
 
     /// Removes `operation` as a waiter on `descriptor`.
     pub(super) fn forget(&mut self, operation: OperationId, descriptor: RawFd) {
-        let Some(entry) = self.places.get_mut(number(descriptor)) else { return };
+        let Some(entry) = self.entries.get_mut(number(descriptor)) else { return };
         for waiting in [&mut entry.reader, &mut entry.writer] {
             waiting.take_if(|waiting| *waiting == operation);
         }
@@ -127,7 +127,7 @@ impl Watched {
 
     /// Records that `descriptor` is changing its owner or being closed.
     pub(super) fn disown(&mut self, descriptor: RawFd) {
-        if let Some(entry) = self.places.get_mut(number(descriptor)) {
+        if let Some(entry) = self.entries.get_mut(number(descriptor)) {
             entry.owner = None;
         }
     }
@@ -136,7 +136,7 @@ impl Watched {
     pub(super) fn handle(&mut self, event: &Event) -> [Option<OperationId>; 2] {
         let (data, flags) = (event.data.u64(), event.flags);
         let entry =
-            usize::try_from(data & u64::from(u32::MAX)).ok().and_then(|entry| self.places.get_mut(entry));
+            usize::try_from(data & u64::from(u32::MAX)).ok().and_then(|entry| self.entries.get_mut(entry));
         let Some(entry) = entry.filter(|entry| u64::from(entry.serial) == data >> 32) else {
             return [None; 2];
         };
@@ -150,7 +150,7 @@ impl Watched {
     }
 }
 
-impl AsFd for Watched {
+impl AsFd for Registrations {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.epoll.as_fd()
     }
@@ -180,7 +180,7 @@ mod tests {
     }
 
     /// Returns the operations that epoll now reports as ready.
-    fn ready(watched: &mut Watched) -> Vec<OperationId> {
+    fn ready(watched: &mut Registrations) -> Vec<OperationId> {
         let mut events: Vec<Event> = Vec::with_capacity(8);
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
         epoll::wait(&*watched, spare_capacity(&mut events), Some(&now)).expect("open");
@@ -189,10 +189,10 @@ mod tests {
 
     #[test]
     fn reused_descriptor_is_watched_only_for_its_new_owner() {
-        let mut watched = Watched::create().expect("descriptors are left");
+        let mut watched = Registrations::create().expect("descriptors are left");
         let (socket, mut peer) = UnixStream::pair().expect("descriptors are left");
         let number = socket.as_raw_fd();
-        watched.wait(operation(1), number, owner(1), Side::In).expect("watched");
+        watched.wait(operation(1), number, owner(1), Direction::In).expect("watched");
         assert_eq!(ready(&mut watched), []);
         watched.forget(operation(1), number);
 
@@ -201,7 +201,7 @@ mod tests {
         let (next, mut next_peer) = UnixStream::pair().expect("descriptors are left");
         let mut socket = OwnedFd::from(socket);
         rustix::io::dup2(&next, &mut socket).expect("open");
-        watched.wait(operation(2), number, owner(2), Side::In).expect("watched");
+        watched.wait(operation(2), number, owner(2), Direction::In).expect("watched");
         peer.write_all(b"late").expect("open");
         assert_eq!(ready(&mut watched), []);
         next_peer.write_all(b"for the new one").expect("open");
@@ -211,10 +211,10 @@ mod tests {
 
     #[test]
     fn end_of_stream_reported_with_the_last_bytes_is_not_awaited_again() {
-        let mut watched = Watched::create().expect("descriptors are left");
+        let mut watched = Registrations::create().expect("descriptors are left");
         let (socket, mut peer) = UnixStream::pair().expect("descriptors are left");
         let number = socket.as_raw_fd();
-        watched.wait(operation(1), number, owner(1), Side::In).expect("watched");
+        watched.wait(operation(1), number, owner(1), Direction::In).expect("watched");
         peer.write_all(b"bytes").expect("open");
         assert_eq!(ready(&mut watched), [operation(1)]);
         watched.emptied(number, owner(1));

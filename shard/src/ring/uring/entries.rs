@@ -10,7 +10,7 @@ use super::buffers::BUFFER_GROUP;
 use crate::effect::WriteSync;
 use crate::ring::operations::{DIRECTORY_FLAGS, DIRECTORY_MODE, FILE_MODE, FileCall, Operation};
 use crate::ring::outgoing::{Outgoing, Piece};
-use crate::ring::pacing::PIECE_BYTES;
+use crate::ring::pacing::CHUNK_BYTES;
 
 /// Wait for bytes before trying to read any (`IORING_RECVSEND_POLL_FIRST`, include/uapi/linux/io_uring.h).
 const POLL_FIRST: u16 = 1 << 0;
@@ -39,13 +39,13 @@ pub(super) fn entry(operation: &mut Operation) -> squeue::Entry {
         }
         Operation::ReceiveInto { socket, poll_first, buffer, .. } => {
             let spare = buffer.spare_capacity_mut();
-            let bytes = call_bytes(spare.len().min(PIECE_BYTES));
+            let bytes = call_bytes(spare.len().min(CHUNK_BYTES));
             opcode::Recv::new(types::Fd(*socket), spare.as_mut_ptr().cast(), bytes)
                 .ioprio(if *poll_first { POLL_FIRST } else { 0 })
                 .build()
         }
         Operation::Send { socket, outgoing, .. } => send_entry(*socket, outgoing),
-        Operation::Hear { doorbell, count } => {
+        Operation::ReadDoorbell { doorbell, count } => {
             let bytes = u32::try_from(size_of::<u64>()).expect("eight");
             opcode::Read::new(types::Fd(*doorbell), (&raw mut **count).cast(), bytes).build()
         }
@@ -104,7 +104,7 @@ fn file_entry(call: &mut FileCall) -> squeue::Entry {
 fn send_entry(socket: RawFd, outgoing: &mut Outgoing) -> squeue::Entry {
     // With MSG_WAITALL the kernel continues a short send without an event loop iteration in between.
     let flags = libc::MSG_WAITALL | libc::MSG_NOSIGNAL;
-    match outgoing.piece() {
+    match outgoing.next_send() {
         Piece::One(bytes) => {
             opcode::Send::new(types::Fd(socket), bytes.as_ptr(), call_bytes(bytes.len())).flags(flags).build()
         }

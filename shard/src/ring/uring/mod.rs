@@ -41,7 +41,7 @@ pub(super) struct Uring {
     /// A send was started since the last submission.
     has_sends: bool,
     /// A write or a wake-up, which others wait for, was started since the last submission.
-    has_awaited: bool,
+    has_urgent: bool,
     counters: RingCounters,
 }
 
@@ -58,14 +58,14 @@ impl Uring {
             receives: Vec::new(),
             pacing: Pacing::unused(),
             has_sends: false,
-            has_awaited: false,
+            has_urgent: false,
             counters: RingCounters::default(),
         })
     }
 
     /// Resets the pacing budget after a submission and queues the next deferred entries.
     fn begin_turn(&mut self) {
-        (self.has_sends, self.has_awaited) = (false, false);
+        (self.has_sends, self.has_urgent) = (false, false);
         self.pacing.begin_turn();
         while let Some(entry) = self.pacing.poll_next() {
             self.push(entry);
@@ -121,7 +121,7 @@ impl Engine for Uring {
 
     fn start(&mut self, operation: Operation) -> OperationId {
         self.has_sends |= matches!(operation, Operation::Send { .. });
-        self.has_awaited |= operation.is_write();
+        self.has_urgent |= operation.is_write();
         let id = self.slots.reserve(());
         let operation = self.slots.put(id, operation);
         let entry = entry(operation).user_data(Token::Operation(id).encode());
@@ -144,14 +144,14 @@ impl Engine for Uring {
             self.push(entry);
         }
         let target = types::CancelBuilder::user_data(Token::Operation(id).encode());
-        self.push(quiet(opcode::AsyncCancel2::new(target).build(), Token::CancelFailed));
+        self.push(skip_success(opcode::AsyncCancel2::new(target).build(), Token::CancelFailed));
     }
 
     fn wake(&mut self, shard: ShardId, ring: RawFd) {
         self.counters.wakes_sent += 1;
-        self.has_awaited = true;
+        self.has_urgent = true;
         let message = opcode::MsgRingData::new(types::Fd(ring), 0, Token::Woken.encode(), None).build();
-        self.push(quiet(message, Token::WakeFailed(shard)));
+        self.push(skip_success(message, Token::WakeFailed(shard)));
     }
 
     fn lent(&self, buffer: u16, length: usize) -> &[u8] {
@@ -193,36 +193,36 @@ impl Engine for Uring {
         }
         drop(submission);
         self.counters.enters += 1;
-        let outcome = tolerate(self.ring.submit());
+        let outcome = ignore_benign(self.ring.submit());
         self.begin_turn();
         outcome
     }
 
     fn submit_awaited(&mut self) -> Result<bool, RingError> {
-        if !self.has_sends && !self.has_awaited && !self.ring.submission().taskrun() {
+        if !self.has_sends && !self.has_urgent && !self.ring.submission().taskrun() {
             return Ok(false);
         }
         // Receives are not urgent and wait for the next submission.
         self.queue_waiting();
         self.counters.enters += 1;
-        let outcome = tolerate(self.ring.submit());
+        let outcome = ignore_benign(self.ring.submit());
         self.begin_turn();
         outcome.map(|()| true)
     }
 
     fn submit_and_wait(&mut self, timeout: Option<Duration>) -> Result<(), RingError> {
-        if self.pacing.holds_back() {
+        if self.pacing.has_deferred() {
             return self.submit();
         }
         self.queue_receives();
         self.queue_waiting();
         self.counters.enters += 1;
         let outcome = match timeout {
-            None => tolerate(self.ring.submit_and_wait(1)),
+            None => ignore_benign(self.ring.submit_and_wait(1)),
             Some(timeout) => {
                 let timeout = types::Timespec::from(timeout);
                 let arguments = types::SubmitArgs::new().timespec(&timeout);
-                tolerate(self.ring.submitter().submit_with_args(1, &arguments))
+                ignore_benign(self.ring.submitter().submit_with_args(1, &arguments))
             }
         };
         self.begin_turn();
@@ -246,12 +246,12 @@ impl Drop for Uring {
 }
 
 /// Makes `entry` produce a completion only on failure.
-fn quiet(entry: squeue::Entry, failed: Token) -> squeue::Entry {
+fn skip_success(entry: squeue::Entry, failed: Token) -> squeue::Entry {
     entry.flags(squeue::Flags::SKIP_SUCCESS).user_data(failed.encode())
 }
 
 /// Ignores the benign errors of `io_uring_enter`: a timeout, a signal, or completions that must be reaped first.
-fn tolerate(entered: io::Result<usize>) -> Result<(), RingError> {
+fn ignore_benign(entered: io::Result<usize>) -> Result<(), RingError> {
     match entered {
         Ok(_) => Ok(()),
         Err(error) => match error.raw_os_error() {
@@ -267,7 +267,7 @@ mod tests {
 
     use bytes::BytesMut;
 
-    use super::super::pacing::{PIECE_BYTES, TURN_BYTES};
+    use super::super::pacing::{CHUNK_BYTES, ITERATION_BYTES};
     use super::*;
     use crate::event::ConnectionId;
 
@@ -275,18 +275,18 @@ mod tests {
     fn what_was_held_back_can_be_cancelled() {
         let mut ring = Uring::create(1, 4096).expect("the tests of this package need io_uring");
         let pair = || UnixStream::pair().expect("descriptors are left");
-        let pairs: Vec<_> = (0..=TURN_BYTES / PIECE_BYTES).map(|_| pair()).collect();
+        let pairs: Vec<_> = (0..=ITERATION_BYTES / CHUNK_BYTES).map(|_| pair()).collect();
         let connection = ConnectionId { slot: 0, generation: 0 };
         let mut receive = |socket: &UnixStream| {
-            let (socket, buffer) = (socket.as_raw_fd(), BytesMut::with_capacity(PIECE_BYTES));
+            let (socket, buffer) = (socket.as_raw_fd(), BytesMut::with_capacity(CHUNK_BYTES));
             ring.start(Operation::ReceiveInto { connection, socket, poll_first: false, buffer })
         };
         let receives: Vec<_> = pairs.iter().map(|(socket, _)| receive(socket)).collect();
-        assert!(ring.pacing.holds_back());
+        assert!(ring.pacing.has_deferred());
         for &id in receives.iter().rev() {
             ring.cancel(id);
         }
-        assert!(!ring.pacing.holds_back());
+        assert!(!ring.pacing.has_deferred());
         while ring.under_way() > 0 {
             ring.submit_and_wait(Some(Duration::from_secs(20))).expect("submitted");
             assert!(ring.has_completions(), "each receive ends");

@@ -17,10 +17,10 @@ const STATUS: &str = "/proc/self/status";
 const IS_FILTERED: &str = "Seccomp:\t2";
 
 /// An operation's opcode, its name and the first Linux version that has it.
-type Needed = (u8, &'static str, &'static str);
+type RequiredOp = (u8, &'static str, &'static str);
 
 /// The operations that the event loop uses.
-const NEEDED: &[Needed] = &[
+const REQUIRED_OPS: &[RequiredOp] = &[
     (opcode::Accept::CODE, "IORING_OP_ACCEPT", "5.5"),
     (opcode::AsyncCancel::CODE, "IORING_OP_ASYNC_CANCEL", "5.5"),
     (opcode::Close::CODE, "IORING_OP_CLOSE", "5.6"),
@@ -42,7 +42,7 @@ const NEEDED: &[Needed] = &[
 ];
 
 /// The operations that the background executor requires, whether we use them or not (`GLOMMIO_URING_OPS`).
-const NEEDED_BY_BACKGROUND: &[Needed] = &[
+const BACKGROUND_REQUIRED_OPS: &[RequiredOp] = &[
     (opcode::Nop::CODE, "IORING_OP_NOP", "5.1"),
     (opcode::Readv::CODE, "IORING_OP_READV", "5.1"),
     (opcode::Writev::CODE, "IORING_OP_WRITEV", "5.1"),
@@ -79,9 +79,9 @@ pub(super) fn create() -> Result<IoUring, RingError> {
         .setup_submit_all()
         .setup_cqsize(COMPLETION_ENTRIES)
         .build(SUBMISSION_ENTRIES)
-        .map_err(|error| setup_error(&error, &Guards::look()))?;
+        .map_err(|error| setup_error(&error, &Restrictions::detect()))?;
     check_features(&ring)?;
-    check_operations(&ring, NEEDED)?;
+    check_operations(&ring, REQUIRED_OPS)?;
     Ok(ring)
 }
 
@@ -93,26 +93,26 @@ pub fn check_io_uring(shards: u16) -> Result<(), RingError> {
     // Create all rings at once: there may be memory for only some of them.
     let rings = (0..shards.max(1)).map(|_| create()).collect::<Result<Vec<_>, _>>()?;
     // A filter may allow creating a ring but not using it.
-    rings[0].submit().map(drop).map_err(|error| use_error("io_uring_enter", &error, &Guards::look()))
+    rings[0].submit().map(drop).map_err(|error| use_error("io_uring_enter", &error, &Restrictions::detect()))
 }
 
 /// Checks that the background executor's requirements are met. This must come first: the executor exits the process if an operation is
 /// missing, and if it cannot create a ring it panics, then and on every later attempt.
 pub(crate) fn check_background_executor() -> Result<(), RingError> {
-    let ring = IoUring::new(2).map_err(|error| setup_error(&error, &Guards::look()))?;
-    check_operations(&ring, NEEDED_BY_BACKGROUND)
+    let ring = IoUring::new(2).map_err(|error| setup_error(&error, &Restrictions::detect()))?;
+    check_operations(&ring, BACKGROUND_REQUIRED_OPS)
 }
 
 /// System restrictions that may forbid io_uring on a kernel that has it.
 #[derive(Clone, Copy, Debug, Default)]
-struct Guards {
+struct Restrictions {
     /// 0 where the setting does not exist.
     disabled_level: u8,
     is_filtered: bool,
 }
 
-impl Guards {
-    fn look() -> Self {
+impl Restrictions {
+    fn detect() -> Self {
         let level = fs::read_to_string(DISABLED_SETTING).ok().and_then(|level| level.trim().parse().ok());
         let status = fs::read_to_string(STATUS).unwrap_or_default();
         Self {
@@ -123,7 +123,7 @@ impl Guards {
 }
 
 /// Diagnoses a failed `io_uring_setup`.
-fn setup_error(error: &io::Error, guards: &Guards) -> RingError {
+fn setup_error(error: &io::Error, guards: &Restrictions) -> RingError {
     match error.raw_os_error() {
         Some(libc::EPERM | libc::EACCES) if guards.disabled_level > 0 => {
             RingError::Disabled { level: guards.disabled_level }
@@ -140,7 +140,7 @@ fn setup_error(error: &io::Error, guards: &Guards) -> RingError {
 }
 
 /// Diagnoses an unexpected failure of a call on an existing ring.
-fn use_error(name: &'static str, error: &io::Error, guards: &Guards) -> RingError {
+fn use_error(name: &'static str, error: &io::Error, guards: &Restrictions) -> RingError {
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM | libc::EACCES) if guards.is_filtered => RingError::Filtered,
         _ => RingError::call(name, error),
@@ -162,11 +162,11 @@ fn check_features(ring: &IoUring) -> Result<(), RingError> {
     }
 }
 
-fn check_operations(ring: &IoUring, needed: &[Needed]) -> Result<(), RingError> {
+fn check_operations(ring: &IoUring, needed: &[RequiredOp]) -> Result<(), RingError> {
     let mut probe = Probe::new();
-    ring.submitter()
-        .register_probe(&mut probe)
-        .map_err(|error| use_error("io_uring_register(IORING_REGISTER_PROBE)", &error, &Guards::look()))?;
+    ring.submitter().register_probe(&mut probe).map_err(|error| {
+        use_error("io_uring_register(IORING_REGISTER_PROBE)", &error, &Restrictions::detect())
+    })?;
     match needed.iter().find(|(code, ..)| !probe.is_supported(*code)) {
         Some(&(_, feature, linux)) => Err(RingError::Unsupported { feature, linux }),
         None => Ok(()),
@@ -179,9 +179,9 @@ mod tests {
 
     #[test]
     fn a_refused_setup_says_why() {
-        let open = Guards::default();
-        let disabled = Guards { disabled_level: 2, is_filtered: true };
-        let filtered = Guards { is_filtered: true, ..open };
+        let open = Restrictions::default();
+        let disabled = Restrictions { disabled_level: 2, is_filtered: true };
+        let filtered = Restrictions { is_filtered: true, ..open };
         let cases = [
             (libc::ENOSYS, open, RingError::Missing),
             (libc::ENOSYS, filtered, RingError::Filtered),
@@ -218,6 +218,6 @@ mod tests {
         let ring = create().expect("the tests of this package need io_uring");
         let missing = (254, "IORING_OP_OF_NO_KERNEL", "9.9");
         let expected = RingError::Unsupported { feature: missing.1, linux: missing.2 };
-        assert_eq!(check_operations(&ring, &[NEEDED[0], missing]), Err(expected));
+        assert_eq!(check_operations(&ring, &[REQUIRED_OPS[0], missing]), Err(expected));
     }
 }

@@ -92,14 +92,14 @@ impl Descriptors {
     pub(super) fn acquire<M>(
         &mut self,
         segment: SegmentId,
-        piece: ReadChunkId,
+        chunk: ReadChunkId,
         effects: &mut Effects<M>,
     ) -> Acquired {
         if let Some(&number) = self.current.get(&segment) {
             self.recency.touch(number);
             return match &mut self.file(number).state {
                 State::Opening { waiting } | State::Starved { waiting } => {
-                    waiting.push(piece);
+                    waiting.push(chunk);
                     Acquired::Opening
                 }
                 State::Open { reads } => {
@@ -109,9 +109,9 @@ impl Descriptors {
                 State::Closing => unreachable!("a file that is being closed is not current"),
             };
         }
-        self.make_room(effects);
+        self.evict_idle(effects);
         let number = self.unused_number();
-        let state = State::Opening { waiting: vec![piece] };
+        let state = State::Opening { waiting: vec![chunk] };
         self.files.insert(number, Descriptor { segment, state, is_forgotten: false, part: None });
         self.current.insert(segment, number);
         self.recency.touch(number);
@@ -207,7 +207,7 @@ impl Descriptors {
         }
     }
 
-    fn make_room<M>(&mut self, effects: &mut Effects<M>) {
+    fn evict_idle<M>(&mut self, effects: &mut Effects<M>) {
         while self.files.values().filter(|file| !matches!(file.state, State::Closing)).count()
             >= self.files_max
         {

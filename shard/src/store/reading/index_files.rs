@@ -26,7 +26,7 @@ pub(in crate::store) struct LoadNumber(pub(super) u32);
 #[derive(Debug, Default)]
 pub(super) struct IndexFiles {
     queue: VecDeque<SegmentId>,
-    under_way: BTreeMap<LoadNumber, Load>,
+    in_flight: BTreeMap<LoadNumber, Load>,
     /// For each segment, its extent according to the first waiting read, and the waiting reads.
     waiting: BTreeMap<SegmentId, (SegmentExtent, Vec<(JobId, ReadRequest)>)>,
 }
@@ -37,7 +37,7 @@ struct Load {
     step: Step,
     read: Bytes,
     /// The segment was forgotten during the load, so the data may belong to another segment of the same name.
-    is_void: bool,
+    is_stale: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ impl IndexFiles {
 
     /// Returns the memory that in-flight loads will fill, in bytes.
     pub(super) fn held_bytes(&self) -> usize {
-        self.under_way.len() * INDEX_FILE_BYTES_MAX
+        self.in_flight.len() * INDEX_FILE_BYTES_MAX
     }
 
     /// Makes a read wait for the index of its segment.
@@ -86,7 +86,7 @@ impl IndexFiles {
         result: Result<FileOutcome, FileError>,
         effects: &mut Effects<M>,
     ) -> Option<Loaded> {
-        let load = self.under_way.get_mut(&number).expect("a step belongs to a load");
+        let load = self.in_flight.get_mut(&number).expect("a step belongs to a load");
         let file = file_id(number);
         let was_checked = !matches!(result, Err(FileError::Exhausted));
         match (load.step, result) {
@@ -106,13 +106,13 @@ impl IndexFiles {
             }
             (Step::Opening, Err(_)) | (Step::Closing, _) => {}
         }
-        let Load { segment, read, is_void, .. } = self.under_way.remove(&number)?;
+        let Load { segment, read, is_stale, .. } = self.in_flight.remove(&number)?;
         self.start_queued(effects);
-        if is_void {
+        if is_stale {
             return None;
         }
         let (extent, waiting) = self.waiting.remove(&segment)?;
-        let (index, has_times) = (decode(&read, &extent), Index::has_times_of_records(&read));
+        let (index, has_times) = (decode(&read, &extent), Index::has_record_timestamps(&read));
         let index = index.map(|index| if has_times { index } else { index.without_times() });
         Some(Loaded { segment, index, has_times, was_checked, waiting })
     }
@@ -120,8 +120,8 @@ impl IndexFiles {
     /// Removes and returns the reads that wait for these segments, whose index files may now describe other data.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) -> Vec<ReadRequest> {
         self.queue.retain(|segment| !segments.contains(segment));
-        for load in self.under_way.values_mut() {
-            load.is_void |= segments.contains(&load.segment);
+        for load in self.in_flight.values_mut() {
+            load.is_stale |= segments.contains(&load.segment);
         }
         let gone: Vec<SegmentId> =
             self.waiting.range(segments.clone()).map(|(&segment, _)| segment).collect();
@@ -131,15 +131,15 @@ impl IndexFiles {
 
     /// Starts queued loads up to the concurrency limit.
     pub(super) fn start_queued<M>(&mut self, effects: &mut Effects<M>) {
-        while self.under_way.len() < LOADS_MAX {
+        while self.in_flight.len() < LOADS_MAX {
             // One load per segment at a time: a void one may still be in flight.
-            let is_free = |segment: &SegmentId| self.under_way.values().all(|load| load.segment != *segment);
+            let is_free = |segment: &SegmentId| self.in_flight.values().all(|load| load.segment != *segment);
             let Some(position) = self.queue.iter().position(is_free) else { return };
             let Some(segment) = self.queue.remove(position) else { return };
-            let unused = |number: &LoadNumber| !self.under_way.contains_key(number);
+            let unused = |number: &LoadNumber| !self.in_flight.contains_key(number);
             let number = (0..).map(LoadNumber).find(unused).expect("few are under way");
-            self.under_way
-                .insert(number, Load { segment, step: Step::Opening, read: Bytes::new(), is_void: false });
+            self.in_flight
+                .insert(number, Load { segment, step: Step::Opening, read: Bytes::new(), is_stale: false });
             let path = index_file_name(segment.partition, segment.name);
             let open = FileOperation::Open { file: file_id(number), path, mode: OpenMode::Read };
             push(number, open, effects);

@@ -17,13 +17,13 @@ use super::request::SegmentId;
 pub(super) struct Indexes {
     entries_max: usize,
     entries: usize,
-    known: BTreeMap<SegmentId, Known>,
+    cached: BTreeMap<SegmentId, CachedIndex>,
     recency: Recency<SegmentId>,
 }
 
 /// The cached index data of one segment.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct CachedIndex {
     /// The index from a flush job or the index file. It covers the whole segment, or the part from where the job began.
     learned: Index,
     /// Whether loading the index file has been attempted.
@@ -38,42 +38,42 @@ pub(super) struct Known {
 
 impl Indexes {
     pub(super) const fn new(entries_max: usize) -> Self {
-        Self { entries_max, entries: 0, known: BTreeMap::new(), recency: Recency::new() }
+        Self { entries_max, entries: 0, cached: BTreeMap::new(), recency: Recency::new() }
     }
 
     /// Caches the index that a flush job has built.
     pub(super) fn learn(&mut self, segment: SegmentId, learned: Index) {
-        let known = self.take(segment);
-        self.put(segment, Known { learned, ..known });
+        let cached = self.take(segment);
+        self.put(segment, CachedIndex { learned, ..cached });
     }
 
     /// Records the result of loading the segment's index file. `found` is `None` if there is no reliable one.
     pub(super) fn handle_load_attempted(&mut self, segment: SegmentId, found: Option<Index>) {
-        let known = self.take(segment);
-        let learned = found.unwrap_or_else(|| known.learned.clone());
-        self.put(segment, Known { learned, was_load_attempted: true, ..known });
+        let cached = self.take(segment);
+        let learned = found.unwrap_or_else(|| cached.learned.clone());
+        self.put(segment, CachedIndex { learned, was_load_attempted: true, ..cached });
     }
 
     /// Handles a newly written index file. Drops the scan results, so that the next read loads the more complete file.
     pub(super) fn handle_written(&mut self, segment: SegmentId) {
-        let Known { learned, .. } = self.take(segment);
-        if !learned.entries().is_empty() && learned.knows_times() {
-            self.put(segment, Known { learned, ..Known::default() });
+        let CachedIndex { learned, .. } = self.take(segment);
+        if !learned.entries().is_empty() && learned.has_timestamps() {
+            self.put(segment, CachedIndex { learned, ..CachedIndex::default() });
         }
     }
 
     /// Removes and returns a segment's entry, to be used, extended and [put](Self::put) back.
-    pub(super) fn take(&mut self, segment: SegmentId) -> Known {
+    pub(super) fn take(&mut self, segment: SegmentId) -> CachedIndex {
         self.recency.remove(segment);
-        let known = self.known.remove(&segment);
-        self.entries -= known.as_ref().map_or(0, Known::charge);
-        known.unwrap_or_default()
+        let cached = self.cached.remove(&segment);
+        self.entries -= cached.as_ref().map_or(0, CachedIndex::charge);
+        cached.unwrap_or_default()
     }
 
     /// Stores a segment's entry as the most recently used, and evicts the least recently used ones if over the limit.
-    pub(super) fn put(&mut self, segment: SegmentId, known: Known) {
-        self.entries += known.charge();
-        self.known.insert(segment, known);
+    pub(super) fn put(&mut self, segment: SegmentId, cached: CachedIndex) {
+        self.entries += cached.charge();
+        self.cached.insert(segment, cached);
         self.recency.touch(segment);
         while self.entries > self.entries_max
             && let Some(oldest) = self.recency.oldest()
@@ -84,7 +84,7 @@ impl Indexes {
 
     /// Forgets segments whose files are removed or truncated.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) {
-        let gone: Vec<_> = self.known.range(segments.clone()).map(|(&segment, _)| segment).collect();
+        let gone: Vec<_> = self.cached.range(segments.clone()).map(|(&segment, _)| segment).collect();
         for segment in gone {
             self.take(segment);
         }
@@ -96,7 +96,7 @@ impl Indexes {
     }
 }
 
-impl Known {
+impl CachedIndex {
     /// Returns whether the index file is worth loading, because nothing is cached yet.
     pub(super) fn is_worth_loading(&self) -> bool {
         !self.was_load_attempted && self.learned.entries().is_empty() && self.scanned_bytes == 0
@@ -179,16 +179,16 @@ mod tests {
 
     #[test]
     fn scans_extend_what_is_known_only_where_it_ends() {
-        let mut known = Known::default();
-        known.note(&header(1), position(1));
-        assert_eq!(known.entry_for(Offset(9)), None, "there may be anything before it");
+        let mut cached = CachedIndex::default();
+        cached.note(&header(1), position(1));
+        assert_eq!(cached.entry_for(Offset(9)), None, "there may be anything before it");
         for entry_index in [0, 1, 0, 1, 2, 4] {
-            known.note(&header(entry_index), position(entry_index));
+            cached.note(&header(entry_index), position(entry_index));
         }
-        let entry = known.entry_for(Offset(9)).unwrap();
+        let entry = cached.entry_for(Offset(9)).unwrap();
         assert_eq!((entry.base, entry.position), (Offset(2), position(2)));
-        assert_eq!(known.entry_for_timestamp(TimestampMs(2)), Some(entry));
-        assert_eq!(known.entry_for_timestamp(TimestampMs(1)), None);
+        assert_eq!(cached.entry_for_timestamp(TimestampMs(2)), Some(entry));
+        assert_eq!(cached.entry_for_timestamp(TimestampMs(1)), None);
     }
 
     #[test]
@@ -198,19 +198,19 @@ mod tests {
         let entries = learned.index().entries().len();
         let mut indexes = Indexes::new(1_000);
         indexes.learn(segment(0), learned.index().clone());
-        let mut known = indexes.take(segment(0));
-        (0..100).for_each(|entry_index| known.note(&header(entry_index), position(entry_index)));
-        assert_eq!(known.charge(), 1 + entries);
-        assert_eq!(known.entry_for(Offset(99)).unwrap().position, position(98));
+        let mut cached = indexes.take(segment(0));
+        (0..100).for_each(|entry_index| cached.note(&header(entry_index), position(entry_index)));
+        assert_eq!(cached.charge(), 1 + entries);
+        assert_eq!(cached.entry_for(Offset(99)).unwrap().position, position(98));
     }
 
     #[test]
     fn least_recently_used_index_is_evicted_first() {
         let mut indexes = Indexes::new(100);
         for base in 0..20 {
-            let mut known = indexes.take(segment(base));
-            (0..20).for_each(|entry_index| known.note(&header(entry_index), position(entry_index)));
-            indexes.put(segment(base), known);
+            let mut cached = indexes.take(segment(base));
+            (0..20).for_each(|entry_index| cached.note(&header(entry_index), position(entry_index)));
+            indexes.put(segment(base), cached);
             let first = indexes.take(segment(0));
             indexes.put(segment(0), first);
             assert!(indexes.entries() <= 100);

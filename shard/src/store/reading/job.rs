@@ -5,7 +5,7 @@ use ringmain_wal::segment::{Scan, ScanEnd, ScannedBatch, SegmentDamage};
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordReader};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
-use super::indexes::Known;
+use super::indexes::CachedIndex;
 use super::read_ahead::StreamId;
 use super::request::{Purpose, ReadError, ReadRequest, ReadResult, ReadingConfig};
 use super::window::{Span, Window};
@@ -26,9 +26,9 @@ pub(super) struct Job {
     /// Whether the read continues where a previous one ended.
     pub(super) is_sequential: bool,
     /// Number of chunks requested so far.
-    pieces: u32,
+    chunk_count: u32,
     /// Whether this read has already waited for the segment's index file.
-    pub(super) was_index_sought: bool,
+    pub(super) has_awaited_index: bool,
 }
 
 /// The next step of a read.
@@ -45,7 +45,7 @@ pub(super) enum Step {
 
 /// Where a scan of the window stopped.
 #[derive(Debug)]
-enum Look {
+enum ScanOutcome {
     /// At the wanted batch.
     Found,
     /// At the end of the segment.
@@ -58,7 +58,7 @@ enum Look {
 
 /// What follows a corrupt batch.
 #[derive(Debug)]
-enum Behind {
+enum AfterDamage {
     /// The next batch, `bytes` further on.
     Batch { bytes: usize, offset: Offset },
     /// Unknown until the window holds `needed_bytes`.
@@ -67,9 +67,9 @@ enum Behind {
 
 /// What a scan does with a batch.
 #[derive(Clone, Copy, Debug)]
-enum Verdict {
+enum ScanAction {
     /// Skip the batch and all before it: the window now begins after it.
-    Pass,
+    Skip,
     /// Keep the batch in the window.
     Keep,
     /// Keep the batch and stop scanning.
@@ -78,7 +78,7 @@ enum Verdict {
 
 impl Job {
     /// Creates a read that starts at the nearest position in `known`.
-    pub(super) fn new(request: ReadRequest, known: &Known) -> Self {
+    pub(super) fn new(request: ReadRequest, known: &CachedIndex) -> Self {
         let entry = match request.purpose {
             Purpose::Fetch { offset, .. } | Purpose::FindBatch { offset } => known.entry_for(offset),
             Purpose::FindTime { timestamp, log_start, .. } => {
@@ -88,52 +88,54 @@ impl Job {
         };
         let start = Window::at(0, request.extent.base);
         let window = entry.map_or(start, |entry| Window::at(entry.position, entry.base));
-        Self { request, window, stream: None, is_sequential: false, pieces: 0, was_index_sought: false }
+        Self { request, window, stream: None, is_sequential: false, chunk_count: 0, has_awaited_index: false }
     }
 
     /// Creates a read that continues where a previous one ended.
     pub(super) fn continuing(request: ReadRequest, window: Window, stream: Option<StreamId>) -> Self {
-        Self { request, window, stream, is_sequential: true, pieces: 0, was_index_sought: false }
+        Self { request, window, stream, is_sequential: true, chunk_count: 0, has_awaited_index: false }
     }
 
     /// Scans the window, and records the verified batches in `known`.
-    pub(super) fn step(&mut self, known: &mut Known, batch_bytes_max: usize) -> Step {
+    pub(super) fn step(&mut self, known: &mut CachedIndex, batch_bytes_max: usize) -> Step {
         match self.request.purpose {
             Purpose::Fetch { offset, bytes_max } => self.fetch(offset, bytes_max, known, batch_bytes_max),
             Purpose::FindTime { timestamp, log_start, decompressed_bytes_max } => {
                 let mut found = None;
-                let look = self.look(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
-                    let batch = &bytes[range];
-                    let newest = || header.with_newest_time(batch, decompressed_bytes_max).max_timestamp;
-                    let may_hold = || header.lacks_max_timestamp() || newest() >= timestamp;
-                    if header.next_offset() > log_start && may_hold() {
-                        found = find_time(batch, timestamp, log_start, decompressed_bytes_max);
-                    }
-                    if found.is_some() { Verdict::Stop } else { Verdict::Pass }
-                });
-                self.end(look, ReadResult::Found(found))
+                let scan_batches =
+                    self.scan_batches(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
+                        let batch = &bytes[range];
+                        let newest = || header.with_newest_time(batch, decompressed_bytes_max).max_timestamp;
+                        let may_hold = || header.lacks_max_timestamp() || newest() >= timestamp;
+                        if header.next_offset() > log_start && may_hold() {
+                            found = find_time(batch, timestamp, log_start, decompressed_bytes_max);
+                        }
+                        if found.is_some() { ScanAction::Stop } else { ScanAction::Skip }
+                    });
+                self.end(scan_batches, ReadResult::Found(found))
             }
             Purpose::FindBatch { offset } => {
                 let mut found = None;
-                let look = self.look(known, batch_bytes_max, |ScannedBatch { header, .. }, _| {
-                    found = (header.next_offset() > offset).then_some(header.base_offset);
-                    if found.is_some() { Verdict::Stop } else { Verdict::Pass }
-                });
-                self.end(look, ReadResult::Batch(found))
+                let scan_batches =
+                    self.scan_batches(known, batch_bytes_max, |ScannedBatch { header, .. }, _| {
+                        found = (header.next_offset() > offset).then_some(header.base_offset);
+                        if found.is_some() { ScanAction::Stop } else { ScanAction::Skip }
+                    });
+                self.end(scan_batches, ReadResult::Batch(found))
             }
         }
     }
 
     /// Returns whether the read has had its maximum of consecutive chunks and must yield to others.
-    pub(super) const fn gives_way(&self) -> bool {
-        self.pieces.is_multiple_of(CONSECUTIVE_CHUNKS_MAX)
+    pub(super) const fn must_yield(&self) -> bool {
+        self.chunk_count.is_multiple_of(CONSECUTIVE_CHUNKS_MAX)
     }
 
     /// Returns the next span to read so that the window holds at least `needed_bytes`.
     pub(super) fn next_read(&mut self, needed_bytes: usize, config: &ReadingConfig) -> Span {
-        self.pieces += 1;
+        self.chunk_count += 1;
         let bytes = match self.request.purpose {
-            _ if self.is_sequential || self.pieces > 2 => {
+            _ if self.is_sequential || self.chunk_count > 2 => {
                 config.read_bytes.min(self.request.read_chunk_bytes_max)
             }
             Purpose::Fetch { bytes_max, .. } => bytes_max.saturating_add(SEARCH_BYTES).min(config.read_bytes),
@@ -142,25 +144,37 @@ impl Job {
         self.window.next_read(&self.request.extent, bytes, needed_bytes)
     }
 
-    fn fetch(&mut self, offset: Offset, bytes_max: usize, known: &mut Known, batch_bytes_max: usize) -> Step {
+    fn fetch(
+        &mut self,
+        offset: Offset,
+        bytes_max: usize,
+        known: &mut CachedIndex,
+        batch_bytes_max: usize,
+    ) -> Step {
         let (mut seen_bytes, mut kept_bytes, mut has_records) = (0, 0, false);
         let mut expected = self.window.expected();
-        let look = self.look(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
-            if header.next_offset() <= offset {
-                return Verdict::Pass;
-            }
-            seen_bytes += range.len();
-            // Leave out trailing empty batches: a client that skips them next asks for the offset after the last record.
-            if header.records > 0 || !has_records {
-                (kept_bytes, expected) = (seen_bytes, header.next_offset());
-            }
-            has_records |= header.records > 0;
-            // Check whether the next batch fits before verifying it, which costs as much as everything else.
-            let next_bytes = BatchHeader::parse(&bytes[range.end..]).map_or(0, |next| next.length as usize);
-            if seen_bytes.saturating_add(next_bytes) > bytes_max { Verdict::Stop } else { Verdict::Keep }
-        });
+        let scan_batches =
+            self.scan_batches(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
+                if header.next_offset() <= offset {
+                    return ScanAction::Skip;
+                }
+                seen_bytes += range.len();
+                // Leave out trailing empty batches: a client that skips them next asks for the offset after the last record.
+                if header.records > 0 || !has_records {
+                    (kept_bytes, expected) = (seen_bytes, header.next_offset());
+                }
+                has_records |= header.records > 0;
+                // Check whether the next batch fits before verifying it, which costs as much as everything else.
+                let next_bytes =
+                    BatchHeader::parse(&bytes[range.end..]).map_or(0, |next| next.length as usize);
+                if seen_bytes.saturating_add(next_bytes) > bytes_max {
+                    ScanAction::Stop
+                } else {
+                    ScanAction::Keep
+                }
+            });
         if kept_bytes == 0 {
-            return self.end(look, ReadResult::Batches(Bytes::new()));
+            return self.end(scan_batches, ReadResult::Batches(Bytes::new()));
         }
         let batches = owned(self.window.bytes().slice(..kept_bytes), self.window.buffer_bytes());
         self.window.pass(kept_bytes, expected);
@@ -168,33 +182,37 @@ impl Job {
     }
 
     /// Passes each batch, with the window's bytes, to the callback until it stops the scan. Skips corrupt batches that are not wanted.
-    fn look(
+    fn scan_batches(
         &mut self,
-        known: &mut Known,
+        known: &mut CachedIndex,
         batch_bytes_max: usize,
-        mut visit: impl FnMut(ScannedBatch, &[u8]) -> Verdict,
-    ) -> Look {
+        mut visit: impl FnMut(ScannedBatch, &[u8]) -> ScanAction,
+    ) -> ScanOutcome {
         loop {
-            let look = self.scan_until_damage(known, batch_bytes_max, &mut visit);
+            let scan_batches = self.scan_until_damage(known, batch_bytes_max, &mut visit);
             // Prefer the index file, which leads past the damage without scanning everything after it.
-            let is_index_known = self.was_index_sought || !known.may_lead_past_damage();
-            let behind = match look {
-                Look::Damaged { position, .. } if is_index_known && position == self.window.position() => {
+            let is_index_known = self.has_awaited_index || !known.may_lead_past_damage();
+            let behind = match scan_batches {
+                ScanOutcome::Damaged { position, .. }
+                    if is_index_known && position == self.window.position() =>
+                {
                     self.after_damage(batch_bytes_max)
                 }
                 _ => None,
             };
             match behind {
-                Some(Behind::Batch { bytes, offset }) => self.window.pass(bytes, offset),
-                Some(Behind::Unread { needed_bytes }) => return Look::Needs { bytes: needed_bytes },
-                None => return look,
+                Some(AfterDamage::Batch { bytes, offset }) => self.window.pass(bytes, offset),
+                Some(AfterDamage::Unread { needed_bytes }) => {
+                    return ScanOutcome::Needs { bytes: needed_bytes };
+                }
+                None => return scan_batches,
             }
         }
     }
 
     /// Returns what follows the corrupt batch at the start of the window, unless that batch is wanted. Its length field is trusted only if
     /// another batch with the expected offset begins there.
-    fn after_damage(&self, batch_bytes_max: usize) -> Option<Behind> {
+    fn after_damage(&self, batch_bytes_max: usize) -> Option<AfterDamage> {
         let (Purpose::Fetch { offset: wanted, .. } | Purpose::FindBatch { offset: wanted }) =
             self.request.purpose
         else {
@@ -209,26 +227,26 @@ impl Job {
         let needed_bytes = bytes + HEADER_BYTES;
         if window.len() < needed_bytes {
             let is_there = self.window.position() + needed_bytes as u64 <= self.request.extent.bytes;
-            return (is_there && !self.window.is_cut_short()).then_some(Behind::Unread { needed_bytes });
+            return (is_there && !self.window.is_truncated()).then_some(AfterDamage::Unread { needed_bytes });
         }
         let next = BatchHeader::parse(&window[bytes..]).ok()?;
-        (next.base_offset == offset).then_some(Behind::Batch { bytes, offset })
+        (next.base_offset == offset).then_some(AfterDamage::Batch { bytes, offset })
     }
 
-    /// Like `look`, but stops at the first damage.
+    /// Like `scan_batches`, but stops at the first damage.
     fn scan_until_damage(
         &mut self,
-        known: &mut Known,
+        known: &mut CachedIndex,
         batch_bytes_max: usize,
-        judge: &mut impl FnMut(ScannedBatch, &[u8]) -> Verdict,
-    ) -> Look {
+        judge: &mut impl FnMut(ScannedBatch, &[u8]) -> ScanAction,
+    ) -> ScanOutcome {
         let window = self.window.clone();
         let end = self.request.extent.end;
         let (mut passed_bytes, mut expected) = (0, window.expected());
         let mut scan = window.scan();
-        let look = loop {
+        let scan_batches = loop {
             if scan.expected() >= Some(end) {
-                break Look::End;
+                break ScanOutcome::End;
             }
             let Some(batch) = scan.next() else {
                 break self.scanned(&scan, batch_bytes_max);
@@ -236,33 +254,33 @@ impl Job {
             let position = window.position() + batch.range.start as u64;
             let (header, behind) = (batch.header, batch.range.end);
             if header.next_offset() > end {
-                break misplaced(&header, position);
+                break overrun_error(&header, position);
             }
             if known.lacks(&header, position) {
                 let whole = &window.bytes()[batch.range.clone()];
                 known.note(&header.with_newest_time(whole, DECOMPRESSED_BYTES_MAX), position);
             }
             match judge(batch, window.bytes()) {
-                Verdict::Pass => (passed_bytes, expected) = (behind, header.next_offset()),
-                Verdict::Keep => {}
-                Verdict::Stop => break Look::Found,
+                ScanAction::Skip => (passed_bytes, expected) = (behind, header.next_offset()),
+                ScanAction::Keep => {}
+                ScanAction::Stop => break ScanOutcome::Found,
             }
         };
         self.window.pass(passed_bytes, expected);
-        look
+        scan_batches
     }
 
     /// Interprets the end of a scan of the window.
-    fn scanned(&self, scan: &Scan<'_>, batch_bytes_max: usize) -> Look {
+    fn scanned(&self, scan: &Scan<'_>, batch_bytes_max: usize) -> ScanOutcome {
         let extent = &self.request.extent;
         let position = self.window.position() + scan.consumed_bytes() as u64;
         let needed_bytes = match scan.end().expect("a scan that gives no more batches has ended") {
             ScanEnd::Done => HEADER_BYTES,
             ScanEnd::Incomplete { needed_bytes } => needed_bytes,
-            ScanEnd::Damaged { position, reason } => return Look::Damaged { position, reason },
+            ScanEnd::Damaged { position, reason } => return ScanOutcome::Damaged { position, reason },
         };
         let is_past_end = needed_bytes as u64 > extent.bytes - position;
-        let error = if is_past_end || self.window.is_cut_short() {
+        let error = if is_past_end || self.window.is_truncated() {
             let given_bytes = self.window.bytes().len() - scan.consumed_bytes();
             BatchError::Truncated { needed_bytes, given_bytes }
         } else if needed_bytes > batch_bytes_max {
@@ -270,30 +288,30 @@ impl Job {
                 [needed_bytes, batch_bytes_max].map(|bytes| u32::try_from(bytes).unwrap_or(u32::MAX));
             BatchError::TooLarge { batch_bytes, batch_bytes_max }
         } else {
-            return Look::Needs { bytes: needed_bytes };
+            return ScanOutcome::Needs { bytes: needed_bytes };
         };
-        Look::Damaged { position, reason: SegmentDamage::Batch(error) }
+        ScanOutcome::Damaged { position, reason: SegmentDamage::Batch(error) }
     }
 
-    fn end(&self, look: Look, result: ReadResult) -> Step {
-        match look {
-            Look::Found | Look::End => Step::Done(Ok(result)),
-            Look::Damaged { position, reason } => {
+    fn end(&self, scan_batches: ScanOutcome, result: ReadResult) -> Step {
+        match scan_batches {
+            ScanOutcome::Found | ScanOutcome::End => Step::Done(Ok(result)),
+            ScanOutcome::Damaged { position, reason } => {
                 let path = self.request.segment().path();
                 Step::Done(Err(ReadError::Damaged { path, position, reason }))
             }
-            Look::Needs { bytes } => Step::Read { needed_bytes: bytes },
+            ScanOutcome::Needs { bytes } => Step::Read { needed_bytes: bytes },
         }
     }
 }
 
 /// Reports a batch that extends past the segment's end as corrupt. Even a truncated segment ends at a batch boundary.
-fn misplaced(header: &BatchHeader, position: u64) -> Look {
+fn overrun_error(header: &BatchHeader, position: u64) -> ScanOutcome {
     let error = BatchError::OffsetRange {
         base_offset: header.base_offset.get(),
         last_offset_delta: header.last_offset_delta,
     };
-    Look::Damaged { position, reason: SegmentDamage::Batch(error) }
+    ScanOutcome::Damaged { position, reason: SegmentDamage::Batch(error) }
 }
 
 fn find_time(

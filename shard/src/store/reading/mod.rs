@@ -56,11 +56,11 @@ pub(super) struct Reading {
 
 /// Where a read's next chunk goes in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Turn {
+enum QueuePosition {
     /// At the front, because the read has just received a chunk.
-    Next,
+    Front,
     /// At the back.
-    Last,
+    Back,
 }
 
 impl Reading {
@@ -145,12 +145,12 @@ impl Reading {
         self.operations.start_queued(effects);
     }
 
-    fn begin(&mut self, id: JobId, request: ReadRequest, was_index_sought: bool) {
+    fn begin(&mut self, id: JobId, request: ReadRequest, has_awaited_index: bool) {
         let known = self.indexes.take(request.segment());
         let mut job = Job::new(request, &known);
-        job.was_index_sought = was_index_sought;
+        job.has_awaited_index = has_awaited_index;
         self.indexes.put(job.request.segment(), known);
-        self.run(id, job, Turn::Last);
+        self.run(id, job, QueuePosition::Back);
     }
 
     /// Handles the completion of a file operation.
@@ -162,22 +162,22 @@ impl Reading {
     ) {
         if let ReadToken::Index(number) = token {
             if let Some(loaded) = self.index_files.handle(number, result, effects) {
-                self.index_loaded(loaded);
+                self.handle_index_loaded(loaded);
             }
             self.start_queued(effects);
             return;
         }
-        for Finished { piece, result } in self.operations.handle(token, result, effects) {
-            match piece.owner {
-                Owner::Job(id) => self.job_read(id, piece, result),
-                Owner::Stream(id) => self.stream_read(id, result),
+        for Finished { chunk, result } in self.operations.handle(token, result, effects) {
+            match chunk.owner {
+                Owner::Job(id) => self.handle_job_read(id, chunk, result),
+                Owner::Stream(id) => self.handle_stream_read(id, result),
             }
         }
         self.start_queued(effects);
     }
 
     /// Resumes the reads that waited for an index file.
-    fn index_loaded(&mut self, loaded: Loaded) {
+    fn handle_index_loaded(&mut self, loaded: Loaded) {
         let Loaded { segment, index, has_times, was_checked, waiting } = loaded;
         // A timestamp lookup scans the whole segment if the index file lacks the record timestamps.
         let lacks_times = !has_times
@@ -247,7 +247,7 @@ impl Reading {
         let stream = self.streams.get(stream_id).expect("the stream was just found");
         if stream.has_enough(bytes_max.min(self.config.read_bytes)) {
             let job = Job::continuing(request, stream.window.clone(), Some(stream_id));
-            self.run(id, job, Turn::Last);
+            self.run(id, job, QueuePosition::Back);
         } else {
             self.wait_for_stream(id, request, stream_id, 0);
         }
@@ -262,17 +262,22 @@ impl Reading {
             self.jobs.insert(id, Job::continuing(request, window, None));
             self.streams.join(stream_id, id);
         } else if let Some(stream) = self.streams.remove(stream_id) {
-            self.read_on(id, Job::continuing(request, stream.window, None), needed_bytes, Turn::Last);
+            self.read_more(
+                id,
+                Job::continuing(request, stream.window, None),
+                needed_bytes,
+                QueuePosition::Back,
+            );
         }
     }
 
     /// Handles the result of a chunk that a read requested.
-    fn job_read(&mut self, id: JobId, piece: Piece, result: Result<Bytes, FileError>) {
+    fn handle_job_read(&mut self, id: JobId, chunk: Piece, result: Result<Bytes, FileError>) {
         let Some(mut job) = self.jobs.remove(&id) else { return };
         match result {
             Ok(read) => {
-                job.window.fill(&job.request.extent, piece.span, read);
-                let turn = if job.gives_way() { Turn::Last } else { Turn::Next };
+                job.window.fill(&job.request.extent, chunk.span, read);
+                let turn = if job.must_yield() { QueuePosition::Back } else { QueuePosition::Front };
                 self.run(id, job, turn);
             }
             Err(error) => self.fail(&job, error),
@@ -280,11 +285,11 @@ impl Reading {
     }
 
     /// Handles the result of a read-ahead chunk.
-    fn stream_read(&mut self, id: StreamId, result: Result<Bytes, FileError>) {
+    fn handle_stream_read(&mut self, id: StreamId, result: Result<Bytes, FileError>) {
         let error = match result {
             Ok(read) => {
                 let is_awaited = |stream: &read_ahead::Stream| !stream.waiting.is_empty();
-                if !self.streams.filled(id, read) || !self.streams.get(id).is_some_and(is_awaited) {
+                if !self.streams.handle_filled(id, read) || !self.streams.get(id).is_some_and(is_awaited) {
                     return;
                 }
                 None
@@ -297,18 +302,18 @@ impl Reading {
             let mut job = self.jobs.remove(&id).expect("a fetch that waits is known");
             job.window = stream.window.clone();
             match error {
-                None => self.run(id, job, Turn::Last),
+                None => self.run(id, job, QueuePosition::Back),
                 Some(error) => self.fail(&job, error),
             }
         }
     }
 
     /// Scans for the read's target, and requests more of the file if it is not in the window.
-    fn run(&mut self, id: JobId, mut job: Job, turn: Turn) {
+    fn run(&mut self, id: JobId, mut job: Job, turn: QueuePosition) {
         let segment = job.request.segment();
         let mut known = self.indexes.take(segment);
         let step = job.step(&mut known, self.config.batch_bytes_max);
-        let may_lead_past_damage = !job.was_index_sought && known.may_lead_past_damage();
+        let may_lead_past_damage = !job.has_awaited_index && known.may_lead_past_damage();
         self.indexes.put(segment, known);
         match (step, job.stream) {
             // Small and partly scanned segments are read without their index file, which may now lead past the damage.
@@ -322,25 +327,25 @@ impl Reading {
             (Step::Read { needed_bytes }, Some(stream)) => {
                 self.wait_for_stream(id, job.request, stream, needed_bytes);
             }
-            (Step::Read { needed_bytes }, None) => self.read_on(id, job, needed_bytes, turn),
+            (Step::Read { needed_bytes }, None) => self.read_more(id, job, needed_bytes, turn),
         }
     }
 
     /// Requests more of the file. A read that has to queue releases its window, which is read again later.
-    fn read_on(&mut self, id: JobId, mut job: Job, needed_bytes: usize, turn: Turn) {
-        if turn == Turn::Last && !self.operations.has_free_slot() {
+    fn read_more(&mut self, id: JobId, mut job: Job, needed_bytes: usize, turn: QueuePosition) {
+        if turn == QueuePosition::Back && !self.operations.has_free_slot() {
             job.window.empty();
         }
         let span = job.next_read(needed_bytes, &self.config);
-        let piece = Piece {
+        let chunk = Piece {
             owner: Owner::Job(id),
             segment: job.request.segment(),
             shared: job.request.extent.shared,
             span,
         };
         match turn {
-            Turn::Next => self.operations.queue_first(piece),
-            Turn::Last => self.operations.queue(piece),
+            QueuePosition::Front => self.operations.queue_first(chunk),
+            QueuePosition::Back => self.operations.queue(chunk),
         }
         self.jobs.insert(id, job);
     }

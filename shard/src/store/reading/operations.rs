@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use ringmain_wal::state::SharedFile;
+use ringmain_wal::state::LinkedFile;
 
 use super::descriptors::{Acquired, Descriptors, FileNumber};
 use super::read_ahead::StreamId;
 use super::request::{JobId, ReadingConfig, SegmentId};
-use super::token::{PIECES, ReadToken, token};
+use super::token::{CHUNK_IDS, ReadToken, token};
 use super::window::Span;
 use crate::effect::{Effect, Effects, FileOperation};
 use crate::event::{FileError, FileOutcome};
-use crate::gathering::{Gathering, Wanted};
+use crate::gathering::{GatherRead, Wanted};
 
 /// Identifies an in-flight chunk. Reused only after hundreds of billions of others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,7 +25,7 @@ pub(super) struct Piece {
     pub(super) owner: Owner,
     pub(super) segment: SegmentId,
     /// The linked file that holds the segment, if any.
-    pub(super) shared: Option<SharedFile>,
+    pub(super) shared: Option<LinkedFile>,
     pub(super) span: Span,
 }
 
@@ -41,18 +41,18 @@ pub(super) enum Owner {
 /// A chunk and the result of reading it.
 #[derive(Debug)]
 pub(super) struct Finished {
-    pub(super) piece: Piece,
+    pub(super) chunk: Piece,
     pub(super) result: Result<Bytes, FileError>,
 }
 
 /// The queued and in-flight file operations of segment reads.
 #[derive(Debug)]
 pub(super) struct Operations {
-    under_way_max: usize,
+    in_flight_max: usize,
     queue: VecDeque<Piece>,
     /// Chunks that are being read or are waiting for their file to be opened.
-    under_way: BTreeMap<ReadChunkId, Piece>,
-    reading: BTreeMap<ReadChunkId, (FileNumber, Option<Gathering>)>,
+    in_flight: BTreeMap<ReadChunkId, Piece>,
+    reading: BTreeMap<ReadChunkId, (FileNumber, Option<GatherRead>)>,
     started: u64,
     descriptors: Descriptors,
 }
@@ -60,9 +60,9 @@ pub(super) struct Operations {
 impl Operations {
     pub(super) fn new(config: &ReadingConfig) -> Self {
         Self {
-            under_way_max: config.reads_in_flight_max,
+            in_flight_max: config.reads_in_flight_max,
             queue: VecDeque::new(),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
             reading: BTreeMap::new(),
             started: 0,
             descriptors: Descriptors::new(config.open_files_max),
@@ -71,34 +71,34 @@ impl Operations {
 
     /// Returns the memory that in-flight chunks will fill for reads, in bytes. Read-ahead is counted separately.
     pub(super) fn held_bytes(&self) -> usize {
-        let of_jobs = self.under_way.values().filter(|piece| matches!(piece.owner, Owner::Job(_)));
-        of_jobs.map(|piece| piece.span.length as usize).sum()
+        let of_jobs = self.in_flight.values().filter(|chunk| matches!(chunk.owner, Owner::Job(_)));
+        of_jobs.map(|chunk| chunk.span.length as usize).sum()
     }
 
     /// Returns whether a chunk queued now would start with the next [`start_queued`](Self::start_queued).
     pub(super) fn has_free_slot(&self) -> bool {
-        self.under_way.len() + self.queue.len() < self.under_way_max
+        self.in_flight.len() + self.queue.len() < self.in_flight_max
     }
 
     /// Queues a chunk. A later [`start_queued`](Self::start_queued) starts it.
-    pub(super) fn queue(&mut self, piece: Piece) {
-        self.queue.push_back(piece);
+    pub(super) fn queue(&mut self, chunk: Piece) {
+        self.queue.push_back(chunk);
     }
 
     /// Queues a chunk at the front, for a read that holds memory and has just received a chunk.
-    pub(super) fn queue_first(&mut self, piece: Piece) {
-        self.queue.push_front(piece);
+    pub(super) fn queue_first(&mut self, chunk: Piece) {
+        self.queue.push_front(chunk);
     }
 
     /// Starts queued chunks in order, up to the concurrency limit.
     pub(super) fn start_queued<M>(&mut self, effects: &mut Effects<M>) {
-        while self.under_way.len() < self.under_way_max
-            && let Some(piece) = self.queue.pop_front()
+        while self.in_flight.len() < self.in_flight_max
+            && let Some(chunk) = self.queue.pop_front()
         {
             self.started += 1;
-            let id = ReadChunkId(self.started % PIECES);
-            self.under_way.insert(id, piece);
-            if let Acquired::Open(file) = self.descriptors.acquire(piece.segment, id, effects) {
+            let id = ReadChunkId(self.started % CHUNK_IDS);
+            self.in_flight.insert(id, chunk);
+            if let Acquired::Open(file) = self.descriptors.acquire(chunk.segment, id, effects) {
                 self.read(id, file, effects);
             }
         }
@@ -131,8 +131,8 @@ impl Operations {
                 };
                 self.descriptors.release(*file, effects);
                 self.reading.remove(&id);
-                let piece = self.under_way.remove(&id).expect("a piece that is read is under way");
-                vec![Finished { piece, result }]
+                let chunk = self.in_flight.remove(&id).expect("a piece that is read is under way");
+                vec![Finished { chunk, result }]
             }
             ReadToken::Close(file) => {
                 // The file was only read, so a failed close loses nothing.
@@ -145,13 +145,13 @@ impl Operations {
 
     /// Drops the queued chunks of these segments, and stops new reads from using their open files.
     pub(super) fn forget<M>(&mut self, segments: &RangeInclusive<SegmentId>, effects: &mut Effects<M>) {
-        self.queue.retain(|piece| !segments.contains(&piece.segment));
+        self.queue.retain(|chunk| !segments.contains(&chunk.segment));
         self.descriptors.forget(segments, effects);
     }
 
     /// Sets the maximum number of open files, but no lower than the number of concurrent reads.
     pub(super) fn set_files_max(&mut self, files_max: usize) {
-        self.descriptors.set_files_max(files_max.max(self.under_way_max));
+        self.descriptors.set_files_max(files_max.max(self.in_flight_max));
     }
 
     /// Closes an idle file, if any.
@@ -175,20 +175,20 @@ impl Operations {
                 self.read(id, file, effects);
                 continue;
             }
-            let piece = self.under_way.remove(&id).expect("a piece that waits for its file is under way");
+            let chunk = self.in_flight.remove(&id).expect("a piece that waits for its file is under way");
             if let Some(error) = error {
-                failed.push(Finished { piece, result: Err(error) });
+                failed.push(Finished { chunk, result: Err(error) });
             }
         }
         failed
     }
 
     fn read<M>(&mut self, id: ReadChunkId, file: FileNumber, effects: &mut Effects<M>) {
-        let Piece { segment, shared, span: Span { position, length }, .. } = self.under_way[&id];
+        let Piece { segment, shared, span: Span { position, length }, .. } = self.in_flight[&id];
         let mut gathering = shared.map(|shared| {
             let wanted =
                 Wanted { partition: segment.partition, base: segment.name.base, shared, position, length };
-            Gathering::new(wanted, self.descriptors.part(file))
+            GatherRead::new(wanted, self.descriptors.part(file))
         });
         match &mut gathering {
             Some(gathering) => gather(id, file, gathering, effects),
@@ -202,7 +202,7 @@ impl Operations {
 }
 
 /// Starts all reads that a chunk of a linked file currently needs.
-fn gather<M>(id: ReadChunkId, file: FileNumber, gathering: &mut Gathering, effects: &mut Effects<M>) {
+fn gather<M>(id: ReadChunkId, file: FileNumber, gathering: &mut GatherRead, effects: &mut Effects<M>) {
     while let Some((number, operation)) = gathering.poll(file.id()) {
         let number = u16::try_from(number).expect("a table has a few thousand pieces");
         effects.push(Effect::File { token: token(ReadToken::Read(id, number)), operation });

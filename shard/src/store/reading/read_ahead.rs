@@ -23,9 +23,9 @@ pub(super) struct StreamId(u64);
 pub(super) struct Streams {
     bytes_max: usize,
     bytes: usize,
-    made: u64,
+    created: u64,
     streams: BTreeMap<StreamId, Stream>,
-    places: BTreeMap<(SegmentId, Offset), StreamId>,
+    by_position: BTreeMap<(SegmentId, Offset), StreamId>,
     recency: Recency<StreamId>,
 }
 
@@ -50,9 +50,9 @@ impl Streams {
         Self {
             bytes_max,
             bytes: 0,
-            made: 0,
+            created: 0,
             streams: BTreeMap::new(),
-            places: BTreeMap::new(),
+            by_position: BTreeMap::new(),
             recency: Recency::new(),
         }
     }
@@ -64,7 +64,7 @@ impl Streams {
 
     /// Returns the stream that a fetch from `offset` continues.
     pub(super) fn find(&mut self, request: &ReadRequest, offset: Offset) -> Option<StreamId> {
-        let id = *self.places.get(&(request.segment(), offset))?;
+        let id = *self.by_position.get(&(request.segment(), offset))?;
         let stream = &self.streams[&id];
         if stream.is_of(request) {
             return Some(id);
@@ -89,7 +89,7 @@ impl Streams {
     /// Creates a stream for a fetch that ended where `window` begins. Returns `None` if the stream cannot be kept.
     pub(super) fn insert(&mut self, request: &ReadRequest, mut window: Window) -> Option<StreamId> {
         let key = (request.segment(), window.expected());
-        if let Some(&existing) = self.places.get(&key) {
+        if let Some(&existing) = self.by_position.get(&key) {
             let stream = &self.streams[&existing];
             if stream.is_of(request) {
                 return Some(existing);
@@ -102,11 +102,11 @@ impl Streams {
         if STREAM_BYTES + window.buffer_bytes() > self.bytes_max {
             window.empty();
         }
-        if !self.make_room(STREAM_BYTES + window.buffer_bytes(), None) {
+        if !self.evict_for(STREAM_BYTES + window.buffer_bytes(), None) {
             return None;
         }
-        self.made += 1;
-        let id = StreamId(self.made);
+        self.created += 1;
+        let id = StreamId(self.created);
         let stream = Stream {
             segment: key.0,
             extent: request.extent,
@@ -118,7 +118,7 @@ impl Streams {
         };
         self.bytes += stream.charge();
         self.streams.insert(id, stream);
-        self.places.insert(key, id);
+        self.by_position.insert(key, id);
         self.recency.touch(id);
         Some(id)
     }
@@ -129,7 +129,7 @@ impl Streams {
         assert!(stream.waiting.is_empty(), "a stream does not move away from who waits for it");
         let (before, after) = (stream.window.expected(), window.expected());
         let segment = stream.segment;
-        if self.places.contains_key(&(segment, after)) {
+        if self.by_position.contains_key(&(segment, after)) {
             self.remove(id);
             return None;
         }
@@ -137,8 +137,8 @@ impl Streams {
         stream.window = window;
         stream.is_filled = false;
         self.bytes += stream.charge();
-        self.places.remove(&(segment, before));
-        self.places.insert((segment, after), id);
+        self.by_position.remove(&(segment, before));
+        self.by_position.insert((segment, after), id);
         self.recency.touch(id);
         Some(id)
     }
@@ -151,7 +151,7 @@ impl Streams {
             return None;
         }
         let span = stream.window.next_read(&stream.extent, read_bytes - left_bytes, 0);
-        if !self.make_room(span.length as usize, Some(id)) {
+        if !self.evict_for(span.length as usize, Some(id)) {
             return None;
         }
         let stream = self.streams.get_mut(&id).expect("room is not made at its own cost");
@@ -161,7 +161,7 @@ impl Streams {
     }
 
     /// Adds the result of the in-flight read to the window. Returns false if the stream no longer exists.
-    pub(super) fn filled(&mut self, id: StreamId, read: Bytes) -> bool {
+    pub(super) fn handle_filled(&mut self, id: StreamId, read: Bytes) -> bool {
         let Some(stream) = self.streams.get_mut(&id) else { return false };
         self.bytes -= stream.charge();
         let span = stream.reading.take().expect("a piece is asked for once");
@@ -175,22 +175,22 @@ impl Streams {
     pub(super) fn remove(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.bytes -= stream.charge();
-        self.places.remove(&(stream.segment, stream.window.expected()));
+        self.by_position.remove(&(stream.segment, stream.window.expected()));
         self.recency.remove(id);
         Some(stream)
     }
 
     /// Drops the streams of these segments.
     pub(super) fn forget(&mut self, segments: &RangeInclusive<SegmentId>) {
-        let places = (*segments.start(), Offset::ZERO)..=(*segments.end(), Offset(i64::MAX));
-        let gone: Vec<_> = self.places.range(places).map(|(_, &id)| id).collect();
+        let by_position = (*segments.start(), Offset::ZERO)..=(*segments.end(), Offset(i64::MAX));
+        let gone: Vec<_> = self.by_position.range(by_position).map(|(_, &id)| id).collect();
         for id in gone {
             self.remove(id);
         }
     }
 
     /// Evicts the least recently used streams until `bytes` more fit. Returns false if too many are in use.
-    fn make_room(&mut self, bytes: usize, except: Option<StreamId>) -> bool {
+    fn evict_for(&mut self, bytes: usize, except: Option<StreamId>) -> bool {
         while self.bytes + bytes > self.bytes_max {
             let is_free = |id: &StreamId| Some(*id) != except && !self.streams[id].is_reading();
             let Some(oldest) = self.recency.oldest_first().find(is_free) else { return false };

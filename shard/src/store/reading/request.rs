@@ -163,7 +163,7 @@ impl SegmentId {
     pub(super) fn range(partition: PartitionId, base: Option<Offset>) -> RangeInclusive<Self> {
         let (first, last) = base.map_or((Offset::ZERO, Offset(i64::MAX)), |base| (base, base));
         let first = SegmentName::from(first);
-        let last = SegmentName { base: last, revision: u32::MAX, is_shared: true };
+        let last = SegmentName { base: last, revision: u32::MAX, is_linked: true };
         Self { partition, name: first }..=Self { partition, name: last }
     }
 

@@ -21,7 +21,7 @@ pub(in crate::store) enum ReadToken {
 
 const KIND_SHIFT: u32 = 54;
 /// Number of distinct chunk IDs.
-pub(super) const PIECES: u64 = 1 << (KIND_SHIFT - u16::BITS);
+pub(super) const CHUNK_IDS: u64 = 1 << (KIND_SHIFT - u16::BITS);
 
 impl ReadToken {
     /// Encodes the token in 56 bits.
@@ -69,7 +69,7 @@ mod tests {
             ReadToken::Open(FileNumber(0)),
             ReadToken::Open(FileNumber(u32::MAX)),
             ReadToken::Read(ReadChunkId(0), 0),
-            ReadToken::Read(ReadChunkId(PIECES - 1), u16::MAX),
+            ReadToken::Read(ReadChunkId(CHUNK_IDS - 1), u16::MAX),
             ReadToken::Close(FileNumber(7)),
             ReadToken::Index(LoadNumber(u32::MAX)),
         ] {

@@ -24,13 +24,13 @@ pub(super) struct Window {
     /// Memory that `bytes` keep alive.
     buffer_bytes: usize,
     /// Whether the file ended before the end of the segment.
-    is_cut_short: bool,
+    is_truncated: bool,
 }
 
 impl Window {
     /// Creates an empty window at `position`.
     pub(super) const fn at(position: u64, expected: Offset) -> Self {
-        Self { position, expected, bytes: Bytes::new(), buffer_bytes: 0, is_cut_short: false }
+        Self { position, expected, bytes: Bytes::new(), buffer_bytes: 0, is_truncated: false }
     }
 
     pub(super) const fn position(&self) -> u64 {
@@ -51,13 +51,13 @@ impl Window {
     }
 
     /// Whether the file was found to be shorter than the segment.
-    pub(super) const fn is_cut_short(&self) -> bool {
-        self.is_cut_short
+    pub(super) const fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     /// Returns whether there is nothing more to read after the window.
     pub(super) fn is_last(&self, extent: &SegmentExtent) -> bool {
-        self.is_cut_short || self.end() >= extent.bytes
+        self.is_truncated || self.end() >= extent.bytes
     }
 
     /// Returns the span that extends the window by `bytes`, or by more to reach `needed_bytes`.
@@ -79,7 +79,7 @@ impl Window {
         let end = (span.position + u64::from(span.length)).min(extent.bytes);
         let wanted = (end - span.position) as usize;
         let before = (self.end() - span.position) as usize;
-        self.is_cut_short |= read.len() < wanted;
+        self.is_truncated |= read.len() < wanted;
         read.truncate(wanted);
         read.advance(before.min(read.len()));
         if self.bytes.is_empty() {

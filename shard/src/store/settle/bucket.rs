@@ -4,7 +4,7 @@ use crate::time::Mono;
 
 /// A token bucket, counted in bytes.
 #[derive(Debug)]
-pub(super) struct Bucket {
+pub(super) struct TokenBucket {
     bytes_per_second: u64,
     /// The bucket's capacity.
     burst_bytes: u64,
@@ -12,14 +12,14 @@ pub(super) struct Bucket {
     refilled: Mono,
 }
 
-impl Bucket {
+impl TokenBucket {
     pub(super) fn full(bytes_per_second: u64, burst_bytes: u64) -> Self {
         assert!(bytes_per_second > 0, "a bucket that never fills");
         Self { bytes_per_second, burst_bytes, bytes: burst_bytes, refilled: Mono::default() }
     }
 
     /// Adds `bytes` tokens, up to the capacity.
-    pub(super) fn earn(&mut self, bytes: u64) {
+    pub(super) fn add_tokens(&mut self, bytes: u64) {
         self.bytes = self.burst_bytes.min(self.bytes.saturating_add(bytes));
     }
 
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn what_is_taken_comes_back_with_time_and_no_faster() {
-        let mut bucket = Bucket::full(1_000, 500);
+        let mut bucket = TokenBucket::full(1_000, 500);
         assert_eq!(bucket.take(Mono(SECOND), 500), Ok(()));
         let due = bucket.take(Mono(SECOND), 250).unwrap_err();
         assert!(due > Mono(SECOND + SECOND / 4) && due < Mono(SECOND + SECOND / 3), "{due:?}");
@@ -58,9 +58,9 @@ mod tests {
         assert!(bucket.take(due, 1).is_err());
         assert_eq!(bucket.take(Mono(100 * SECOND), 500), Ok(()));
         assert!(bucket.take(Mono(100 * SECOND), 1).is_err(), "no more than the burst gathers");
-        bucket.earn(300);
+        bucket.add_tokens(300);
         assert_eq!(bucket.take(Mono(100 * SECOND), 300), Ok(()), "what is earned need not be waited for");
-        bucket.earn(1_000);
+        bucket.add_tokens(1_000);
         assert_eq!(bucket.take(Mono(100 * SECOND), 500), Ok(()));
         assert!(bucket.take(Mono(100 * SECOND), 1).is_err(), "of it, too, no more than the burst gathers");
     }

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use ringmain_wire::ids::Offset;
 
 use super::SegmentFlushConfig;
-use super::bucket::Bucket;
-use crate::partition::tail::{LogPlace, Tail};
+use super::bucket::TokenBucket;
+use crate::partition::tail::{LogPosition, Tail};
 use crate::store::Store;
 use crate::time::Mono;
 
@@ -14,7 +14,7 @@ use crate::time::Mono;
 const EVICTION_STEPS_PER_CYCLE: usize = 32;
 
 /// Memory of deleted records that is freed per iteration. Freeing a gigabyte at once takes 100 ms.
-const FREED_BYTES_PER_TURN: usize = 8 << 20;
+const FREED_BYTES_PER_ITERATION: usize = 8 << 20;
 
 /// Maximum growth rate of record memory beyond what flush cycles need, in bytes per second, granted in quarters. The kernel must find and
 /// zero each new page, which with large batches costs more than everything else, whereas memory freed by evicting the oldest records is
@@ -23,20 +23,20 @@ const GROWTH_BYTES: usize = 32 << 20;
 
 /// The current limit on record memory, enforced by evicting flushed records.
 #[derive(Debug)]
-pub(super) struct Growth {
+pub(super) struct GrowthLimit {
     bytes_max: usize,
     /// The memory that flush cycles need.
     bytes_min: usize,
-    bucket: Bucket,
+    bucket: TokenBucket,
 }
 
-impl Growth {
+impl GrowthLimit {
     pub(super) fn new(config: &SegmentFlushConfig) -> Self {
         let bytes_min = (config.start_bytes / 2 * 3).max(2 * GROWTH_BYTES);
         Self {
             bytes_max: bytes_min,
             bytes_min,
-            bucket: Bucket::full(GROWTH_BYTES as u64, GROWTH_BYTES as u64),
+            bucket: TokenBucket::full(GROWTH_BYTES as u64, GROWTH_BYTES as u64),
         }
     }
 
@@ -51,18 +51,18 @@ impl Growth {
 
 /// Eviction points in the log, and the bytes appended between them.
 #[derive(Debug, Default)]
-pub(super) struct Marks {
+pub(super) struct EvictionPoints {
     /// The points, oldest first, each with the bytes since the previous one.
-    marks: VecDeque<(LogPlace, usize)>,
+    eviction_points: VecDeque<(LogPosition, usize)>,
     /// Bytes since the newest point.
     bytes_since: usize,
     /// Bytes since the last evicted point.
     bytes: usize,
 }
 
-impl Marks {
+impl EvictionPoints {
     /// Records that the write of a commit group with `bytes` of records has started.
-    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SegmentFlushConfig) {
+    pub(super) fn note_group(&mut self, place: LogPosition, bytes: usize, config: &SegmentFlushConfig) {
         self.note_recovered(bytes);
         if self.bytes_since >= config.start_bytes / EVICTION_STEPS_PER_CYCLE {
             self.note(place);
@@ -76,19 +76,19 @@ impl Marks {
     }
 
     /// Adds an eviction point at `place`: records up to it can be evicted without later ones.
-    pub(super) fn note(&mut self, place: LogPlace) {
-        let at = self.marks.partition_point(|&(mark, _)| mark < place);
-        match self.marks.get(at) {
-            None => self.marks.push_back((place, core::mem::take(&mut self.bytes_since))),
+    pub(super) fn note(&mut self, place: LogPosition) {
+        let at = self.eviction_points.partition_point(|&(mark, _)| mark < place);
+        match self.eviction_points.get(at) {
+            None => self.eviction_points.push_back((place, core::mem::take(&mut self.bytes_since))),
             Some(&(mark, _)) if mark == place => {}
             // The next point's byte count already includes this one's.
-            Some(_) => self.marks.insert(at, (place, 0)),
+            Some(_) => self.eviction_points.insert(at, (place, 0)),
         }
     }
 
     /// Removes and returns the oldest point, unless it is after `upto`.
-    fn pop(&mut self, upto: LogPlace) -> Option<LogPlace> {
-        let (place, bytes) = self.marks.pop_front_if(|(place, _)| *place <= upto)?;
+    fn pop(&mut self, upto: LogPosition) -> Option<LogPosition> {
+        let (place, bytes) = self.eviction_points.pop_front_if(|(place, _)| *place <= upto)?;
         self.bytes -= bytes;
         Some(place)
     }
@@ -110,7 +110,7 @@ impl Leaving {
     }
 
     fn go_on(&mut self) {
-        let mut left_bytes = FREED_BYTES_PER_TURN;
+        let mut left_bytes = FREED_BYTES_PER_ITERATION;
         while let Some(tail) = self.0.front_mut()
             && left_bytes > 0
         {
@@ -125,8 +125,8 @@ impl Leaving {
 impl Store {
     /// Frees the memory of deleted records, and evicts flushed ones if memory is scarce.
     pub(super) fn trim_memory(&mut self, now: Mono) {
-        self.settling.growth.note(now, self.tail_bytes);
-        self.settling.leaving.go_on();
+        self.flushing.growth.note(now, self.tail_bytes);
+        self.flushing.leaving.go_on();
         self.bound_cache();
     }
 
@@ -134,11 +134,11 @@ impl Store {
     /// so a few batches left from a long log can hold far more than their charge.
     pub(super) fn bound_cache(&mut self) {
         while (self.is_memory_scarce()
-            || self.tail_bytes > self.settling.growth.bytes_max
-            || self.settling.marks.bytes > self.config.settle.press_bytes)
-            && let Some(place) = self.settling.marks.pop(self.settling.last_cycle_upto)
+            || self.tail_bytes > self.flushing.growth.bytes_max
+            || self.flushing.eviction_points.bytes > self.config.settle.pressure_bytes)
+            && let Some(place) = self.flushing.eviction_points.pop(self.flushing.last_cycle_upto)
         {
-            for here in self.residents.iter_mut().flatten() {
+            for here in self.partition_entries.iter_mut().flatten() {
                 let charged = here.partition.tail().charged_bytes();
                 here.partition.evict(place);
                 self.tail_bytes -= charged - here.partition.tail().charged_bytes();
@@ -158,16 +158,16 @@ mod tests {
 
     #[test]
     fn marks_track_the_bytes_that_follow_them() {
-        let at = |sequence| LogPlace { sequence: Sequence(sequence), ..LogPlace::default() };
+        let at = |sequence| LogPosition { sequence: Sequence(sequence), ..LogPosition::default() };
         let config = SegmentFlushConfig::within(EVICTION_STEPS_PER_CYCLE * 4 * 100, u64::MAX);
-        let mut marks = Marks::default();
+        let mut eviction_points = EvictionPoints::default();
         for sequence in 1..=5 {
-            marks.note_group(at(sequence), 60, &config);
+            eviction_points.note_group(at(sequence), 60, &config);
         }
         // Every second commit group fills a part. Since then, a flush cycle has ended at the third group.
-        marks.note(at(3));
-        assert_eq!(marks.marks, [(at(2), 120), (at(3), 0), (at(4), 120)]);
-        let mut pop = |upto| marks.pop(at(upto)).map(|place| (place, marks.bytes));
+        eviction_points.note(at(3));
+        assert_eq!(eviction_points.eviction_points, [(at(2), 120), (at(3), 0), (at(4), 120)]);
+        let mut pop = |upto| eviction_points.pop(at(upto)).map(|place| (place, eviction_points.bytes));
         assert_eq!([pop(1), pop(3), pop(3), pop(3)], [None, Some((at(2), 180)), Some((at(3), 180)), None]);
         assert_eq!([pop(5), pop(5)], [Some((at(4), 60)), None]);
     }
@@ -175,7 +175,7 @@ mod tests {
     #[test]
     fn memory_grows_at_a_limited_rate_also_after_it_was_released() {
         const MIB: usize = 1 << 20;
-        let mut growth = Growth::new(&SegmentFlushConfig::within(4096 * MIB, 1 << 30));
+        let mut growth = GrowthLimit::new(&SegmentFlushConfig::within(4096 * MIB, 1 << 30));
         let mut allowed = |second: u64, bytes: usize| {
             growth.note(Mono(second * 1_000_000_000), bytes * MIB);
             growth.bytes_max / MIB
@@ -193,8 +193,8 @@ mod tests {
                 next_offset: Offset(offset + 1),
                 max_timestamp: TimestampMs(0),
                 bytes: Bytes::new(),
-                charge: FREED_BYTES_PER_TURN / 2,
-                place: LogPlace::default(),
+                charge: FREED_BYTES_PER_ITERATION / 2,
+                place: LogPosition::default(),
                 arrived: None,
                 position: None,
             });

@@ -9,11 +9,11 @@ pub struct SegmentFlushConfig {
     pub start_bytes: usize,
     /// Record memory above which flushing speeds up and the oldest flushed records are evicted. The rest is for records that arrive
     /// meanwhile.
-    pub press_bytes: usize,
+    pub pressure_bytes: usize,
     /// A tail smaller than this many bytes is relogged instead of written to a segment.
     pub small_tail_bytes: usize,
     /// Maximum memory of the tails that one cycle relogs.
-    pub carried_bytes_max: usize,
+    pub relogged_bytes_max: usize,
     /// Maximum bytes of one run, which is synced once. A batch that begins within the limit is included whole.
     pub run_bytes_max: usize,
     /// Maximum number of batches in one run.
@@ -36,9 +36,9 @@ impl SegmentFlushConfig {
         let start_bytes = (tail_bytes_max / 4).min(usize::try_from(log_bytes_max / 4).unwrap_or(usize::MAX));
         Self {
             start_bytes,
-            press_bytes: tail_bytes_max / 4 * 3,
+            pressure_bytes: tail_bytes_max / 4 * 3,
             small_tail_bytes: 64 * 1024,
-            carried_bytes_max: start_bytes / 4,
+            relogged_bytes_max: start_bytes / 4,
             run_bytes_max: 8 << 20,
             run_batches_max: 8_192,
             jobs_max: 4,

@@ -8,13 +8,14 @@ impl Store {
     /// than that file. Deleting topics thus also frees their space in the log.
     pub(in crate::store) fn note_full_disk(&mut self) {
         if self.preparation.is_disk_full() && self.flush_frees_log_files(self.config.commit.file_bytes) {
-            self.settling.note_refusal(false);
+            self.flushing.note_refusal(false);
         }
     }
 
     /// Returns whether flushing everything would release log files and take no more than `bytes_max`.
     pub(in crate::store) fn flush_frees_log_files(&self, bytes_max: u64) -> bool {
-        let frees_files = self.commit.first_file_from(self.commit.mark().next()) > self.settling.floor_file;
+        let frees_files =
+            self.commit.first_file_from(self.commit.mark().next()) > self.flushing.truncation_file;
         let unsettled = || self.partitions().flat_map(Partition::unsettled);
         frees_files && unsettled().map(|batch| batch.bytes.len() as u64).sum::<u64>() <= bytes_max
     }

@@ -30,15 +30,15 @@ pub struct SegmentFlushJob {
     is_new: bool,
     step: Step,
     /// The measure taken so far against an obstacle to creating the segment.
-    cleared: Cleared,
+    workaround: Workaround,
     /// The next file position to write. Block-aligned except at the start of the run.
     position: u64,
     /// The batches not yet copied into a chunk, each with its newest timestamp. The first may be partly copied.
     left: VecDeque<(Bytes, TimestampMs)>,
     /// Bytes of those batches that are not yet copied.
-    left_bytes: usize,
+    remaining_bytes: usize,
     /// Bytes of the first batch that are already copied.
-    taken: usize,
+    copied_bytes: usize,
     /// The existing bytes of the block in which the run begins.
     front: Bytes,
     index: IndexBuilder,
@@ -47,8 +47,8 @@ pub struct SegmentFlushJob {
 /// The current or next step of a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
-    PutFileAside,
-    PutDirectoryAside,
+    MoveFileAside,
+    MoveDirectoryAside,
     CreateDirectory,
     SyncParent,
     Open,
@@ -62,10 +62,10 @@ enum Step {
 
 /// Measures against an obstacle to creating a segment, from least to most drastic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Cleared {
+enum Workaround {
     Nothing,
     /// The partition's directory was missing and is recreated.
-    DirectoryMade,
+    DirectoryCreated,
     /// Something else had the segment's name and is renamed.
     FileAside,
     /// The directory was not a directory, or was inaccessible to the broker. It is renamed and a new one is created.
@@ -125,11 +125,11 @@ impl SegmentFlushJob {
             extent,
             is_new,
             step: if is_new && !has_directory { Step::CreateDirectory } else { Step::Open },
-            cleared: Cleared::Nothing,
+            workaround: Workaround::Nothing,
             position,
             left: batches.iter().map(|batch| (batch.bytes.clone(), batch.max_timestamp)).collect(),
-            left_bytes: (extent.bytes - position) as usize,
-            taken: 0,
+            remaining_bytes: (extent.bytes - position) as usize,
+            copied_bytes: 0,
             front: Bytes::new(),
             index,
         }
@@ -152,7 +152,7 @@ impl SegmentFlushJob {
 
     /// Returns how many bytes the next operation writes, given a limit of `piece_bytes`.
     pub fn next_bytes(&self, piece_bytes: usize) -> usize {
-        if self.step == Step::Write { self.left_bytes.min(piece_bytes).min(CHUNK_BYTES) } else { 0 }
+        if self.step == Step::Write { self.remaining_bytes.min(piece_bytes).min(CHUNK_BYTES) } else { 0 }
     }
 
     /// Returns the next operation, or `None` once the job is done. No other operation may be in flight. A write has at most `piece_bytes`,
@@ -161,10 +161,10 @@ impl SegmentFlushJob {
         let file = self.file;
         let directory = || partition_directory(self.partition);
         Some(match self.step {
-            Step::PutFileAside => {
+            Step::MoveFileAside => {
                 FileOperation::Rename { from: self.path(), to: self.name_aside(&self.path()) }
             }
-            Step::PutDirectoryAside => {
+            Step::MoveDirectoryAside => {
                 FileOperation::Rename { from: directory(), to: self.name_aside(&directory()) }
             }
             Step::CreateDirectory => FileOperation::CreateDirectory { path: directory() },
@@ -195,15 +195,15 @@ impl SegmentFlushJob {
     /// Returns the operation's error, after which the job must not be polled. [`is_open`](Self::is_open) tells whether the file is open.
     pub fn handle(&mut self, result: Result<FileOutcome, FileError>) -> Result<bool, FileError> {
         let outcome = match result {
-            Err(error) if error.is_about_path() => {
+            Err(error) if error.is_path_error() => {
                 self.step = self.resolve_obstacle(error)?;
                 return Ok(false);
             }
             result => result?,
         };
         self.step = match self.step {
-            Step::PutFileAside => Step::Open,
-            Step::PutDirectoryAside => Step::CreateDirectory,
+            Step::MoveFileAside => Step::Open,
+            Step::MoveDirectoryAside => Step::CreateDirectory,
             Step::CreateDirectory => Step::SyncParent,
             Step::SyncParent => Step::Open,
             Step::Open if !self.position.is_multiple_of(BLOCK_BYTES as u64) => Step::ReadFront,
@@ -234,29 +234,29 @@ impl SegmentFlushJob {
     /// segment.
     pub fn has_lost_segment(&self, error: FileError) -> bool {
         let is_named = !self.is_new && self.step == Step::Open || self.step == Step::SyncDirectory;
-        is_named && error.is_about_path()
+        is_named && error.is_path_error()
     }
 
     /// Returns the new name of the file or directory that was moved out of the segment's way, if any.
     pub fn put_aside(&self) -> Option<String> {
-        match self.cleared {
-            Cleared::Nothing | Cleared::DirectoryMade => None,
-            Cleared::FileAside => Some(self.name_aside(&self.path())),
-            Cleared::DirectoryAside => Some(self.name_aside(&partition_directory(self.partition))),
+        match self.workaround {
+            Workaround::Nothing | Workaround::DirectoryCreated => None,
+            Workaround::FileAside => Some(self.name_aside(&self.path())),
+            Workaround::DirectoryAside => Some(self.name_aside(&partition_directory(self.partition))),
         }
     }
 
     /// Returns whether the partition's directory, with its contents, was missing or unusable.
     pub fn has_lost_directory(&self) -> bool {
-        matches!(self.cleared, Cleared::DirectoryMade | Cleared::DirectoryAside)
+        matches!(self.workaround, Workaround::DirectoryCreated | Workaround::DirectoryAside)
     }
 
     /// Returns whether the job's file is still open after a failure.
     pub fn is_open(&self) -> bool {
         !matches!(
             self.step,
-            Step::PutFileAside
-                | Step::PutDirectoryAside
+            Step::MoveFileAside
+                | Step::MoveDirectoryAside
                 | Step::CreateDirectory
                 | Step::SyncParent
                 | Step::Open
@@ -276,21 +276,21 @@ impl SegmentFlushJob {
     /// Chooses the next measure against an obstacle to creating a segment. One partition's files must not stop the node, so anything else
     /// that occupies one of their names is moved aside.
     fn resolve_obstacle(&mut self, error: FileError) -> Result<Step, FileError> {
-        let (cleared, step) = match (self.step, self.cleared) {
+        let (workaround, step) = match (self.step, self.workaround) {
             _ if !self.is_new => return Err(error),
-            (Step::Open, Cleared::Nothing) if error.is_missing() => {
-                (Cleared::DirectoryMade, Step::CreateDirectory)
+            (Step::Open, Workaround::Nothing) if error.is_missing() => {
+                (Workaround::DirectoryCreated, Step::CreateDirectory)
             }
-            (Step::Open, Cleared::Nothing | Cleared::DirectoryMade) => {
-                (Cleared::FileAside, Step::PutFileAside)
+            (Step::Open, Workaround::Nothing | Workaround::DirectoryCreated) => {
+                (Workaround::FileAside, Step::MoveFileAside)
             }
-            (Step::Open | Step::PutFileAside, Cleared::FileAside) => {
-                (Cleared::DirectoryAside, Step::PutDirectoryAside)
+            (Step::Open | Step::MoveFileAside, Workaround::FileAside) => {
+                (Workaround::DirectoryAside, Step::MoveDirectoryAside)
             }
             // The problem is not limited to this partition.
             _ => return Err(error),
         };
-        self.cleared = cleared;
+        self.workaround = workaround;
         Ok(step)
     }
 
@@ -302,31 +302,31 @@ impl SegmentFlushJob {
     /// Builds the next chunk of whole blocks and advances past it.
     fn chunk(&mut self, bytes_max: usize) -> Bytes {
         let front = core::mem::take(&mut self.front);
-        let length = round_up((front.len() + self.left_bytes).min(bytes_max));
+        let length = round_up((front.len() + self.remaining_bytes).min(bytes_max));
         let mut chunk = aligned_with_capacity(length);
         chunk.extend_from_slice(&front);
         let mut filled = front.len();
         while filled < length
             && let Some((batch, newest)) = self.left.front()
         {
-            if self.taken == 0 {
+            if self.copied_bytes == 0 {
                 let header =
                     BatchHeader::parse(batch).expect("batches were checked before they were appended");
                 let header = BatchHeader { max_timestamp: *newest, ..header };
                 let position = self.position + (filled - front.len()) as u64;
                 self.index.append(&header, position);
             }
-            let take = (batch.len() - self.taken).min(length - filled);
-            chunk.extend_from_slice(&batch[self.taken..self.taken + take]);
+            let take = (batch.len() - self.copied_bytes).min(length - filled);
+            chunk.extend_from_slice(&batch[self.copied_bytes..self.copied_bytes + take]);
             filled += take;
-            self.taken += take;
-            if self.taken == batch.len() {
+            self.copied_bytes += take;
+            if self.copied_bytes == batch.len() {
                 self.left.pop_front();
-                self.taken = 0;
+                self.copied_bytes = 0;
             }
         }
         self.position += (filled - front.len()) as u64;
-        self.left_bytes -= filled - front.len();
+        self.remaining_bytes -= filled - front.len();
         chunk.resize(length, 0);
         chunk.freeze()
     }

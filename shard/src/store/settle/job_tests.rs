@@ -6,7 +6,7 @@ use ringmain_wire::batch::{BatchBuilder, Codec, stamp};
 use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
 use super::*;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 
 const PARTITION: PartitionId = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
 const NOW: TimestampMs = TimestampMs(5);
@@ -24,7 +24,7 @@ fn batch(offset: i64, bytes: usize) -> TailBatch {
         max_timestamp: TimestampMs(1_000 + offset),
         charge: batch.len(),
         bytes: batch.into(),
-        place: LogPlace { generation: Generation(1), sequence: Sequence(1) },
+        place: LogPosition { generation: Generation(1), sequence: Sequence(1) },
         arrived: None,
         position: None,
     }

@@ -25,37 +25,37 @@ use ringmain_wire::ids::{Offset, PartitionId};
 use crate::effect::{Effect, Effects, FileId, FileOperation};
 use crate::event::{FileError, FileOutcome};
 use crate::partition::producers::PRODUCER_STATE_BYTES_MAX;
-use crate::partition::tail::{LogPlace, TailBatch};
+use crate::partition::tail::{LogPosition, TailBatch};
 use crate::time::{Mono, Now};
 
-use self::bucket::Bucket;
-use self::cache::{Growth, Leaving, Marks};
+use self::bucket::TokenBucket;
+use self::cache::{EvictionPoints, GrowthLimit, Leaving};
 pub use self::config::SegmentFlushConfig;
 use self::job::{SegmentFlushJob, Settled};
 use self::stranded::Stranded;
-use self::windows::Window;
-use super::aging::Aged;
+use self::windows::FlushCycle;
+use super::aging::AgedPartitions;
 use super::pending::PendingKind;
-use super::removal::Void;
+use super::removal::Obsolete;
 use super::sharing::Shares;
 use super::token::StoreToken;
 use super::{RETRY_AFTER, Store, resident};
 
 /// Number of partitions processed per iteration.
-const PARTITIONS_PER_TURN: usize = 16;
+const PARTITIONS_PER_ITERATION: usize = 16;
 /// First file ID of flush jobs. Log files use small IDs.
-const FILES_FROM: u32 = 1 << 31;
+const FIRST_FILE_ID: u32 = 1 << 31;
 
 /// The state of flushing.
 #[derive(Debug)]
-pub(super) struct Settling {
-    window: Option<Window>,
+pub(super) struct FlushState {
+    window: Option<FlushCycle>,
     /// A cycle ended in the last iteration. The next may begin, and requests waiting for capacity check again.
     has_ended: bool,
     /// The last cycle flushed, relogged or recorded in a state everything up to this position.
-    last_cycle_upto: LogPlace,
-    marks: Marks,
-    growth: Growth,
+    last_cycle_upto: LogPosition,
+    eviction_points: EvictionPoints,
+    growth: GrowthLimit,
     pub(super) leaving: Leaving,
     /// Memory taken by commit groups with records since the last cycle began.
     gathered_since: usize,
@@ -64,17 +64,17 @@ pub(super) struct Settling {
     /// Whether records were refused since then for lack of log space.
     lacked_log_since: bool,
     /// Whether the last cycle left nothing older than itself in the log.
-    was_thorough: bool,
+    was_full_flush: bool,
     /// Upper bound of the log space that the states of all partitions take.
     states_bytes: u64,
     /// Partitions with records that are due to be in a closed segment.
-    pub(super) aged: Aged,
+    pub(super) aged: AgedPartitions,
     /// Partitions still to be processed in this cycle.
     queue: VecDeque<PartitionId>,
     /// Partitions that wait for one of their jobs to end, or for the removal of a file whose name they need.
     blocked: Vec<PartitionId>,
     jobs: Vec<Option<Running>>,
-    bucket: Bucket,
+    bucket: TokenBucket,
     /// When the token bucket will allow the next write.
     paused_until: Option<Mono>,
     /// After a shortage of disk space or descriptors, no job starts before this time.
@@ -82,17 +82,17 @@ pub(super) struct Settling {
     /// The disk had no space for a segment, and none has been written since.
     disk_full: bool,
     /// Whether anything still depends on the logs of previous runs.
-    inherits: bool,
+    depends_on_previous_logs: bool,
     /// The commit group whose header records that everything that depended on those logs is durable.
     marked_with: Option<Sequence>,
     /// A cycle has relogged uncommitted batches, so the log may still be over its limit, or too full for the next cycle.
-    carries_uncommitted: bool,
+    has_relogged_uncommitted: bool,
     /// Stranded batches, as measured when the first cycle began or the last one ended.
     pub(super) stranded: Stranded,
     /// The truncation point: the oldest log file that is not scheduled for removal.
-    floor_file: u32,
+    truncation_file: u32,
     /// The commit group that records the truncation point, until it is durable.
-    floor_logged: Option<Sequence>,
+    truncation_logged: Option<Sequence>,
 }
 
 #[derive(Debug)]
@@ -100,52 +100,52 @@ struct Running {
     job: SegmentFlushJob,
     /// The partition's truncation count when the job began. The job is stale if it has changed.
     truncations: u64,
-    step_under_way: bool,
+    is_step_in_flight: bool,
     /// Whether the segment is old enough to be closed after this job.
     closes: bool,
 }
 
-impl Settling {
-    pub(super) fn new(config: &SegmentFlushConfig, begins: LogPlace) -> Self {
+impl FlushState {
+    pub(super) fn new(config: &SegmentFlushConfig, begins: LogPosition) -> Self {
         Self {
             window: None,
             has_ended: false,
             last_cycle_upto: begins,
-            marks: Marks::default(),
-            growth: Growth::new(config),
+            eviction_points: EvictionPoints::default(),
+            growth: GrowthLimit::new(config),
             leaving: Leaving::default(),
             gathered_since: 0,
             refused_since: false,
             lacked_log_since: false,
-            was_thorough: false,
+            was_full_flush: false,
             states_bytes: 0,
-            aged: Aged::default(),
+            aged: AgedPartitions::default(),
             queue: VecDeque::new(),
             blocked: Vec::new(),
             jobs: (0..config.jobs_max).map(|_| None).collect(),
-            bucket: Bucket::full(config.bytes_per_second, 4 * job::CHUNK_BYTES as u64),
+            bucket: TokenBucket::full(config.bytes_per_second, 4 * job::CHUNK_BYTES as u64),
             paused_until: None,
             retry_at: None,
             disk_full: false,
-            inherits: true,
+            depends_on_previous_logs: true,
             marked_with: None,
-            carries_uncommitted: false,
+            has_relogged_uncommitted: false,
             stranded: Stranded::default(),
-            floor_file: 0,
-            floor_logged: None,
+            truncation_file: 0,
+            truncation_logged: None,
         }
     }
 
     /// Records that the write of a commit group with records has started.
-    pub(super) fn note_group(&mut self, place: LogPlace, bytes: usize, config: &SegmentFlushConfig) {
-        self.marks.note_group(place, bytes, config);
+    pub(super) fn note_group(&mut self, place: LogPosition, bytes: usize, config: &SegmentFlushConfig) {
+        self.eviction_points.note_group(place, bytes, config);
         self.gathered_since += bytes;
-        self.bucket.earn((bytes as u64).saturating_mul(config.bytes_per_byte));
+        self.bucket.add_tokens((bytes as u64).saturating_mul(config.bytes_per_byte));
     }
 
     /// Records that replay has put `bytes` of records into memory.
     pub(super) fn note_recovered(&mut self, bytes: usize) {
-        self.marks.note_recovered(bytes);
+        self.eviction_points.note_recovered(bytes);
     }
 
     /// Records that a partition's state has one more producer.
@@ -159,9 +159,9 @@ impl Settling {
     }
 
     /// Records that a batch was refused for lack of memory or log space.
-    pub(super) fn note_refusal(&mut self, lacks_log: bool) {
+    pub(super) fn note_refusal(&mut self, lacks_log_space: bool) {
         self.refused_since = true;
-        self.lacked_log_since |= lacks_log;
+        self.lacked_log_since |= lacks_log_space;
     }
 
     /// Returns whether the disk had no space for a segment.
@@ -191,7 +191,7 @@ impl Settling {
     }
 
     /// Requeues a partition that was partly flushed without a job, and the blocked partitions.
-    pub(super) fn go_on_with(&mut self, partition: PartitionId) {
+    pub(super) fn requeue(&mut self, partition: PartitionId) {
         self.queue.push_front(partition);
         self.unblock();
     }
@@ -205,30 +205,30 @@ impl Settling {
 impl Store {
     /// Begins a flush cycle if one is due, advances the current one, and ends it when it is complete.
     pub(super) fn settle<M>(&mut self, now: Now, effects: &mut Effects<M>) {
-        self.settling.has_ended = false;
-        self.settling.retry_at = self.settling.retry_at.filter(|&retry_at| now.mono < retry_at);
-        if self.kept_room.blocks_flushing() {
-            self.settling.retry_at = Some(now.mono + RETRY_AFTER);
+        self.flushing.has_ended = false;
+        self.flushing.retry_at = self.flushing.retry_at.filter(|&retry_at| now.mono < retry_at);
+        if self.reserve.blocks_flushing() {
+            self.flushing.retry_at = Some(now.mono + RETRY_AFTER);
         }
-        if self.settling.window.is_none() {
+        if self.flushing.window.is_none() {
             if self.is_ready() && self.should_begin_cycle() {
                 self.begin_flush_cycle();
             } else if self.is_ready()
                 && !self.closing
-                && self.settling.retry_at.is_none()
-                && !self.settling.aged.is_empty()
+                && self.flushing.retry_at.is_none()
+                && !self.flushing.aged.is_empty()
             {
                 self.begin_partial_flush_cycle();
             } else {
                 return self.trim_memory(now.mono);
             }
         }
-        for _ in 0..PARTITIONS_PER_TURN {
-            let has_free_job = self.settling.jobs.iter().any(Option::is_none);
-            if !has_free_job || self.settling.retry_at.is_some() {
+        for _ in 0..PARTITIONS_PER_ITERATION {
+            let has_free_job = self.flushing.jobs.iter().any(Option::is_none);
+            if !has_free_job || self.flushing.retry_at.is_some() {
                 break;
             }
-            let Some(id) = self.settling.queue.pop_front() else { break };
+            let Some(id) = self.flushing.queue.pop_front() else { break };
             if self.flush_partition(id, now).is_err() {
                 // The log is closing. The next run continues the flush.
                 return;
@@ -237,7 +237,7 @@ impl Store {
         // Trim the cache before checking for memory pressure, since cached records are not pressure.
         self.trim_memory(now.mono);
         self.start_steps(now.mono, effects);
-        self.start_sharing_steps(effects);
+        self.start_link_steps(effects);
         if self.is_flush_cycle_complete() {
             self.end_flush_cycle();
         }
@@ -255,32 +255,34 @@ impl Store {
         effects: &mut Effects<M>,
     ) -> Result<(), String> {
         let place = usize::try_from(place).expect("jobs have small numbers");
-        let running = self.settling.jobs[place].as_mut().expect("a step belongs to a job");
-        running.step_under_way = false;
+        let running = self.flushing.jobs[place].as_mut().expect("a step belongs to a job");
+        running.is_step_in_flight = false;
         let path = running.job.path();
         let is_stale = match self.slots.get(&running.job.partition()) {
-            Some(&slot) => resident(&mut self.residents, slot).partition.truncations() != running.truncations,
+            Some(&slot) => {
+                resident(&mut self.partition_entries, slot).partition.truncations() != running.truncations
+            }
             None => true,
         };
         match running.job.handle(result) {
             Ok(true) => {
-                if let Some(Running { job, truncations, closes, .. }) = self.settling.jobs[place].take() {
+                if let Some(Running { job, truncations, closes, .. }) = self.flushing.jobs[place].take() {
                     self.finish_job(job, truncations, closes);
                 }
             }
             Ok(false) if is_stale => {
-                self.settling.queue.push_front(running.job.partition());
+                self.flushing.queue.push_front(running.job.partition());
                 self.abort_flush_job(place, effects);
             }
             Ok(false) => {}
             Err(error) if error.is_shortage() => {
-                self.settling.retry_at = Some(now.mono + RETRY_AFTER);
-                self.settling.disk_full |= error == FileError::Full;
-                if self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
+                self.flushing.retry_at = Some(now.mono + RETRY_AFTER);
+                self.flushing.disk_full |= error == FileError::Full;
+                if self.flushing.window.as_ref().is_some_and(|window| window.is_partial) {
                     // A partial cycle can wait, and must not delay a cycle that frees space.
-                    self.settling.queue.clear();
+                    self.flushing.queue.clear();
                 } else {
-                    self.settling.queue.push_front(running.job.partition());
+                    self.flushing.queue.push_front(running.job.partition());
                 }
                 self.abort_flush_job(place, effects);
             }
@@ -294,38 +296,38 @@ impl Store {
 
     /// Records that more is committed, so there may be something to flush although nothing was appended.
     pub(super) fn note_committed(&mut self) {
-        self.settling.was_thorough = false;
+        self.flushing.was_full_flush = false;
     }
 
     /// Processes one partition in this cycle: flushes a run of its batches, relogs its tail, or logs its state again.
     fn flush_partition(&mut self, id: PartitionId, now: Now) -> Result<(), Refused> {
         // Do not wait for the files of a removed partition: there may be thousands.
         let Some(&slot) = self.slots.get(&id) else { return Ok(()) };
-        if self.settling.works_on(id, None)
+        if self.flushing.works_on(id, None)
             || self.sharing.works_on(id, None)
-            || self.removal.concerns_partition(id)
+            || self.removal.has_pending_partition(id)
         {
-            self.settling.blocked.push(id);
+            self.flushing.blocked.push(id);
             return Ok(());
         }
-        let (clock, aborted_kept) = (self.clock(now), self.aborted_kept());
-        let is_aged = resident(&mut self.residents, slot).is_aged(clock, aborted_kept);
-        if !is_aged && self.settling.window.as_ref().is_some_and(|window| window.is_partial) {
+        let (clock, purge_threshold) = (self.clock(now), self.purge_threshold());
+        let is_aged = resident(&mut self.partition_entries, slot).is_aged(clock, purge_threshold);
+        if !is_aged && self.flushing.window.as_ref().is_some_and(|window| window.is_partial) {
             // Another cycle has flushed the aged records meanwhile.
             return Ok(());
         }
         match self.share(id, now.wall) {
             Shares::Now => return Ok(()),
             Shares::Later => {
-                self.settling.blocked.push(id);
+                self.flushing.blocked.push(id);
                 return Ok(());
             }
             Shares::Nothing => {}
         }
-        let window = self.settling.window.as_ref().filter(|window| window.awaits_file && !is_aged);
+        let window = self.flushing.window.as_ref().filter(|window| window.awaits_file && !is_aged);
         let is_copied = self.copies_batch(id, window.map(|window| window.upto));
         let config = &self.config.settle;
-        let partition = &mut resident(&mut self.residents, slot).partition;
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         let mut bytes = 0;
         let run: Vec<TailBatch> = partition
             .unsettled()
@@ -338,30 +340,30 @@ impl Store {
             .cloned()
             .collect();
         let Some(first) = run.first() else {
-            let upto = self.settling.window.as_ref().map_or(LogPlace::default(), |window| window.upto);
+            let upto = self.flushing.window.as_ref().map_or(LogPosition::default(), |window| window.upto);
             let uncommitted: Vec<TailBatch> = partition.uncommitted_since(upto).cloned().collect();
             return if uncommitted.is_empty() {
                 self.log_state(id).map(drop)
             } else {
-                self.settling.carries_uncommitted = true;
+                self.flushing.has_relogged_uncommitted = true;
                 self.carry(id, &uncommitted)
             };
         };
         let charge: usize = run.iter().map(|batch| batch.charge).sum();
-        let gathered = self.commit.gathered_bytes() + charge;
+        let gathered = self.commit.buffered_bytes() + charge;
         let fits_prepared_files = !self.preparation.is_disk_full() || self.fits_prepared_files(2 * gathered);
         let config = &self.config.settle;
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         let partition = &mut here.partition;
-        let window = self.settling.window.as_mut().expect("partitions are looked at in a window");
+        let window = self.flushing.window.as_mut().expect("partitions are looked at in a window");
         let may_carry = !is_aged
             && fits_prepared_files
             && bytes < config.small_tail_bytes
-            && window.carried_bytes + charge <= config.carried_bytes_max
+            && window.relogged_bytes + charge <= config.relogged_bytes_max
             && !partition.is_unproven()
             && run.last().is_some_and(|last| last.next_offset == partition.end());
         if may_carry {
-            window.carried_bytes += charge;
+            window.relogged_bytes += charge;
             return self.carry(id, &run);
         }
         if let Some(open) = partition.segments().open() {
@@ -372,7 +374,7 @@ impl Store {
                 self.close_open_segment(id);
             }
         }
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         let partition = &here.partition;
         let mut segment_bytes = partition.segments().open().map_or(0, |open| open.bytes);
         let fitting = run.iter().take_while(|batch| {
@@ -381,11 +383,11 @@ impl Store {
         });
         let run = &run[..fitting.count().max(1)];
         let open = partition.segments().open().copied().zip(here.open_index.clone());
-        let free = self.settling.jobs.iter().position(Option::is_none).expect("asked only with room");
-        let file = FileId(FILES_FROM + u32::try_from(free).expect("jobs are few"));
+        let free = self.flushing.jobs.iter().position(Option::is_none).expect("asked only with room");
+        let file = FileId(FIRST_FILE_ID + u32::try_from(free).expect("jobs are few"));
         let is_new = open.is_none();
-        if is_new && self.removal.concerns_segment(id, first.base_offset) {
-            self.settling.blocked.push(id);
+        if is_new && self.removal.has_pending_segment(id, first.base_offset) {
+            self.flushing.blocked.push(id);
             return Ok(());
         }
         let job = SegmentFlushJob::new(file, id, open, here.has_directory, run, now.wall);
@@ -394,16 +396,17 @@ impl Store {
             let oldest = here.partition.segments().extents().first().map_or(job.base(), |first| first.base);
             here.arrivals.begin(job.base(), clock.arrival(first), oldest);
         }
-        here.settled_at = Some(now.wall);
+        here.flushed_at = Some(now.wall);
         let truncations = here.partition.truncations();
-        self.settling.jobs[free] = Some(Running { job, truncations, step_under_way: false, closes: is_aged });
+        self.flushing.jobs[free] =
+            Some(Running { job, truncations, is_step_in_flight: false, closes: is_aged });
         Ok(())
     }
 
     /// Closes the partition's open segment, if any.
     pub(super) fn close_open_segment(&mut self, id: PartitionId) {
         let Some(&slot) = self.slots.get(&id) else { return };
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         if let Some(open) = here.partition.segments().open() {
             let closed = open.base;
             here.partition.close_segment();
@@ -417,11 +420,12 @@ impl Store {
         let slot = self.slots[&id];
         self.log_state(id)?;
         for batch in tail {
-            let partition = &resident(&mut self.residents, slot).partition;
+            let partition = &resident(&mut self.partition_entries, slot).partition;
             let epoch = partition.epochs().at(batch.base_offset).expect("every record has an epoch");
             let records = u32::try_from(batch.next_offset.get() - batch.base_offset.get())
                 .expect("a batch has fewer than 4 billion records");
-            let sequence = self.commit.append_carried(id, epoch, batch.base_offset, records, &batch.bytes)?;
+            let sequence =
+                self.commit.append_relogged(id, epoch, batch.base_offset, records, &batch.bytes)?;
             self.pending.push(sequence, slot, PendingKind::Carried { base_offset: batch.base_offset });
             self.note_logged(sequence);
         }
@@ -431,10 +435,10 @@ impl Store {
     /// Logs the state of a partition. Returns the commit group that makes it durable.
     pub(super) fn log_state(&mut self, id: PartitionId) -> Result<Sequence, Refused> {
         let slot = self.slots[&id];
-        let partition = &mut resident(&mut self.residents, slot).partition;
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         let flushed_end = partition.flushed_end();
         let sequence = self.commit.append_state(id, flushed_end, &partition.state().encode())?;
-        partition.state_logging(LogPlace { generation: self.config.commit.generation, sequence });
+        partition.state_logging(LogPosition { generation: self.config.commit.generation, sequence });
         let truncations = partition.truncations();
         self.pending.push(sequence, slot, PendingKind::State { flushed_end, truncations });
         self.note_logged(sequence);
@@ -443,30 +447,32 @@ impl Store {
 
     /// Keeps the current cycle from ending until commit group `sequence` is durable.
     pub(super) fn note_logged(&mut self, sequence: Sequence) {
-        if let Some(window) = &mut self.settling.window {
+        if let Some(window) = &mut self.flushing.window {
             window.last_logged = window.last_logged.max(sequence);
         }
     }
 
     /// Starts the next step of every idle job, as far as the token bucket allows.
     fn start_steps<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
-        self.settling.paused_until = None;
+        self.flushing.paused_until = None;
         let pressed = self.is_under_pressure();
         let is_late =
-            pressed || self.settling.begins_to_fall_behind(self.counters.flushed_bytes, &self.config.settle);
+            pressed || self.flushing.begins_to_fall_behind(self.counters.flushed_bytes, &self.config.settle);
         let Some(piece_bytes) = self.background_write_limit(is_late) else { return };
-        for (place, running) in self.settling.jobs.iter_mut().enumerate() {
-            let Some(running) = running.as_mut().filter(|running| !running.step_under_way) else { continue };
+        for (place, running) in self.flushing.jobs.iter_mut().enumerate() {
+            let Some(running) = running.as_mut().filter(|running| !running.is_step_in_flight) else {
+                continue;
+            };
             let bytes = running.job.next_bytes(piece_bytes) as u64;
-            if let Err(due) = self.settling.bucket.take(now, bytes)
+            if let Err(due) = self.flushing.bucket.take(now, bytes)
                 && !pressed
             {
-                self.settling.paused_until = Some(due);
+                self.flushing.paused_until = Some(due);
                 break;
             }
             if let Some(operation) = running.job.poll(piece_bytes) {
-                running.step_under_way = true;
-                let token = StoreToken::Settle(place as u64).encode();
+                running.is_step_in_flight = true;
+                let token = StoreToken::Flush(place as u64).encode();
                 effects.push(Effect::File { token, operation });
             }
         }
@@ -474,23 +480,23 @@ impl Store {
 
     fn finish_job(&mut self, job: SegmentFlushJob, truncations: u64, closes: bool) {
         let id = job.partition();
-        self.settling.unblock();
-        self.settling.disk_full = false;
+        self.flushing.unblock();
+        self.flushing.disk_full = false;
         self.report_obstacles(&job);
         let Settled { extent, index } = job.finish();
         let Some(&slot) = self.slots.get(&id) else { return };
-        let here = resident(&mut self.residents, slot);
+        let here = resident(&mut self.partition_entries, slot);
         here.has_directory = true;
         let partition = &here.partition;
         if partition.truncations() != truncations {
             // The rest of the partition still has to be flushed, or its state logged.
-            self.settling.queue.push_front(id);
+            self.flushing.queue.push_front(id);
             return;
         }
         if extent.end <= partition.log_start() {
             // The records were deleted meanwhile.
-            self.removal.remove(Void::Segments(id, vec![extent.name()]));
-            self.settling.queue.push_front(id);
+            self.removal.remove(Obsolete::Segments(id, vec![extent.name()]));
+            self.flushing.queue.push_front(id);
             return;
         }
         self.counters.flushed_bytes += extent.bytes
@@ -501,13 +507,13 @@ impl Store {
                 .map_or(0, |open| open.bytes);
         here.begun.remove(&extent.base);
         here.open_index = Some(index.clone());
-        self.learn_index(id, extent.name(), &index);
-        let partition = &mut resident(&mut self.residents, slot).partition;
+        self.cache_index(id, extent.name(), &index);
+        let partition = &mut resident(&mut self.partition_entries, slot).partition;
         partition.settled(extent);
-        let upto = self.settling.window.as_ref().map_or(LogPlace::default(), |window| window.upto);
+        let upto = self.flushing.window.as_ref().map_or(LogPosition::default(), |window| window.upto);
         if partition.unsettled().next().is_some_and(|batch| batch.place <= upto) {
             // Flush another run first; one state then covers all of them.
-            self.settling.queue.push_front(id);
+            self.flushing.queue.push_front(id);
         } else {
             // This fails only while the log is closing. The next run then flushes these batches again.
             let _ = self.log_state(id);
@@ -520,13 +526,13 @@ impl Store {
 
     /// Drops a job whose work is void, and closes its file.
     fn abort_flush_job<M>(&mut self, place: usize, effects: &mut Effects<M>) {
-        if let Some(Running { job, .. }) = self.settling.jobs[place].take() {
+        if let Some(Running { job, .. }) = self.flushing.jobs[place].take() {
             if job.is_open() {
-                let file = FileId(FILES_FROM + u32::try_from(place).expect("jobs are few"));
+                let file = FileId(FIRST_FILE_ID + u32::try_from(place).expect("jobs are few"));
                 let operation = FileOperation::Close { file };
-                effects.push(Effect::File { token: StoreToken::Tidy.encode(), operation });
+                effects.push(Effect::File { token: StoreToken::Cleanup.encode(), operation });
             }
-            self.settling.unblock();
+            self.flushing.unblock();
         }
     }
 }

@@ -19,9 +19,9 @@ impl Store {
         error: FileError,
         effects: &mut Effects<M>,
     ) {
-        let Some(Running { job, .. }) = &self.settling.jobs[index] else { return };
+        let Some(Running { job, .. }) = &self.flushing.jobs[index] else { return };
         let (id, path, is_there) = (job.partition(), job.path(), job.is_reading());
-        self.settling.queue.push_front(id);
+        self.flushing.queue.push_front(id);
         self.abort_flush_job(index, effects);
         let is_open = self.partition(id).is_some_and(|partition| partition.segments().open().is_some());
         let is_affected = is_open && !is_stale;
@@ -54,7 +54,7 @@ impl Store {
 
     fn note_lost(&mut self, id: PartitionId, path: String, why: &str) {
         let Some(&slot) = self.slots.get(&id) else { return };
-        resident(&mut self.residents, slot).partition.mark_incomplete();
+        resident(&mut self.partition_entries, slot).partition.mark_incomplete();
         self.damaged.insert(id);
         let problem = format!(
             "it cannot be used: {why}; what it held is not served, and its partition is read-only until a start finds it"

@@ -1,9 +1,9 @@
 //! Decides when flushing begins or speeds up, when producers are throttled to its rate, and when it may exceed the log's limit.
 
-use super::{SegmentFlushConfig, Settling};
+use super::{FlushState, SegmentFlushConfig};
 use crate::store::Store;
 
-impl Settling {
+impl FlushState {
     /// Returns whether the bytes appended since the current cycle began have reached half of the cycle threshold plus half of what the
     /// cycle has flushed. This keeps each cycle no larger than the previous one or the threshold. `flushed_bytes` is the store's counter. A
     /// cycle that is not flushing anything throttles no producer.
@@ -19,14 +19,17 @@ impl Settling {
     fn is_behind(&self, flushed_bytes: u64, start_bytes: usize) -> bool {
         let is_working = || self.jobs.iter().any(Option::is_some);
         self.window.as_ref().filter(|window| !window.is_partial && is_working()).is_some_and(|window| {
-            let settled = flushed_bytes - window.settled_before;
+            let settled = flushed_bytes - window.flushed_before;
             self.gathered_since as u64 >= (start_bytes as u64 + settled) / 2
         })
     }
 
     /// Returns whether a cycle can be deferred: nothing needs one yet, and the appended bytes exceed the threshold by less than `bytes`.
     pub(in crate::store) fn can_wait(&self, config: &SegmentFlushConfig, bytes: u64) -> bool {
-        let is_needed = self.inherits || self.refused_since || self.disk_full || self.carries_uncommitted;
+        let is_needed = self.depends_on_previous_logs
+            || self.refused_since
+            || self.disk_full
+            || self.has_relogged_uncommitted;
         !is_needed && (self.gathered_since as u64) < config.start_bytes as u64 + bytes
     }
 
@@ -34,45 +37,51 @@ impl Settling {
     /// space to relog what producers wait for, but a restart with fewer shards or a smaller log may find more. Votes need space meanwhile
     /// too, or those batches would never be committed.
     pub(in crate::store) fn may_exceed_log(&self) -> bool {
-        self.carries_uncommitted
+        self.has_relogged_uncommitted
     }
 
     /// Returns whether stranded batches may currently be in the log and in memory twice. A lack of capacity is then temporary, and another
     /// cycle would only rewrite them.
     pub(in crate::store) fn may_relog_stranded(&self) -> bool {
-        self.stranded.raises_limits() && (self.window.is_some() || self.floor_logged.is_some())
+        self.stranded.raises_limits() && (self.window.is_some() || self.truncation_logged.is_some())
     }
 }
 
 impl Store {
     /// Returns whether a flush cycle should begin.
     pub(super) fn should_begin_cycle(&self) -> bool {
-        let Settling { inherits, gathered_since, refused_since, lacked_log_since, was_thorough, .. } =
-            self.settling;
+        let FlushState {
+            depends_on_previous_logs,
+            gathered_since,
+            refused_since,
+            lacked_log_since,
+            was_full_flush,
+            ..
+        } = self.flushing;
         // Each cycle moves the relogged batches forward, until they are in the next file and the old one can be released.
-        let has_something = gathered_since > 0 || !was_thorough || lacked_log_since;
+        let has_something = gathered_since > 0 || !was_full_flush || lacked_log_since;
         let is_due = gathered_since >= self.config.settle.start_bytes || refused_since && has_something;
         // All new records are in a file that may be linked as a segment.
         let waits = || {
             let awaited = self.awaited_file();
             awaited.is_some_and(|first| {
-                self.log_place(first.previous().min(self.commit.mark())) <= self.settling.last_cycle_upto
+                self.log_position(first.previous().min(self.commit.mark())) <= self.flushing.last_cycle_upto
             })
         };
-        !self.closing && (inherits || is_due && !waits())
+        !self.closing && (depends_on_previous_logs || is_due && !waits())
     }
 
     /// Returns whether flushing is late or memory or log space is short. Flushing then runs unthrottled.
     pub(super) fn is_under_pressure(&self) -> bool {
         let log_bytes_max = self.config.commit.log_bytes_max;
-        let is_late = self.settling.gathered_since >= self.config.settle.start_bytes
-            || self.settling.falls_behind(self.counters.flushed_bytes, &self.config.settle);
-        let log_is_short = self.settling.refused_since || self.commit.spare_bytes() < log_bytes_max / 4;
+        let is_late = self.flushing.gathered_since >= self.config.settle.start_bytes
+            || self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle);
+        let log_is_short = self.flushing.refused_since || self.commit.spare_bytes() < log_bytes_max / 4;
         is_late || log_is_short || self.is_memory_scarce()
     }
 
     /// Returns whether records take so much memory that too little is left for new ones.
     pub(in crate::store) fn is_memory_scarce(&self) -> bool {
-        self.limited_tail_bytes() + self.commit.gathered_bytes() > self.config.settle.press_bytes
+        self.limited_tail_bytes() + self.commit.buffered_bytes() > self.config.settle.pressure_bytes
     }
 }

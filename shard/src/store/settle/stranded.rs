@@ -9,7 +9,7 @@ use crate::partition::tail::TailBatch;
 use crate::store::StoreConfig;
 
 /// Stranded batches fit the regular limits while they take no more than the log file size, or the memory limit, divided by this.
-const REGULAR_PARTS: usize = 4;
+const REGULAR_LIMIT_DIVISOR: usize = 4;
 
 /// The amounts by which a shard's limits are raised for its stranded batches.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,14 +22,14 @@ pub(in crate::store) struct Stranded {
 
 impl Stranded {
     /// Measures the stranded batches of these partitions.
-    pub(super) fn among<'a>(partitions: impl Iterator<Item = &'a Partition>, config: &StoreConfig) -> Self {
+    pub(super) fn measure<'a>(partitions: impl Iterator<Item = &'a Partition>, config: &StoreConfig) -> Self {
         let bytes: usize = partitions.flat_map(stranded_batches).map(|batch| batch.charge).sum();
         let file_bytes = config.commit.file_bytes;
         // Large batches may leave half of each file empty, and the first one may start at the end of a file.
         let footprint = 2 * bytes as u64 + file_bytes;
         Self {
-            log_bytes: if bytes as u64 > file_bytes / REGULAR_PARTS as u64 { footprint } else { 0 },
-            memory_bytes: bytes.saturating_sub(config.tail_bytes_max / REGULAR_PARTS),
+            log_bytes: if bytes as u64 > file_bytes / REGULAR_LIMIT_DIVISOR as u64 { footprint } else { 0 },
+            memory_bytes: bytes.saturating_sub(config.tail_bytes_max / REGULAR_LIMIT_DIVISOR),
         }
     }
 

@@ -4,12 +4,12 @@ use ringmain_wal::group::Sequence;
 use ringmain_wal::names::{log_file_name, spare_file_name};
 
 use crate::partition::producers::PRODUCERS_MAX;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 use crate::partition::{Partition, STATE_SEGMENT_BYTES};
 use crate::store::Store;
-use crate::store::removal::Void;
+use crate::store::removal::Obsolete;
 
-use super::Settling;
+use super::FlushState;
 use super::stranded::Stranded;
 
 /// The states of all partitions together take at most the log size divided by this.
@@ -17,13 +17,13 @@ const STATES_LOG_DIVISOR: u64 = 8;
 
 /// A flush cycle.
 #[derive(Debug)]
-pub(super) struct Window {
-    pub(super) upto: LogPlace,
+pub(super) struct FlushCycle {
+    pub(super) upto: LogPosition,
     /// The commit group that holds the last entry of this cycle.
     pub(super) last_logged: Sequence,
-    pub(super) carried_bytes: usize,
+    pub(super) relogged_bytes: usize,
     /// The store's count of flushed bytes when the cycle began.
-    pub(super) settled_before: u64,
+    pub(super) flushed_before: u64,
     /// The cycle flushes only some partitions, because of their records' age, and frees no log space.
     pub(super) is_partial: bool,
     /// The cycle ends before a log file that may be linked as a segment, and skips the large batches in it.
@@ -36,44 +36,46 @@ impl Store {
     pub(super) fn begin_flush_cycle(&mut self) {
         let awaited = self.awaited_file();
         let last = awaited.map_or(self.commit.mark(), |first| first.previous().min(self.commit.mark()));
-        let upto = self.log_place(last);
-        let is_thorough = self.settling.refused_since;
-        let renewed_before = if is_thorough { upto } else { self.settling.last_cycle_upto };
-        self.settling.gathered_since = 0;
-        self.settling.refused_since = false;
-        self.settling.lacked_log_since = false;
+        let upto = self.log_position(last);
+        let is_thorough = self.flushing.refused_since;
+        let renewed_before = if is_thorough { upto } else { self.flushing.last_cycle_upto };
+        self.flushing.gathered_since = 0;
+        self.flushing.refused_since = false;
+        self.flushing.lacked_log_since = false;
         // Relogged batches may have left no space for this cycle's own entries.
         let is_within = self.commit.live_bytes() <= self.config.commit.log_bytes_max
-            && !self.lacks_log(true, self.commit.gathered_bytes());
-        self.settling.carries_uncommitted &= self.settling.floor_logged.is_some() || !is_within;
-        if self.settling.inherits {
-            self.settling.stranded = Stranded::among(self.partitions(), &self.config);
+            && !self.lacks_log_space(true, self.commit.buffered_bytes());
+        self.flushing.has_relogged_uncommitted &= self.flushing.truncation_logged.is_some() || !is_within;
+        if self.flushing.depends_on_previous_logs {
+            self.flushing.stranded = Stranded::measure(self.partitions(), &self.config);
         }
-        let has_stranded = self.settling.stranded.raises_limits();
+        let has_stranded = self.flushing.stranded.raises_limits();
         // The log may be above its regular limit when that limit applies again.
-        self.settling.carries_uncommitted |= has_stranded;
+        self.flushing.has_relogged_uncommitted |= has_stranded;
         // Stranded batches are written again only when log files have to be released.
-        let releases_files = !has_stranded || is_thorough || self.settling.inherits;
-        self.settling.was_thorough = is_thorough;
+        let releases_files = !has_stranded || is_thorough || self.flushing.depends_on_previous_logs;
+        self.flushing.was_full_flush = is_thorough;
         self.bound_states();
         self.plan_files(last);
         // Wait for earlier entries too: truncations apply to memory immediately, but previous logs may be removed only once they are
         // durable.
         let last_logged = self.pending.newest().unwrap_or(Sequence::ZERO);
-        self.settling.window = Some(Window {
+        self.flushing.window = Some(FlushCycle {
             upto,
             last_logged,
-            carried_bytes: 0,
-            settled_before: self.counters.flushed_bytes,
+            relogged_bytes: 0,
+            flushed_before: self.counters.flushed_bytes,
             is_partial: false,
             awaits_file: awaited.is_some(),
         });
-        self.settling.queue = self
+        self.flushing.queue = self
             .partitions()
             .filter(|partition| {
                 let has_unsettled = partition.unsettled().next().is_some();
-                let needs_old_entries = partition.needed_place().is_some_and(|place| place < renewed_before);
-                let is_unlogged = partition.is_unproven() && partition.state_place() < Some(renewed_before);
+                let needs_old_entries =
+                    partition.oldest_needed_position().is_some_and(|place| place < renewed_before);
+                let is_unlogged =
+                    partition.is_unproven() && partition.state_position() < Some(renewed_before);
                 has_unsettled || needs_old_entries && releases_files || is_unlogged
             })
             .map(|partition| partition.id())
@@ -82,12 +84,12 @@ impl Store {
 
     /// Begins a partial cycle for partitions whose records are due to be in a closed segment.
     pub(super) fn begin_partial_flush_cycle(&mut self) {
-        self.settling.queue = self.settling.aged.take().into();
-        self.settling.window = Some(Window {
-            upto: self.log_place(self.commit.mark()),
+        self.flushing.queue = self.flushing.aged.take().into();
+        self.flushing.window = Some(FlushCycle {
+            upto: self.log_position(self.commit.mark()),
             last_logged: Sequence::ZERO,
-            carried_bytes: 0,
-            settled_before: self.counters.flushed_bytes,
+            relogged_bytes: 0,
+            flushed_before: self.counters.flushed_bytes,
             is_partial: true,
             awaits_file: false,
         });
@@ -102,19 +104,19 @@ impl Store {
         let mut producers_max = PRODUCERS_MAX;
         loop {
             let states_bytes: usize = self.partitions().map(Partition::state_bytes_max).sum();
-            self.settling.states_bytes = states_bytes as u64;
-            if self.settling.states_bytes <= states_bytes_max || producers_max == 0 {
+            self.flushing.states_bytes = states_bytes as u64;
+            if self.flushing.states_bytes <= states_bytes_max || producers_max == 0 {
                 return;
             }
             producers_max /= 2;
-            for here in self.residents.iter_mut().flatten() {
+            for here in self.partition_entries.iter_mut().flatten() {
                 here.partition.keep_latest_producers(producers_max);
             }
         }
     }
 
     pub(super) fn is_flush_cycle_complete(&self) -> bool {
-        let Settling { window: Some(window), queue, blocked, jobs, .. } = &self.settling else {
+        let FlushState { window: Some(window), queue, blocked, jobs, .. } = &self.flushing else {
             return false;
         };
         queue.is_empty()
@@ -126,24 +128,28 @@ impl Store {
 
     /// Ends the cycle once all of it is durable, and releases log files.
     pub(super) fn end_flush_cycle(&mut self) {
-        let Some(window) = self.settling.window.take() else { return };
-        self.settling.has_ended = true;
+        let Some(window) = self.flushing.window.take() else { return };
+        self.flushing.has_ended = true;
         if window.is_partial {
             return;
         }
         // Whatever did not fit on the disk has been written or deleted since.
-        self.settling.disk_full = false;
-        if self.settling.stranded.raises_limits() {
-            self.settling.stranded = Stranded::among(self.partitions(), &self.config);
+        self.flushing.disk_full = false;
+        if self.flushing.stranded.raises_limits() {
+            self.flushing.stranded = Stranded::measure(self.partitions(), &self.config);
         }
-        self.settling.last_cycle_upto = window.upto;
-        self.settling.marks.note(window.upto);
+        self.flushing.last_cycle_upto = window.upto;
+        self.flushing.eviction_points.note(window.upto);
         self.bound_cache();
         let generation = self.config.commit.generation;
-        let next = self.log_place(self.commit.mark().next());
-        let places = self.residents.iter().flatten().filter_map(|here| here.partition.needed_place());
+        let next = self.log_position(self.commit.mark().next());
+        let places = self
+            .partition_entries
+            .iter()
+            .flatten()
+            .filter_map(|here| here.partition.oldest_needed_position());
         let needed = places.min().map_or(next, |place| place.min(next));
-        self.settling.was_thorough &= window.upto <= needed;
+        self.flushing.was_full_flush &= window.upto <= needed;
         if needed.generation < generation {
             // Something was skipped. The next cycle handles it.
             return;
@@ -155,29 +161,29 @@ impl Store {
     /// Schedules the removal of the log files that end before commit group `needed`.
     fn recycle(&mut self, needed: Sequence) {
         let file = self.commit.first_file_from(needed);
-        if file <= self.settling.floor_file || self.settling.floor_logged.is_some() {
+        if file <= self.flushing.truncation_file || self.flushing.truncation_logged.is_some() {
             return;
         }
-        if let Ok(sequence) = self.commit.append_floor(file) {
-            let numbers = core::mem::replace(&mut self.settling.floor_file, file)..file;
+        if let Ok(sequence) = self.commit.append_truncation_point(file) {
+            let numbers = core::mem::replace(&mut self.flushing.truncation_file, file)..file;
             self.counters.log_files_recycled += numbers.len() as u64;
-            self.pending.push_void(sequence);
+            self.pending.push_noop(sequence);
             let (generation, log) = (self.config.commit.generation, self.config.commit.log);
             for number in numbers {
                 let path = log_file_name(generation, log, number);
                 // The first file is smaller than later ones, so it is not reused.
                 let spare = (self.sharing.give_back(number) && number > 0)
                     .then(|| spare_file_name(generation, log, number));
-                self.removal.promise(sequence, Void::LogFile { path, spare });
+                self.removal.promise(sequence, Obsolete::LogFile { path, spare });
             }
-            self.settling.floor_logged = Some(sequence);
+            self.flushing.truncation_logged = Some(sequence);
         }
     }
 
     /// Applies the logged truncation point if the durable LSN `mark` covers it.
     pub(in crate::store) fn handle_floor_durable(&mut self, mark: Sequence) {
-        if self.settling.floor_logged.take_if(|logged| *logged <= mark).is_some() {
-            self.commit.forget_files_before(self.settling.floor_file);
+        if self.flushing.truncation_logged.take_if(|logged| *logged <= mark).is_some() {
+            self.commit.forget_files_before(self.flushing.truncation_file);
         }
     }
 }

@@ -38,12 +38,12 @@ impl SharingConfig {
     }
 
     /// Returns whether `bytes` is at least `percent_min` percent of `all_bytes`.
-    pub(super) fn is_most(&self, bytes: u64, all_bytes: u64) -> bool {
+    pub(super) fn meets_percent_min(&self, bytes: u64, all_bytes: u64) -> bool {
         100 * bytes >= self.percent_min * all_bytes
     }
 
     /// Returns whether `bytes` are too few to justify keeping a file of `file_bytes`.
-    pub(super) fn is_little(&self, bytes: u64, file_bytes: u64) -> bool {
+    pub(super) fn is_sparse(&self, bytes: u64, file_bytes: u64) -> bool {
         150 * bytes < self.percent_min * file_bytes
     }
 }

@@ -4,14 +4,14 @@
 
 use ringmain_wal::names::{PARTITIONS_DIRECTORY, SegmentName, partition_directory, segment_file_name};
 use ringmain_wal::segment::IndexBuilder;
-use ringmain_wal::state::{SegmentExtent, SharedFile};
+use ringmain_wal::state::{LinkedFile, SegmentExtent};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use crate::effect::{Effect, Effects, FileOperation};
 use crate::event::{FileError, FileOutcome};
 use crate::partition::tail::TailBatch;
-use crate::store::removal::Void;
+use crate::store::removal::Obsolete;
 use crate::store::token::StoreToken;
 use crate::store::{Store, resident};
 use crate::time::Now;
@@ -22,7 +22,7 @@ pub(super) struct Linking {
     partition: PartitionId,
     links: Vec<Link>,
     step: Step,
-    is_under_way: bool,
+    is_in_flight: bool,
 }
 
 #[derive(Debug)]
@@ -39,7 +39,7 @@ enum Step {
     SyncParent,
     Link(usize),
     /// Checks that the filesystem keeps link counts, because a file with a single link gets overwritten.
-    Count,
+    CheckLinkCount,
     SyncDirectory,
 }
 
@@ -61,7 +61,7 @@ impl Linking {
     }
 
     pub(super) fn start_step<M>(&mut self, job_index: usize, effects: &mut Effects<M>) {
-        if core::mem::replace(&mut self.is_under_way, true) {
+        if core::mem::replace(&mut self.is_in_flight, true) {
             return;
         }
         let directory = partition_directory(self.partition);
@@ -71,7 +71,7 @@ impl Linking {
             Step::Link(link) => {
                 FileOperation::Link { from: self.links[link].path.clone(), to: self.path(link) }
             }
-            Step::Count => FileOperation::Status { path: self.path(0) },
+            Step::CheckLinkCount => FileOperation::Status { path: self.path(0) },
             Step::SyncDirectory => FileOperation::SyncDirectory { path: directory },
         };
         effects.push(Effect::File { token: StoreToken::Linking(job_index as u64).encode(), operation });
@@ -87,8 +87,8 @@ impl Linking {
             Step::CreateDirectory => Step::SyncParent,
             Step::SyncParent => Step::Link(0),
             Step::Link(link) if link + 1 < self.links.len() => Step::Link(link + 1),
-            Step::Link(_) => Step::Count,
-            Step::Count => Step::SyncDirectory,
+            Step::Link(_) => Step::CheckLinkCount,
+            Step::CheckLinkCount => Step::SyncDirectory,
             Step::SyncDirectory => return None,
         })
     }
@@ -102,8 +102,8 @@ impl Store {
         let (mut links, mut waits) = (Vec::new(), false);
         while let Some((number, run)) = self.part_at(id, base) {
             let extent = self.extent_of(number, &run, now);
-            waits = self.sharing.listings.iter().any(|listing| listing.number == number)
-                || self.removal.concerns_segment(id, extent.name());
+            waits = self.sharing.table_writes.iter().any(|listing| listing.number == number)
+                || self.removal.has_pending_segment(id, extent.name());
             if waits {
                 break;
             }
@@ -113,13 +113,15 @@ impl Store {
         if links.is_empty() {
             return if waits { Shares::Later } else { Shares::Nothing };
         }
-        let Some(free) = self.sharing.linkings.iter().position(Option::is_none) else { return Shares::Later };
+        let Some(free) = self.sharing.link_jobs.iter().position(Option::is_none) else {
+            return Shares::Later;
+        };
         for link in &links {
             self.sharing.file(link.number).expect("it has a part").is_linked = true;
         }
-        let has_directory = resident(&mut self.residents, self.slots[&id]).has_directory;
+        let has_directory = resident(&mut self.partition_entries, self.slots[&id]).has_directory;
         let step = if has_directory { Step::Link(0) } else { Step::CreateDirectory };
-        self.sharing.linkings[free] = Some(Linking { partition: id, links, step, is_under_way: false });
+        self.sharing.link_jobs[free] = Some(Linking { partition: id, links, step, is_in_flight: false });
         Shares::Now
     }
 
@@ -133,7 +135,7 @@ impl Store {
         job_index: u64,
         result: Result<FileOutcome, FileError>,
     ) -> Result<(), String> {
-        let slot = &mut self.sharing.linkings[usize::try_from(job_index).expect("they have small numbers")];
+        let slot = &mut self.sharing.link_jobs[usize::try_from(job_index).expect("they have small numbers")];
         let mut linking = slot.take().expect("a step belongs to names");
         let is_sync = matches!(linking.step, Step::SyncParent | Step::SyncDirectory);
         let (id, path) = (linking.partition, linking.path(0));
@@ -144,7 +146,7 @@ impl Store {
             Ok(_) => {
                 match linking.next() {
                     Some(step) => {
-                        (linking.step, linking.is_under_way) = (step, false);
+                        (linking.step, linking.is_in_flight) = (step, false);
                         *slot = Some(linking);
                     }
                     None => self.end_linking(linking, true, now),
@@ -152,17 +154,18 @@ impl Store {
                 return Ok(());
             }
             Err(error) if error.is_shortage() => None,
-            Err(error) if is_sync && !error.is_about_path() => {
+            Err(error) if is_sync && !error.is_path_error() => {
                 return Err(format!("sync of the directory of {path} failed: {error}"));
             }
-            Err(error) => (matches!(linking.step, Step::Link(_) | Step::Count) && error.is_unsupported())
-                .then(|| error.to_string()),
+            Err(error) => (matches!(linking.step, Step::Link(_) | Step::CheckLinkCount)
+                && error.is_unsupported())
+            .then(|| error.to_string()),
         };
         if let Some(why) = refusal
             && self.sharing.config.take().is_some()
         {
             // No linked file will be reclaimed as a log file either.
-            self.sharing.stayed.clear();
+            self.sharing.link_times.clear();
             let problem = format!(
                 "no hard link can be made to a log file ({why}): large batches are written twice, as with --write-once false"
             );
@@ -185,28 +188,28 @@ impl Store {
                     self.sharing.note_file_linked(number, now.mono);
                 }
                 // The link is removed together with its partition.
-                None if self.removal.concerns_partition(id) => {}
-                None => self.removal.remove(Void::Segments(id, vec![extent.name()])),
+                None if self.removal.has_pending_partition(id) => {}
+                None => self.removal.remove(Obsolete::Segments(id, vec![extent.name()])),
             }
             if let Some(parts) = self.sharing.file(number).and_then(|file| file.parts.as_mut()) {
                 parts.remove(&id);
             }
         }
         // Requeue the partition for its remaining batches and its state.
-        self.settling.go_on_with(id);
+        self.flushing.requeue(id);
     }
 
     fn adopt(&mut self, id: PartitionId, extent: SegmentExtent, index: &IndexBuilder, now: Now) {
         self.close_open_segment(id);
         // Request no inspection, which would read everything again. The scrub will reach the segment.
-        self.learn_index(id, extent.name(), index);
+        self.cache_index(id, extent.name(), index);
         let clock = self.clock(now);
-        let here = resident(&mut self.residents, self.slots[&id]);
+        let here = resident(&mut self.partition_entries, self.slots[&id]);
         let oldest = here.partition.segments().extents().first().map_or(extent.base, |first| first.base);
         if let Some(first) = here.partition.unsettled().next() {
             here.arrivals.begin(extent.base, clock.arrival(first), oldest);
         }
-        (here.has_directory, here.settled_at) = (true, Some(now.wall));
+        (here.has_directory, here.flushed_at) = (true, Some(now.wall));
         here.partition.settled(extent);
         here.partition.close_segment();
         self.counters.flushed_bytes += extent.bytes;
@@ -226,7 +229,7 @@ impl Store {
                 .iter()
                 .fold(TimestampMs(i64::MIN), |newest, batch| newest.max(batch.max_timestamp)),
             revision: 0,
-            shared: Some(SharedFile {
+            shared: Some(LinkedFile {
                 id,
                 bytes: u32::try_from(log.file_bytes).expect("log files are far below 4 GiB"),
             }),

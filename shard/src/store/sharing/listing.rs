@@ -18,7 +18,7 @@ pub(super) struct Listing {
     position: u64,
     trailer: Bytes,
     step: Step,
-    is_under_way: bool,
+    is_in_flight: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -32,11 +32,11 @@ enum Step {
 impl Listing {
     /// Creates the table write for log file `number`, which is at `path` and ends at `position`.
     pub(super) const fn new(number: u32, path: String, position: u64, trailer: Bytes) -> Self {
-        Self { number, path, position, trailer, step: Step::Open, is_under_way: false }
+        Self { number, path, position, trailer, step: Step::Open, is_in_flight: false }
     }
 
     pub(super) fn start_step<M>(&mut self, effects: &mut Effects<M>) {
-        if core::mem::replace(&mut self.is_under_way, true) {
+        if core::mem::replace(&mut self.is_in_flight, true) {
             return;
         }
         let operation = match self.step {
@@ -61,15 +61,15 @@ impl Store {
         &mut self,
         result: Result<FileOutcome, FileError>,
     ) -> Result<(), String> {
-        let listing = self.sharing.listings.front_mut().expect("a step belongs to a table");
-        listing.is_under_way = false;
+        let listing = self.sharing.table_writes.front_mut().expect("a step belongs to a table");
+        listing.is_in_flight = false;
         let next = match (listing.step, result) {
             (Step::Open, Ok(_)) => Step::Write,
             (Step::Write, Ok(_)) => Step::Sync,
             (Step::Sync, Ok(_)) => Step::Close { is_written: true },
             (Step::Write | Step::Sync, Err(FileError::Full)) => Step::Close { is_written: false },
             (step @ Step::Open, Err(_)) | (step @ Step::Close { .. }, Ok(_)) => {
-                self.end_listing(matches!(step, Step::Close { is_written: true }));
+                self.finish_table_write(matches!(step, Step::Close { is_written: true }));
                 return Ok(());
             }
             (_, Err(error)) => return Err(format!("writing the table of {} failed: {error}", listing.path)),
@@ -78,11 +78,11 @@ impl Store {
         Ok(())
     }
 
-    fn end_listing(&mut self, is_written: bool) {
-        let Listing { number, .. } = self.sharing.listings.pop_front().expect("it was being written");
+    fn finish_table_write(&mut self, is_written: bool) {
+        let Listing { number, .. } = self.sharing.table_writes.pop_front().expect("it was being written");
         if !is_written && let Some(parts) = self.sharing.file(number).and_then(|file| file.parts.as_mut()) {
             parts.clear();
         }
-        self.settling.unblock();
+        self.flushing.unblock();
     }
 }

@@ -4,13 +4,13 @@ use super::SharingConfig;
 use crate::store::PartitionLimits;
 
 /// The workload is reclassified each time the file size divided by this has been written.
-const PARTS_OF_FILE: u64 = 8;
+const FILE_SIZE_DIVISOR: u64 = 8;
 /// The classification is reset after this many consecutive commit groups without a large batch.
 const SMALL_GROUPS_MAX: u32 = 32;
 
 /// The classification of the last interval, and the counters for the next.
 #[derive(Debug, Default)]
-pub(super) struct Load {
+pub(super) struct Workload {
     is_bulk: bool,
     is_busy: bool,
     bytes: u64,
@@ -41,7 +41,7 @@ impl Contents {
     }
 }
 
-impl Load {
+impl Workload {
     pub(super) const fn is_bulk(&self) -> bool {
         self.is_bulk
     }
@@ -64,8 +64,8 @@ impl Load {
         self.overlapping_bytes += if overlaps { bytes } else { 0 };
         if self.small_groups == SMALL_GROUPS_MAX {
             *self = Self::default();
-        } else if self.bytes >= file_bytes / PARTS_OF_FILE {
-            let is_bulk = config.is_most(self.large_bytes, self.bytes);
+        } else if self.bytes >= file_bytes / FILE_SIZE_DIVISOR {
+            let is_bulk = config.meets_percent_min(self.large_bytes, self.bytes);
             *self = Self { is_bulk, is_busy: 2 * self.overlapping_bytes >= self.bytes, ..Self::default() };
         }
     }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn large_batches_are_noticed_within_a_part_of_a_file_and_their_end_within_a_few_groups() {
-        let (config, mut load) = (SharingConfig::within(1 << 28), Load::default());
+        let (config, mut load) = (SharingConfig::within(1 << 28), Workload::default());
         let mut after = |groups: u32, bytes: u64, large_bytes: u64, overlaps: bool| {
             (0..groups).for_each(|_| load.note(bytes, large_bytes, overlaps, (&config, 64 << 20)));
             (load.is_bulk(), load.is_busy())

@@ -28,15 +28,15 @@ use self::linking::Linking;
 pub(super) use self::linking::Shares;
 use self::listing::Listing;
 pub(super) use self::load::Contents;
-use self::load::Load;
-use self::plan::Planned;
+use self::load::Workload;
+use self::plan::PlannedPart;
 pub(super) use self::sparse::Sparse;
 use super::Store;
 use crate::effect::Effects;
 use crate::time::Mono;
 
 /// Maximum number of partitions whose links are created concurrently.
-const LINKINGS_MAX: usize = 8;
+const LINK_JOBS_MAX: usize = 8;
 /// How long a linked log file may be replaced by a reclaimed one. Longer than the retention check interval.
 const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -45,14 +45,14 @@ const REPLACED_WITHIN: Duration = Duration::from_secs(60);
 pub(super) struct Sharing {
     /// `None` if all batches are copied.
     config: Option<SharingConfig>,
-    load: Load,
+    load: Workload,
     /// The files of this log that have commit groups and are not released, oldest first.
     files: VecDeque<LogFile>,
     /// Tables to be written; the first is being written.
-    listings: VecDeque<Listing>,
-    linkings: [Option<Linking>; LINKINGS_MAX],
+    table_writes: VecDeque<Listing>,
+    link_jobs: [Option<Linking>; LINK_JOBS_MAX],
     /// When files were recently linked, oldest first.
-    stayed: VecDeque<Mono>,
+    link_times: VecDeque<Mono>,
 }
 
 /// Statistics and linking state of a log file.
@@ -68,13 +68,13 @@ struct LogFile {
     /// The shortest record lifetime among the topics of its batches.
     lifetime_ms: u64,
     /// The planned parts that partitions have not linked yet. `None` until the file is planned.
-    parts: Option<BTreeMap<PartitionId, Planned>>,
+    parts: Option<BTreeMap<PartitionId, PlannedPart>>,
     /// The file may have other links, so it is never reused under its own name.
     is_linked: bool,
     /// One of its links has become a segment.
     is_segment_file: bool,
     /// Part of the file was never written, so reusing it would be slow.
-    is_left_early: bool,
+    is_partly_written: bool,
 }
 
 impl Sharing {
@@ -109,7 +109,7 @@ impl Sharing {
                 parts: (group.file == 0).then(BTreeMap::new),
                 is_linked: false,
                 is_segment_file: false,
-                is_left_early: false,
+                is_partly_written: false,
             });
         }
         let file = self.files.back_mut().expect("there is one by now");
@@ -139,34 +139,35 @@ impl Sharing {
     }
 
     /// Records that the rest of the current file stays unused.
-    pub(super) fn note_left_early(&mut self) {
+    pub(super) fn note_partly_written(&mut self) {
         if let Some(file) = self.files.back_mut() {
-            file.is_left_early = true;
+            file.is_partly_written = true;
         }
     }
 
     /// Releases the oldest log file. Returns whether it may be reused.
     pub(super) fn give_back(&mut self, number: u32) -> bool {
         let file = self.files.pop_front_if(|file| file.number == number);
-        file.is_none_or(|file| !file.is_linked && !file.is_left_early)
+        file.is_none_or(|file| !file.is_linked && !file.is_partly_written)
     }
 
     /// Returns how many log files were linked recently. That many spares may be kept on top of the log's limit.
     pub(super) fn recently_linked(&self, now: Mono) -> usize {
-        self.stayed.len() - self.stayed.partition_point(|&stayed| stayed + REPLACED_WITHIN <= now)
+        self.link_times.len()
+            - self.link_times.partition_point(|&link_times| link_times + REPLACED_WITHIN <= now)
     }
 
     /// Records that log file `number` has become a segment of a partition.
     fn note_file_linked(&mut self, number: u32, now: Mono) {
         if self.file(number).is_some_and(|file| !core::mem::replace(&mut file.is_segment_file, true)) {
-            self.stayed.drain(..self.stayed.len() - self.recently_linked(now));
-            self.stayed.push_back(now);
+            self.link_times.drain(..self.link_times.len() - self.recently_linked(now));
+            self.link_times.push_back(now);
         }
     }
 
     /// Returns whether a table is being written or a link is being created.
     pub(super) fn is_working(&self) -> bool {
-        !self.listings.is_empty() || self.linkings.iter().any(Option::is_some)
+        !self.table_writes.is_empty() || self.link_jobs.iter().any(Option::is_some)
     }
 
     /// Returns whether the given segment of `partition`, or any for `None`, is being linked.
@@ -176,7 +177,7 @@ impl Sharing {
 
     /// Returns the names of the links being created for a partition.
     pub(super) fn begun(&self, partition: PartitionId) -> impl Iterator<Item = SegmentName> {
-        self.linkings.iter().flatten().flat_map(move |linking| linking.names_in(partition))
+        self.link_jobs.iter().flatten().flat_map(move |linking| linking.names_in(partition))
     }
 
     fn file(&mut self, number: u32) -> Option<&mut LogFile> {
@@ -186,11 +187,11 @@ impl Sharing {
 
 impl Store {
     /// Starts the next step of each idle table write and link job.
-    pub(super) fn start_sharing_steps<M>(&mut self, effects: &mut Effects<M>) {
-        if let Some(listing) = self.sharing.listings.front_mut() {
+    pub(super) fn start_link_steps<M>(&mut self, effects: &mut Effects<M>) {
+        if let Some(listing) = self.sharing.table_writes.front_mut() {
             listing.start_step(effects);
         }
-        for (index, linking) in self.sharing.linkings.iter_mut().enumerate() {
+        for (index, linking) in self.sharing.link_jobs.iter_mut().enumerate() {
             if let Some(linking) = linking {
                 linking.start_step(index, effects);
             }

@@ -13,15 +13,15 @@ use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use super::listing::Listing;
 use super::{LogFile, SharingConfig};
 use crate::partition::Partition;
-use crate::partition::tail::{LogPlace, TailBatch};
-use crate::store::{Resident, Store};
+use crate::partition::tail::{LogPosition, TailBatch};
+use crate::store::{PartitionEntry, Store};
 
 /// A flush cycle does not wait for a file in which more partitions than this have large batches.
 const PARTITIONS_MAX: usize = 256;
 
 /// A partition's planned part of a file.
 #[derive(Debug)]
-pub(super) struct Planned {
+pub(super) struct PlannedPart {
     pub(super) part: Part,
     /// The offset after the part's last record.
     pub(super) end: Offset,
@@ -41,11 +41,12 @@ impl LogFile {
     }
 
     /// Returns whether the file may get linked, judging by what is written so far. Its first commit groups are not representative.
-    fn is_promising(&self, config: &SharingConfig, file_bytes: u64) -> bool {
-        let is_most = || self.main_topic().is_some_and(|(_, bytes)| config.is_most(bytes, self.bytes));
+    fn is_link_candidate(&self, config: &SharingConfig, file_bytes: u64) -> bool {
+        let meets_percent_min =
+            || self.main_topic().is_some_and(|(_, bytes)| config.meets_percent_min(bytes, self.bytes));
         self.parts.is_none()
             && self.large.len() <= PARTITIONS_MAX
-            && (self.bytes < file_bytes / 8 || is_most())
+            && (self.bytes < file_bytes / 8 || meets_percent_min())
     }
 }
 
@@ -55,16 +56,16 @@ impl Store {
     pub(in crate::store) fn awaited_file(&self) -> Option<Sequence> {
         let config = self.sharing.config.as_ref().filter(|_| self.sharing.is_bulk())?;
         let file_bytes = self.config.commit.file_bytes;
-        if !self.settling.can_wait(&self.config.settle, 2 * file_bytes) || !self.states_allow_linking(config)
+        if !self.flushing.can_wait(&self.config.settle, 2 * file_bytes) || !self.states_allow_linking(config)
         {
             return None;
         }
         let is_committed = |file: &LogFile| {
-            let last = self.log_place(file.last);
+            let last = self.log_position(file.last);
             let mut partitions = file.large.keys().filter_map(|&id| self.partition(id));
             partitions.all(|partition| partition.uncommitted_since(last).next().is_none())
         };
-        let mut files = self.sharing.files.iter().filter(|file| file.is_promising(config, file_bytes));
+        let mut files = self.sharing.files.iter().filter(|file| file.is_link_candidate(config, file_bytes));
         files.find(|file| !self.is_complete(file) || !is_committed(file)).map(|file| file.first)
     }
 
@@ -80,7 +81,7 @@ impl Store {
             match (!parts.is_empty()).then(|| table.encode()).flatten() {
                 Some(trailer) => {
                     let (path, position) = (self.path(file.number), self.config.commit.file_bytes);
-                    self.sharing.listings.push_back(Listing::new(file.number, path, position, trailer));
+                    self.sharing.table_writes.push_back(Listing::new(file.number, path, position, trailer));
                 }
                 None => parts.clear(),
             }
@@ -93,7 +94,7 @@ impl Store {
     pub(in crate::store) fn copies_batch(
         &self,
         id: PartitionId,
-        left_behind: Option<LogPlace>,
+        left_behind: Option<LogPosition>,
     ) -> impl Fn(&TailBatch) -> bool + use<> {
         let first = self.partition(id).and_then(|partition| partition.unsettled().next());
         let first = first.map_or(Offset::ZERO, |batch| batch.base_offset);
@@ -128,28 +129,28 @@ impl Store {
     }
 
     fn states_allow_linking(&self, config: &SharingConfig) -> bool {
-        self.settling.states_bytes() <= config.states_bytes_max
+        self.flushing.states_bytes() <= config.states_bytes_max
     }
 
     /// Returns the partitions' parts of a file, if they are large enough for it to be linked.
-    fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, Planned>> {
+    fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, PlannedPart>> {
         let config = self.sharing.config.as_ref().filter(|config| self.states_allow_linking(config))?;
         let (topic, _) = file.main_topic()?;
-        let parts: BTreeMap<PartitionId, Planned> = file
+        let parts: BTreeMap<PartitionId, PlannedPart> = file
             .large
             .keys()
             .filter(|id| id.topic == topic)
             .filter_map(|&id| {
-                let here = self.residents[self.slots.get(&id)?.0].as_ref()?;
+                let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
                 Some((id, self.part_of(here, file, config)?))
             })
             .collect();
         let bytes = parts.values().map(|planned| planned.part.bytes()).sum();
-        config.is_most(bytes, self.config.commit.file_bytes).then_some(parts)
+        config.meets_percent_min(bytes, self.config.commit.file_bytes).then_some(parts)
     }
 
-    fn part_of(&self, here: &Resident, file: &LogFile, config: &SharingConfig) -> Option<Planned> {
-        let Resident { partition, limits, .. } = here;
+    fn part_of(&self, here: &PartitionEntry, file: &LogFile, config: &SharingConfig) -> Option<PlannedPart> {
+        let PartitionEntry { partition, limits, .. } = here;
         // The rest of the file lives as long as this part does. A compacted partition would rewrite the part anyway.
         let is_eligible = limits.lifetime_ms() <= file.lifetime_ms && limits.compaction.is_none();
         if !is_eligible || partition.is_damaged() || partition.id() == PartitionId::METADATA {
@@ -160,7 +161,7 @@ impl Store {
         let part = Part { partition: partition.id(), base: run.first()?.base_offset, pieces };
         let bytes_min = config.part_bytes_min.max((run.len() * config.batch_bytes_min) as u64);
         let end = run.last()?.next_offset;
-        (bytes_min..=limits.segment_bytes).contains(&part.bytes()).then_some(Planned { part, end })
+        (bytes_min..=limits.segment_bytes).contains(&part.bytes()).then_some(PlannedPart { part, end })
     }
 
     /// Returns the partition's consecutive unflushed batches in this file.
@@ -169,7 +170,7 @@ impl Store {
         partition: &'a Partition,
         file: &LogFile,
     ) -> impl Iterator<Item = &'a TailBatch> + use<'a> {
-        let (first, last) = (self.log_place(file.first), self.log_place(file.last));
+        let (first, last) = (self.log_position(file.first), self.log_position(file.last));
         let is_there =
             move |batch: &&TailBatch| (first..=last).contains(&batch.place) && batch.position.is_some();
         partition.unsettled().skip_while(move |batch| batch.place < first).take_while(is_there)

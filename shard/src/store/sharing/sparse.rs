@@ -8,7 +8,7 @@ use core::ops::Bound;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::names::{SegmentName, segment_file_name};
-use ringmain_wal::state::{SegmentExtent, SharedFile};
+use ringmain_wal::state::{LinkedFile, SegmentExtent};
 use ringmain_wire::ids::PartitionId;
 
 use super::SharingConfig;
@@ -20,7 +20,7 @@ use crate::store::token::StoreToken;
 use crate::time::Mono;
 
 /// Number of segments and partitions counted per iteration. A partition's segments are counted together.
-const COUNTED_PER_TURN: usize = 2_000;
+const COUNTED_PER_ITERATION: usize = 2_000;
 /// Maximum number of files emptied at a time. A file's space is freed only once all its live data exists twice.
 const FILES_MAX: usize = 32;
 
@@ -35,21 +35,21 @@ pub(in crate::store) struct Sparse {
     /// The last partition that the current scan has counted.
     counted: Option<PartitionId>,
     /// The live data of each file, as counted so far.
-    needed: BTreeMap<SharedFile, Needed>,
+    needed: BTreeMap<LinkedFile, LiveData>,
     /// Files found by the last scan. Their other parts may be about to expire.
-    suspects: BTreeSet<SharedFile>,
+    suspects: BTreeSet<LinkedFile>,
     /// Files found by the last two scans, whose link count is to be queried.
-    uncounted: Vec<(SharedFile, Needed)>,
-    counting: Option<(SharedFile, Needed)>,
+    uncounted: Vec<(LinkedFile, LiveData)>,
+    counting: Option<(LinkedFile, LiveData)>,
     /// Files waiting to be emptied.
-    found: BTreeSet<SharedFile>,
+    found: BTreeSet<LinkedFile>,
     /// Files being emptied.
-    in_hand: BTreeSet<SharedFile>,
+    in_hand: BTreeSet<LinkedFile>,
 }
 
 /// The live data that this shard's partitions have in a file.
 #[derive(Clone, Copy, Debug)]
-struct Needed {
+struct LiveData {
     bytes: u64,
     names: u64,
     /// One of the file's links.
@@ -102,9 +102,9 @@ impl Sparse {
         (!found.is_empty()).then_some(found)
     }
 
-    fn end_look(&mut self) {
+    fn finish_scan(&mut self) {
         let mut sparse = core::mem::take(&mut self.needed);
-        sparse.retain(|file, needed| self.config.is_little(needed.bytes, file.bytes.into()));
+        sparse.retain(|file, needed| self.config.is_sparse(needed.bytes, file.bytes.into()));
         let suspects = sparse.keys().copied().collect();
         let before = core::mem::replace(&mut self.suspects, suspects);
         self.uncounted = sparse.into_iter().filter(|(file, _)| before.contains(file)).collect();
@@ -117,14 +117,14 @@ impl Store {
     /// Continues the scan for mostly unused files, if one is due.
     pub(in crate::store) fn scan_for_sparse_files<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.sparse.due.is_some_and(|due| due <= now) {
-            self.count_needed();
+            self.count_live_data();
         }
         let sparse = &mut self.sparse;
         if sparse.is_wanted && sparse.due.is_none() {
             sparse.due = Some(now + sparse.config.sparse_scan_every);
         }
         if sparse.counting.is_none()
-            && let Some(next @ (_, Needed { name: (id, name), .. })) = sparse.uncounted.pop()
+            && let Some(next @ (_, LiveData { name: (id, name), .. })) = sparse.uncounted.pop()
         {
             sparse.counting = Some(next);
             let operation = FileOperation::Status { path: segment_file_name(id, name) };
@@ -135,33 +135,33 @@ impl Store {
     /// Handles the result of a link count query. The file may be gone.
     pub(in crate::store) fn handle_link_count(&mut self, result: &Result<FileOutcome, FileError>) {
         let sparse = &mut self.sparse;
-        let (file, Needed { bytes, names, .. }) = sparse.counting.take().expect("they were asked for");
+        let (file, LiveData { bytes, names, .. }) = sparse.counting.take().expect("they were asked for");
         if let Ok(FileOutcome::Status { links, .. }) = *result
-            && sparse.config.is_little(bytes * u64::from(links) / names, file.bytes.into())
+            && sparse.config.is_sparse(bytes * u64::from(links) / names, file.bytes.into())
         {
             sparse.found.insert(file);
             self.compaction.want(true);
         }
     }
 
-    fn count_needed(&mut self) {
+    fn count_live_data(&mut self) {
         let sparse = &mut self.sparse;
         sparse.is_wanted &= sparse.counted.is_some();
         let (from, mut counted) = (sparse.counted.map_or(Bound::Unbounded, Bound::Excluded), 0);
         for (&id, slot) in self.slots.range((from, Bound::Unbounded)) {
-            if counted >= COUNTED_PER_TURN {
+            if counted >= COUNTED_PER_ITERATION {
                 return;
             }
-            let here = self.residents[slot.0].as_ref().expect("a slot that is named is taken");
+            let here = self.partition_entries[slot.0].as_ref().expect("a slot that is named is taken");
             let extents = here.partition.segments().extents();
             for (file, extent) in extents.iter().filter_map(|extent| Some((extent.shared?, extent))) {
-                let first = Needed { bytes: 0, names: 0, name: (id, extent.name()) };
+                let first = LiveData { bytes: 0, names: 0, name: (id, extent.name()) };
                 let needed = sparse.needed.entry(file).or_insert(first);
                 (needed.bytes, needed.names) = (needed.bytes + extent.bytes, needed.names + 1);
             }
             counted += 1 + extents.len();
             sparse.counted = Some(id);
         }
-        sparse.end_look();
+        sparse.finish_scan();
     }
 }

@@ -173,7 +173,7 @@ impl Cluster {
             assert!(member.replicas.waits_for(read.ticket));
             member.replicas.handle_read(now.mono, read, &member.store);
         }
-        member.replicas.feed_followers(now.mono, &mut member.store, &mut effects);
+        member.replicas.send_to_followers(now.mono, &mut member.store, &mut effects);
         while let Some((to, message)) = member.replicas.poll_message(&member.store) {
             self.under_way.push((node, to.get() as usize, message));
         }
@@ -288,7 +288,7 @@ impl Cluster {
     fn hear(&mut self, from: usize, to: usize, message: Message) {
         let mut effects: Effects<()> = Vec::new();
         let member = &mut self.members[to];
-        member.replicas.handle_heard(self.now.mono, peer(from));
+        member.replicas.handle_peer_activity(self.now.mono, peer(from));
         member.replicas.handle_message(self.now.mono, peer(from), message, &mut member.store, &mut effects);
         self.carry(to, effects);
         self.turn(to);
@@ -305,7 +305,7 @@ impl Cluster {
             self.beaten = self.now.mono;
             for (from, to) in (0..NODES).flat_map(|from| (0..NODES).map(move |to| (from, to))) {
                 if from != to && self.reaches(from, to) {
-                    self.members[to].replicas.handle_heard(self.now.mono, peer(from));
+                    self.members[to].replicas.handle_peer_activity(self.now.mono, peer(from));
                     if self.members[from].store.lacks_disk_space() {
                         self.members[to].replicas.handle_disk_full(self.now.mono, peer(from));
                     }
@@ -361,7 +361,7 @@ impl Cluster {
         for other in (0..NODES).filter(|&other| other != node) {
             let (now, member) = (self.now.mono, &mut self.members[other]);
             member.replicas.handle_lost(now, peer(node), &mut member.store);
-            member.replicas.handle_heard(now, peer(node));
+            member.replicas.handle_peer_activity(now, peer(node));
             member.replicas.handle_connected(peer(node));
             self.turn(other);
         }
@@ -373,7 +373,7 @@ impl Cluster {
         self.cut.clear();
         for from in 0..NODES {
             for to in (0..NODES).filter(|&to| to != from) {
-                self.members[to].replicas.handle_heard(self.now.mono, peer(from));
+                self.members[to].replicas.handle_peer_activity(self.now.mono, peer(from));
                 self.members[to].replicas.handle_connected(peer(from));
             }
         }

@@ -203,14 +203,14 @@ fn tombstone_stays_if_a_replica_is_reset_during_its_removal() {
         node.pass(2_000);
         node.store.create_replica(id());
         let end = node.store.partition(id()).unwrap().end();
-        node.store.note_held_by_all(id(), end);
+        node.store.note_fully_replicated(id(), end);
         node.store.set_limits(id(), compacted);
         node.holds_compactions = true;
         node.rest(1);
         assert!(node.store.compaction.works_on(id(), None));
         let compactions = node.store.counters().compactions;
         if begins_anew {
-            node.store.note_held_by_all(id(), Offset::ZERO);
+            node.store.note_fully_replicated(id(), Offset::ZERO);
         }
         node.holds_compactions = false;
         node.rest(5);

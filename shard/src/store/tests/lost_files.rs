@@ -145,12 +145,12 @@ fn log_files_that_nobody_needs_may_vanish() {
     let mut node = Node::new(flush_config(), 45);
     let mut vanished = 0;
     for _ in 0..20_000 {
-        let is_given_up = |(token, operation): &(FileToken, FileOperation)| match operation {
+        let is_released = |(token, operation): &(FileToken, FileOperation)| match operation {
             FileOperation::Rename { from, .. } if *token == StoreToken::Remove.encode() => Some(from.clone()),
             _ => None,
         };
         let mut under_way = node.disk.under_way().iter().enumerate();
-        let given_up = under_way.find_map(|(place, work)| Some((place, is_given_up(work)?)));
+        let given_up = under_way.find_map(|(place, work)| Some((place, is_released(work)?)));
         if let Some((place, path)) = given_up {
             node.disk.retain(|kept| kept != path);
             node.complete(place);

@@ -190,8 +190,8 @@ fn flush_cycles_release_log_files_and_the_newest_records_stay_in_memory() {
     node.rest(1);
     let counters = node.store.counters();
     assert!(counters.flushed_bytes > 600_000 && counters.log_files_recycled >= 10, "{counters:?}");
-    let press_bytes = flush_config().press_bytes;
-    assert!((press_bytes / 3 * 2..press_bytes).contains(&node.store.tail_bytes()));
+    let pressure_bytes = flush_config().pressure_bytes;
+    assert!((pressure_bytes / 3 * 2..pressure_bytes).contains(&node.store.tail_bytes()));
     assert!(node.store.log_bytes() < 200_000, "{}", node.store.log_bytes());
     let files = node.log_files();
     assert_eq!(files.first(), Some(&(counters.log_files_recycled as u32)), "{files:?}");
@@ -243,7 +243,7 @@ fn a_few_records_do_not_hold_the_memory_of_all_that_came_with_them() {
         node.move_log_start(brief, end);
         node.rest(1);
     }
-    assert!(node.store.tail_bytes() < flush_config().press_bytes, "memory does not seem scarce");
+    assert!(node.store.tail_bytes() < flush_config().pressure_bytes, "memory does not seem scarce");
     let start = node.store.partition(kept).expect("it is there").tail().start();
     assert!(start > Some(Offset(30)), "{start:?} of 60 records");
 }
@@ -367,7 +367,7 @@ fn descriptor_exhaustion_is_waited_out_and_loses_nothing() {
         matches!(operation, FileOperation::SyncDirectory { .. })
     }
     fn is_settling(token: FileToken) -> bool {
-        matches!(StoreToken::decode(token), StoreToken::Settle(_))
+        matches!(StoreToken::decode(token), StoreToken::Flush(_))
     }
     let wanted: [&IsWanted; 5] = [
         &|token, operation| is_settling(token) && is_opened(operation),

@@ -80,9 +80,9 @@ fn limits_of(id: PartitionId) -> PartitionLimits {
 pub(super) fn flush_config() -> SegmentFlushConfig {
     SegmentFlushConfig {
         start_bytes: 40 << 10,
-        press_bytes: 144 << 10,
+        pressure_bytes: 144 << 10,
         small_tail_bytes: 3_000,
-        carried_bytes_max: 64 << 10,
+        relogged_bytes_max: 64 << 10,
         run_bytes_max: 9_000,
         run_batches_max: 4,
         jobs_max: 2,
@@ -302,8 +302,11 @@ impl Node {
             self.now.mono = self.now.mono.max(due);
             self.turn();
         }
-        let needed: Vec<_> =
-            self.store.partitions().map(|partition| (partition.id(), partition.needed_place())).collect();
+        let needed: Vec<_> = self
+            .store
+            .partitions()
+            .map(|partition| (partition.id(), partition.oldest_needed_position()))
+            .collect();
         panic!("never rests: {:?}, {needed:?}", self.store.counters());
     }
 

@@ -3,7 +3,7 @@
 use ringmain_wal::commit::GroupCommitConfig;
 
 use super::*;
-use crate::store::paced::PIECE_BYTES;
+use crate::store::paced::CHUNK_BYTES;
 use crate::store::token::StoreToken;
 
 const VALUE_BYTES: usize = 300 << 10;
@@ -37,7 +37,7 @@ fn beside_log(node: &Node) -> [Vec<usize>; 2] {
         let FileOperation::Write { bytes, .. } = operation else { continue };
         if *token == StoreToken::Prepare.encode() {
             found[0].push(bytes.len());
-        } else if (0..4).any(|job| *token == StoreToken::Settle(job).encode()) {
+        } else if (0..4).any(|job| *token == StoreToken::Flush(job).encode()) {
             found[1].push(bytes.len());
         }
     }
@@ -71,9 +71,9 @@ fn writes_beside_batches(pause_ms: u64) -> [(usize, usize); 2] {
 
 #[test]
 fn zeroes_and_flushed_batches_are_written_between_rare_batches_in_small_chunks() {
-    assert_eq!(writes_beside_batches(100), [(0, PIECE_BYTES); 2]);
+    assert_eq!(writes_beside_batches(100), [(0, CHUNK_BYTES); 2]);
     for (begun, largest) in writes_beside_batches(0) {
-        assert!(begun > 0 && largest > PIECE_BYTES, "without pauses: {begun}, {largest}");
+        assert!(begun > 0 && largest > CHUNK_BYTES, "without pauses: {begun}, {largest}");
     }
 }
 

@@ -41,7 +41,7 @@ fn aborted_records_are_removed_before_their_list_gets_long() {
         }
         most = most.max(node.store.partition(id).unwrap().transactions().aborted_count());
     }
-    assert!(most <= 2 * node.store.aborted_kept(), "{most}");
+    assert!(most <= 2 * node.store.purge_threshold(), "{most}");
     let mut pieces = node.read(id);
     node.store.partition(id).unwrap().isolate(Isolation::Committed, &mut pieces);
     let bytes = pieces.concat();

@@ -11,7 +11,7 @@ use ringmain_wire::batch::Batches;
 
 use super::disk::Disk;
 use crate::partition::Partition;
-use crate::partition::tail::LogPlace;
+use crate::partition::tail::LogPosition;
 use crate::recovery::{Recovered, Recovery};
 
 pub(super) const LOG: LogId = LogId(0);
@@ -35,9 +35,9 @@ pub(super) fn replay(disk: &Disk, served: &mut Served) -> Recovered {
         let mut source = Files { disk, generation };
         let mut floor = 0;
         while let Some(group) = replay.next_group(&mut source).unwrap() {
-            let place = LogPlace { generation, sequence: group.sequence };
+            let place = LogPosition { generation, sequence: group.sequence };
             for (head, bytes) in group.entries {
-                if head.kind == EntryKind::Floor {
+                if head.kind == EntryKind::TruncationPoint {
                     floor = head.offset.get();
                 }
                 recovery.apply(place, &head, bytes, 4096);
@@ -58,7 +58,8 @@ pub(super) fn batches(disk: &Disk, partition: &Partition) -> Vec<Bytes> {
         let path = segment_file_name(partition.id(), extent.name());
         let file = disk.read(&path).unwrap_or_else(|| panic!("{path} is gone"));
         let gathered = extent.shared.map(|_| {
-            let part = Table::at_end(file).and_then(|table| table.into_part(partition.id(), extent.base));
+            let part =
+                Table::decode_trailer(file).and_then(|table| table.into_part(partition.id(), extent.base));
             part.unwrap_or_else(|| panic!("{path} has no table")).gather(file)
         });
         let file = gathered.as_deref().unwrap_or(file);

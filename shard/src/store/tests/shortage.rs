@@ -91,7 +91,7 @@ fn batch_after_one_refused_for_space_gets_no_sequence_error() {
 fn disk_is_no_longer_full_once_the_data_that_did_not_fit_is_deleted() {
     let mut node = Node::new(flush_config(), 40);
     refuse_room(&mut node, |token, operation| {
-        token == StoreToken::Settle(0).encode() && matches!(operation, FileOperation::Write { .. })
+        token == StoreToken::Flush(0).encode() && matches!(operation, FileOperation::Write { .. })
     });
     assert!(node.store.is_disk_full());
     node.remove(partition_id(0, 0));

@@ -160,7 +160,7 @@ fn forget_times_of_records(node: &mut Node, id: PartitionId) {
         let (index, footer) = Index::decode(file).unwrap();
         let behind = index.encode(footer).iter().rposition(|&byte| byte != 0).unwrap();
         node.disk.flip(&path, behind);
-        assert!(!Index::has_times_of_records(node.disk.read(&path).unwrap()));
+        assert!(!Index::has_record_timestamps(node.disk.read(&path).unwrap()));
     }
 }
 

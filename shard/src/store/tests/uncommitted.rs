@@ -129,7 +129,7 @@ fn partitions_with_responsive_replicas_continue_beside_very_many_stalled_ones() 
 /// Returns a node that restarted with `batches` uncommitted batches in its log.
 fn start_with_uncommitted(batches: i64) -> Node {
     let (header, batch) = batch_of(1_000);
-    let place = |sequence| LogPlace { generation: Generation(1), sequence: Sequence(sequence) };
+    let place = |sequence| LogPosition { generation: Generation(1), sequence: Sequence(sequence) };
     let mut found = Partition::new_replica(WAITS);
     found.replayed_epoch_start(LeaderEpoch(1), Offset(0), Voters::default(), place(1));
     for number in 0..batches {
@@ -236,14 +236,14 @@ fn replication_is_accepted_when_producers_are_refused() {
     let mut node = Node::new(flush_config(), 43);
     // Nothing is flushed, so log and memory fill up.
     let is_logs = |(token, _): &(FileToken, FileOperation)| {
-        matches!(StoreToken::decode(*token), StoreToken::Group(_) | StoreToken::Prepare | StoreToken::Tidy)
+        matches!(StoreToken::decode(*token), StoreToken::Group(_) | StoreToken::Prepare | StoreToken::Cleanup)
     };
     let is_full = (0..1_000).any(|_| {
         let is_refused = node.produce(partition_id(0, 0), 2, 1_000).is_err();
         while let Some(place) = node.disk.under_way().iter().position(is_logs) {
             node.complete(place);
         }
-        is_refused && node.store.commit.gathered_bytes() == 0
+        is_refused && node.store.commit.buffered_bytes() == 0
     });
     assert!(is_full);
     assert_eq!(node.produce(partition_id(0, 0), 2, 1_000), Err(Reason::OverBudget));

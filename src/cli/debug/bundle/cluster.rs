@@ -23,12 +23,12 @@ use super::contents::Contents;
 /// The maximum number of concurrent requests about topics or groups.
 const CONCURRENT_QUERIES_MAX: usize = 32;
 /// A request that others are queued behind gets the timeout divided by this number.
-const TURNS: u32 = 5;
+const TIMEOUT_DIVISOR: u32 = 5;
 /// The maximum number of missing items that are listed by name for one reason.
 const NAMED_MAX: usize = 5;
 
 /// The result for each name, or `None` if no time was left to send the request.
-type Answers<T> = BTreeMap<String, Option<Result<T, ClientError>>>;
+type Responses<T> = BTreeMap<String, Option<Result<T, ClientError>>>;
 
 /// Adds all cluster-wide state. The parts run concurrently, and each takes at most twice `patience`.
 pub(super) async fn gather(contents: &mut Contents, client: &Client, patience: Duration) {
@@ -76,20 +76,20 @@ async fn topics(client: &Client, patience: Duration) -> Contents {
     let whole = known.iter().map(|topic| (topic.name.clone(), (client.clone(), topic.clone()))).collect();
     // Separate requests, so that a leaderless partition only delays its offsets.
     let (described, replicas, ends, sizes) = tokio::join!(
-        ask_each(names(), patience, |(client, name): (Client, String)| async move {
+        query_each(names(), patience, |(client, name): (Client, String)| async move {
             client.describe_topic(&name).await
         }),
-        ask_each(names(), patience, |(client, name): (Client, String)| async move {
+        query_each(names(), patience, |(client, name): (Client, String)| async move {
             client.describe_replicas(&name).await
         }),
-        ask_each(whole, patience, |(client, topic): (Client, TopicMetadata)| async move {
+        query_each(whole, patience, |(client, topic): (Client, TopicMetadata)| async move {
             client.ends(&[topic]).await
         }),
         within(patience, client.topic_sizes()),
     );
-    let described = answered(&mut contents, "topics", described);
-    let replicas = answered(&mut contents, "replicas of topics", replicas);
-    let ends = answered(&mut contents, "offsets of topics", ends);
+    let described = successful_responses(&mut contents, "topics", described);
+    let replicas = successful_responses(&mut contents, "replicas of topics", replicas);
+    let ends = successful_responses(&mut contents, "offsets of topics", ends);
     let sizes = sizes.map_err(|error| contents.lack("sizes of topics", &Failure::from(error).words())).ok();
     let documents = described.iter().map(|(name, topic)| {
         let of_partitions = topic.partitions.iter().map(|partition| {
@@ -124,12 +124,12 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
     let names =
         listed.into_iter().map(|listing| (listing.group.clone(), (client.clone(), listing.group))).collect();
     let statuses =
-        ask_each(
+        query_each(
             names,
             patience,
             |(client, name): (Client, String)| async move { look(&client, &name).await },
         );
-    let statuses = answered(&mut contents, "groups", statuses.await);
+    let statuses = successful_responses(&mut contents, "groups", statuses.await);
     let documents = statuses.values().map(|status| {
         let explanation = ExplanationDocument::new(status, explain(status, now()));
         json!({ "description": GroupDocument::new(status), "explanation": explanation })
@@ -140,13 +140,17 @@ async fn groups(client: &Client, patience: Duration) -> Contents {
 }
 
 /// Runs `ask` for each item with bounded concurrency, within `patience` in total.
-async fn ask_each<Q, T, F>(queries: Vec<(String, Q)>, patience: Duration, ask: impl Fn(Q) -> F) -> Answers<T>
+async fn query_each<Q, T, F>(
+    queries: Vec<(String, Q)>,
+    patience: Duration,
+    ask: impl Fn(Q) -> F,
+) -> Responses<T>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, ClientError>> + Send + 'static,
 {
     let began = instant();
-    let (mut results, mut in_flight) = (Answers::new(), JoinSet::new());
+    let (mut results, mut in_flight) = (Responses::new(), JoinSet::new());
     let count = queries.len();
     for (position, (name, query)) in queries.into_iter().enumerate() {
         if in_flight.len() >= CONCURRENT_QUERIES_MAX {
@@ -155,7 +159,7 @@ where
         let left = patience.saturating_sub(instant().saturating_duration_since(began));
         results.insert(name.clone(), (!left.is_zero()).then(|| Err(no_response())));
         if !left.is_zero() {
-            let result = within(time_for(count - position, left, patience), ask(query));
+            let result = within(request_timeout(count - position, left, patience), ask(query));
             in_flight.spawn(async move { (name, Some(result.await)) });
         }
     }
@@ -164,8 +168,8 @@ where
 }
 
 /// Returns the timeout of the next request, given the number remaining. The last requests block no others, so they get all the time left.
-fn time_for(queries: usize, left: Duration, patience: Duration) -> Duration {
-    if queries > CONCURRENT_QUERIES_MAX { left.min(patience / TURNS) } else { left }
+fn request_timeout(queries: usize, left: Duration, patience: Duration) -> Duration {
+    if queries > CONCURRENT_QUERIES_MAX { left.min(patience / TIMEOUT_DIVISOR) } else { left }
 }
 
 async fn within<T>(
@@ -185,7 +189,11 @@ fn unreported() -> ClientError {
 }
 
 /// Returns the successful responses. Records the failures as missing, one line per error code.
-fn answered<T>(contents: &mut Contents, what: &str, results: Answers<T>) -> BTreeMap<String, T> {
+fn successful_responses<T>(
+    contents: &mut Contents,
+    what: &str,
+    results: Responses<T>,
+) -> BTreeMap<String, T> {
     let mut found = BTreeMap::new();
     let mut failed: BTreeMap<Option<&str>, (Vec<String>, Option<ClientError>)> = BTreeMap::new();
     for (name, result) in results {
@@ -224,8 +232,11 @@ mod tests {
             if number < 7 { Err(refused) } else { Ok(number) }
         };
         let mut contents = Contents::default();
-        let found =
-            answered(&mut contents, "topics", ask_each(queries, Duration::from_secs(3_600), ask).await);
+        let found = successful_responses(
+            &mut contents,
+            "topics",
+            query_each(queries, Duration::from_secs(3_600), ask).await,
+        );
         assert_eq!((found.len(), found["t99"], contents.missing.len()), (93, 99, 1));
         assert_eq!(contents.missing[0].what, r#"topics "t00", "t01", "t02", "t03", "t04" and 2 more"#);
     }
@@ -233,15 +244,15 @@ mod tests {
     #[tokio::test]
     async fn who_never_answers_is_given_up() {
         let queries = (0..100).map(|number| (format!("t{number}"), ())).collect();
-        let results: Answers<()> =
-            ask_each(queries, Duration::from_millis(1), |()| std::future::pending()).await;
+        let results: Responses<()> =
+            query_each(queries, Duration::from_millis(1), |()| std::future::pending()).await;
         assert_eq!(results.values().filter(|result| !matches!(result, Some(Ok(())))).count(), 100);
     }
 
     #[test]
     fn a_question_that_others_wait_for_has_little_time() {
         let time = |queries, left| {
-            time_for(queries, Duration::from_millis(left), Duration::from_secs(5)).as_millis()
+            request_timeout(queries, Duration::from_millis(left), Duration::from_secs(5)).as_millis()
         };
         assert_eq!([time(33, 4000), time(33, 300), time(32, 4000)], [1000, 300, 4000]);
     }
@@ -249,9 +260,9 @@ mod tests {
     #[tokio::test]
     async fn what_was_not_asked_is_not_said_to_have_timed_out() {
         let results =
-            ask_each(vec![("t".to_owned(), ())], Duration::ZERO, |()| std::future::ready(Ok(()))).await;
+            query_each(vec![("t".to_owned(), ())], Duration::ZERO, |()| std::future::ready(Ok(()))).await;
         let mut contents = Contents::default();
-        assert!(answered(&mut contents, "topics", results).is_empty());
+        assert!(successful_responses(&mut contents, "topics", results).is_empty());
         assert!(contents.missing[0].why.starts_with("not asked"));
     }
 }

@@ -21,7 +21,7 @@ const SETTINGS: &str = "host/settings.json";
 const CAPTURE: &str = "host/capture.json";
 const FILES: &str = "host/files.txt";
 /// The placeholder for a value that may be secret.
-const LEFT_OUT: &str = "(left out)";
+const REDACTED: &str = "(left out)";
 /// The placeholder for a TLS path that names no file, since the value may be a pasted key.
 const NO_FILE: &str = "(left out: no such file can be seen)";
 /// A setting is redacted if its name contains one of these words.
@@ -92,7 +92,7 @@ fn step<T: Send + 'static>(
 
 /// Adds the settings. Returns the configured data directory, unless that value must be kept out of the bundle.
 fn add_settings(contents: &mut Contents, config: Option<&Path>) -> Option<PathBuf> {
-    let (values, problems) = config::usable(config);
+    let (values, problems) = config::valid_settings(config);
     contents.add(
         SETTINGS,
         "settings from this host's file and variables, not from flags of serve",
@@ -114,13 +114,13 @@ fn is_pasted(value: &str) -> bool {
 }
 
 /// Returns whether a setting is a TLS path that does not name an existing file.
-fn names_no_file(name: &str, unit: &str, value: &str) -> bool {
+fn is_missing_tls_file(name: &str, unit: &str, value: &str) -> bool {
     unit == "path" && name.contains("tls") && !value.is_empty() && !Path::new(value).is_file()
 }
 
 fn settings(values: &Values) -> BTreeMap<&'static str, Value> {
     let settings = values.iter().map(|(key, value, origin)| {
-        let value = if names_no_file(key.name, key.unit, value) {
+        let value = if is_missing_tls_file(key.name, key.unit, value) {
             NO_FILE.to_owned()
         } else {
             without_secrets(key.name, value)
@@ -133,19 +133,19 @@ fn settings(values: &Values) -> BTreeMap<&'static str, Value> {
 /// Redacts possible secrets. A URL keeps only its scheme and host, because any other part may contain credentials or tokens.
 fn without_secrets(name: &str, value: &str) -> String {
     if is_pasted(value) || (!value.is_empty() && SECRET_WORDS.iter().any(|word| name.contains(word))) {
-        return LEFT_OUT.to_owned();
+        return REDACTED.to_owned();
     }
     let is_url = value.split_once("://").is_some_and(|(scheme, _)| scheme.chars().all(char::is_alphanumeric));
     if let Some((_, host)) = value.rsplit_once('@').filter(|_| !is_url) {
-        return format!("{LEFT_OUT}@{}", without_secrets(name, host));
+        return format!("{REDACTED}@{}", without_secrets(name, host));
     }
     let Some((scheme, rest)) = value.split_once("://") else { return value.to_owned() };
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     if rest.contains('@') {
         // A password may contain a slash, so the start of the host cannot be determined.
-        format!("{scheme}://{LEFT_OUT}")
+        format!("{scheme}://{REDACTED}")
     } else if host.len() < rest.trim_end_matches('/').len() {
-        format!("{scheme}://{host}/{LEFT_OUT}")
+        format!("{scheme}://{host}/{REDACTED}")
     } else {
         value.to_owned()
     }
@@ -243,11 +243,11 @@ mod tests {
     #[test]
     fn a_path_of_tls_stays_only_if_it_is_one_of_a_file() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        let is_left_out = |value| names_no_file("listen.tls_key", "path", value);
+        let is_left_out = |value| is_missing_tls_file("listen.tls_key", "path", value);
         assert!(
             is_left_out("MIIEvQIBADANBg") && !is_left_out("") && !is_left_out(file.path().to_str().unwrap())
         );
-        assert!(!names_no_file("listen.tls", "optional or required", "required"));
+        assert!(!is_missing_tls_file("listen.tls", "optional or required", "required"));
     }
 
     #[test]

@@ -29,7 +29,7 @@ use self::contents::{Contents, Entry, Missing};
 use crate::cli::config::keys::parse_path;
 
 /// The default timeout of each step. It is short because bundles are made when something is unresponsive.
-const PATIENCE_DEFAULT: Duration = Duration::from_secs(5);
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 const VERSION: &str = env!("RINGMAIN_VERSION");
 
 #[derive(Debug, Args)]
@@ -92,7 +92,7 @@ pub(super) fn run(arguments: &BundleArguments, format: Format) -> Result<(), Fai
     }
     // Resolved once for all nodes, because the password may come from stdin.
     let security = arguments.broker.security()?;
-    let step_timeout = arguments.broker.timeout.unwrap_or(PATIENCE_DEFAULT);
+    let step_timeout = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
     let mut contents = ask(&arguments.broker, &security, step_timeout)?;
     host::gather(&mut contents, arguments.config.as_deref(), arguments.data_dir.as_deref(), step_timeout);
     let bytes = save(&path, &contents, made_at).map_err(|error| cannot_write(&path, &error))?;

@@ -7,7 +7,7 @@ use ringmain_admin::consumers::open_transactions;
 use ringmain_admin::documents::{HealthDocument, InfoDocument, LayoutDocument};
 use ringmain_client::{Client, ClientError, Endpoint, Security};
 use ringmain_commands::failure::Failure;
-use ringmain_commands::session::{connect_to, if_known};
+use ringmain_commands::session::{connect_to, if_supported};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE};
 use ringmain_wire::native::hot::{HotRequest, HotResponse};
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use super::contents::Contents;
 
 /// The results of querying a node that accepted the connection.
-struct Visit {
+struct NodeQuery {
     client: Client,
     cluster: Option<ClusterDescription>,
     others: Vec<(NodeId, Endpoint)>,
@@ -50,7 +50,7 @@ pub(super) async fn gather(
     let named = strip_credentials(brokers)
         .split(',')
         .map(|address| (format!("the node at {address}"), address.to_owned()));
-    let mut visits = visit_all(contents, named.collect(), security, patience).await;
+    let mut visits = query_all(contents, named.collect(), security, patience).await;
 
     let responded: BTreeSet<NodeId> = visits.iter().filter_map(|(_, visit)| visit.node()).collect();
     let known = visits.iter().flat_map(|(_, visit)| &visit.others);
@@ -65,10 +65,10 @@ pub(super) async fn gather(
         contents.lack(&format!("node {node}"), why);
     }
     let others = others.into_iter().map(|(node, address)| (format!("node {node}"), address));
-    visits.extend(visit_all(contents, others.collect(), security, patience).await);
+    visits.extend(query_all(contents, others.collect(), security, patience).await);
 
     let has_controller =
-        |visit: &Visit| visit.cluster.as_ref().is_some_and(|cluster| cluster.controller != NO_NODE);
+        |visit: &NodeQuery| visit.cluster.as_ref().is_some_and(|cluster| cluster.controller != NO_NODE);
     let best = visits.iter().find(|(_, visit)| has_controller(visit)).or(visits.first());
     let client = best.map(|(_, visit)| visit.client.clone());
     let mut seen = Seen::new();
@@ -88,16 +88,16 @@ fn strip_credentials(addresses: &str) -> &str {
 }
 
 /// Queries nodes concurrently, each given as a label and an address. The results keep the input order.
-async fn visit_all(
+async fn query_all(
     contents: &mut Contents,
     nodes: Vec<(String, String)>,
     security: &Security,
     patience: Duration,
-) -> Vec<(String, Visit)> {
+) -> Vec<(String, NodeQuery)> {
     let mut visiting = JoinSet::new();
     for (position, (what, address)) in nodes.into_iter().enumerate() {
         let security = security.clone();
-        visiting.spawn(async move { (position, what, Visit::pay(&address, security, patience).await) });
+        visiting.spawn(async move { (position, what, NodeQuery::query(&address, security, patience).await) });
     }
     let mut outcomes = visiting.join_all().await;
     outcomes.sort_by_key(|(position, ..)| *position);
@@ -111,8 +111,8 @@ async fn visit_all(
     visits
 }
 
-impl Visit {
-    async fn pay(address: &str, security: Security, patience: Duration) -> Result<Self, Failure> {
+impl NodeQuery {
+    async fn query(address: &str, security: Security, patience: Duration) -> Result<Self, Failure> {
         let client = connect_to(address, security, patience).await?;
         let (stats, stages, cluster, drivers, layout, others, open, hot) = tokio::join!(
             client.stats(),
@@ -125,12 +125,12 @@ impl Visit {
             client.hot_partitions(HotRequest { this_node_only: true }),
         );
         let mut gaps = Vec::new();
-        let stages = told("latencies", stages, &mut gaps).map(|stages| stages.of_all_shards());
-        let cluster = told("view of the cluster", cluster, &mut gaps);
-        let drivers = told("drivers", drivers, &mut gaps).unwrap_or_default();
-        let layout = told("racks and moves", layout, &mut gaps);
-        let others = told("addresses of other nodes", others, &mut gaps).unwrap_or_default();
-        let hot = told("hot partitions", hot, &mut gaps).map(without_keys);
+        let stages = ok_or_gap("latencies", stages, &mut gaps).map(|stages| stages.of_all_shards());
+        let cluster = ok_or_gap("view of the cluster", cluster, &mut gaps);
+        let drivers = ok_or_gap("drivers", drivers, &mut gaps).unwrap_or_default();
+        let layout = ok_or_gap("racks and moves", layout, &mut gaps);
+        let others = ok_or_gap("addresses of other nodes", others, &mut gaps).unwrap_or_default();
+        let hot = ok_or_gap("hot partitions", hot, &mut gaps).map(without_keys);
         let report = stats.map_err(Failure::from).map(|stats| {
             let info = InfoDocument::new(&stats, stages.as_deref(), cluster.as_ref(), &drivers);
             let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
@@ -148,18 +148,18 @@ impl Visit {
 }
 
 /// Removes record keys. They are user data, even if this user is authorized to read them.
-fn without_keys(mut told: HotResponse) -> HotResponse {
-    told.shards.iter_mut().flat_map(|shard| &mut shard.partitions).for_each(|busy| busy.keys = None);
-    told
+fn without_keys(mut ok_or_gap: HotResponse) -> HotResponse {
+    ok_or_gap.shards.iter_mut().flat_map(|shard| &mut shard.partitions).for_each(|busy| busy.keys = None);
+    ok_or_gap
 }
 
 /// Returns the response, or records the error as a gap. A request that an older node does not support is not a gap.
-fn told<T>(
+fn ok_or_gap<T>(
     what: &'static str,
     result: Result<T, ClientError>,
     gaps: &mut Vec<(&'static str, Failure)>,
 ) -> Option<T> {
-    if_known(result).unwrap_or_else(|error| {
+    if_supported(result).unwrap_or_else(|error| {
         gaps.push((what, error.into()));
         None
     })
@@ -199,12 +199,12 @@ mod tests {
             ..Default::default()
         };
         let shards = vec![ShardHeat { partitions: vec![busy], ..Default::default() }];
-        let told = HotResponse { shards, unheard: Vec::new() };
-        let named = |told| {
-            let words = ringmain_admin::documents::HotDocument::new(told).in_short().concat();
+        let ok_or_gap = HotResponse { shards, unheard: Vec::new() };
+        let named = |ok_or_gap| {
+            let words = ringmain_admin::documents::HotDocument::new(ok_or_gap).summary_lines().concat();
             (words.contains("orders"), words.contains("ann"))
         };
-        assert_eq!([named(told.clone()), named(without_keys(told))], [(true, true), (true, false)]);
+        assert_eq!([named(ok_or_gap.clone()), named(without_keys(ok_or_gap))], [(true, true), (true, false)]);
     }
 
     #[test]

@@ -138,9 +138,9 @@ const fn kind_name(kind: EntryKind) -> &'static str {
         EntryKind::State => "state",
         EntryKind::CompactedState => "compacted_state",
         EntryKind::TransactionalState => "transactional_state",
-        EntryKind::SharedState => "shared_state",
+        EntryKind::LinkedState => "shared_state",
         EntryKind::Carried => "carried",
-        EntryKind::Floor => "floor",
+        EntryKind::TruncationPoint => "floor",
         EntryKind::EpochStart => "epoch_start",
         EntryKind::Vote => "vote",
         EntryKind::Cut => "cut",
@@ -170,7 +170,7 @@ impl fmt::Display for GroupLine {
 impl fmt::Display for EntryLine {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, topic_id, partition, leader_epoch, offset, records, length_bytes, crc_ok } = self;
-        if *kind == kind_name(EntryKind::Floor) {
+        if *kind == kind_name(EntryKind::TruncationPoint) {
             return write!(out, "{kind:<14}  log files before number {offset} are no longer needed");
         }
         write!(out, "{kind:<14}  {topic_id}/{partition}  offset {offset}, epoch {leader_epoch}")?;

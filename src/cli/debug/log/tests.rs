@@ -28,7 +28,7 @@ fn log_file() -> (Vec<u8>, Vec<usize>) {
     append(&mut commit, 77, 3);
     write(&mut commit);
     append(&mut commit, 80, 2);
-    commit.append_floor(4).unwrap();
+    commit.append_truncation_point(4).unwrap();
     write(&mut commit);
     commit.close();
     write(&mut commit);
@@ -70,7 +70,7 @@ fn printed(bytes: &[u8], format: Format) -> (Vec<String>, Option<Damage>) {
     let (generation, log, number) = parse_name(&path).unwrap();
     let file = LogFile { generation, log, number, salt: read_salt(&path).unwrap() };
     let mut out = Vec::new();
-    let mut pieces = Pieces::open(&path).unwrap();
+    let mut pieces = ChunkReader::open(&path).unwrap();
     let damage = print(&mut pieces, file, &mut Report::new(&mut out, format)).unwrap();
     (String::from_utf8(out).unwrap().lines().map(str::to_owned).collect(), damage)
 }
@@ -104,7 +104,7 @@ fn stale_contents_of_a_recycled_file_are_not_damage() {
     let (bytes, starts) = log_file();
     let mut used_again = bytes.clone();
     let header = GroupHeader::decode(&bytes[starts[1]..], SALT).unwrap();
-    let former = GroupHeader { file: Some(FileTag::of(FileTag::DIFFERENT - 1)), ..header };
+    let former = GroupHeader { file: Some(FileTag::of(FileTag::DISTINCT_TAGS - 1)), ..header };
     former.encode(SALT, &mut used_again[starts[1]..]);
     used_again[starts[2]..][..BLOCK_BYTES].fill(7);
     for (from, end) in [(starts[1], 4096), (starts[2], 8192)] {

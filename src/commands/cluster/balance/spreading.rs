@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_metadata::layout::spread::{Racked, sharing};
+use ringmain_metadata::layout::spread::{NodeRack, sharing};
 use ringmain_wire::ids::NodeId;
 
 /// The base weight of a partition. The same total again is divided among all partitions by their load.
@@ -19,7 +19,7 @@ pub(super) struct Partition {
 
 /// Returns the partitions spread over `nodes`: replicas over racks, then over nodes, then leaders among their replicas. A partition with a
 /// replica on any other node is unchanged, because its move would wait for a node that is down.
-pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
+pub(super) fn spread(nodes: &[NodeRack<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
     let all: u128 = partitions.iter().map(|partition| u128::from(partition.load)).sum();
     let divided = u128::from(WEIGHT) * partitions.len() as u128;
     let weight = |partition: &Partition| {
@@ -30,7 +30,7 @@ pub(super) fn spread(nodes: &[Racked<'_>], partitions: Vec<Partition>) -> Vec<Pa
         (0..partitions.len()).filter(|&index| partitions[index].nodes.iter().all(is_usable)).collect();
     let mut cluster =
         Cluster { nodes, weights: partitions.iter().map(weight).collect(), movable, partitions };
-    cluster.part_racks();
+    cluster.spread_over_racks();
     cluster.even_out(Role::Copy);
     cluster.even_out(Role::Lead);
     cluster.partitions
@@ -44,13 +44,13 @@ enum Role {
 }
 
 impl Role {
-    fn bearers(self, partition: &Partition) -> &[NodeId] {
+    fn nodes_in_role(self, partition: &Partition) -> &[NodeId] {
         if self == Self::Copy { &partition.nodes } else { &partition.nodes[..partition.nodes.len().min(1)] }
     }
 }
 
 struct Cluster<'a> {
-    nodes: &'a [Racked<'a>],
+    nodes: &'a [NodeRack<'a>],
     partitions: Vec<Partition>,
     weights: Vec<u64>,
     /// The indexes of the partitions that may be changed.
@@ -59,18 +59,18 @@ struct Cluster<'a> {
 
 impl Cluster<'_> {
     /// Returns each node's total weight in this role.
-    fn sums(&self, role: Role) -> BTreeMap<NodeId, u64> {
-        let mut sums: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
+    fn node_weights(&self, role: Role) -> BTreeMap<NodeId, u64> {
+        let mut node_weights: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
         for (partition, weight) in self.partitions.iter().zip(&self.weights) {
-            for node in role.bearers(partition) {
-                sums.entry(*node).and_modify(|sum| *sum += weight);
+            for node in role.nodes_in_role(partition) {
+                node_weights.entry(*node).and_modify(|sum| *sum += weight);
             }
         }
-        sums
+        node_weights
     }
 
     /// Returns how many other replicas of a partition would fail together with one on `node`, if it replaced the one on `from`.
-    fn crowding(&self, partition: &Partition, from: NodeId, node: NodeId) -> usize {
+    fn shared_failure_count(&self, partition: &Partition, from: NodeId, node: NodeId) -> usize {
         let racked = |node: &NodeId| self.nodes.iter().copied().find(|(other, _)| other == node);
         let Some(node) = racked(&node).filter(|(_, rack)| rack.is_some()) else { return 0 };
         sharing(
@@ -80,17 +80,19 @@ impl Cluster<'_> {
     }
 
     /// Moves replicas that share a rack to a rack with fewer of them.
-    fn part_racks(&mut self) {
-        let mut sums = self.sums(Role::Copy);
+    fn spread_over_racks(&mut self) {
+        let mut node_weights = self.node_weights(Role::Copy);
         for index in self.movable.clone() {
             for from in self.partitions[index].nodes.clone().into_iter().rev() {
                 let partition = &self.partitions[index];
-                let free = sums.iter().filter(|(node, _)| !partition.nodes.contains(node));
-                let best = free.map(|(&node, &sum)| (self.crowding(partition, from, node), sum, node)).min();
-                if let Some((_, _, to)) =
-                    best.filter(|(crowding, ..)| *crowding < self.crowding(partition, from, from))
-                {
-                    self.shift(Role::Copy, index, (from, to), &mut sums);
+                let free = node_weights.iter().filter(|(node, _)| !partition.nodes.contains(node));
+                let best = free
+                    .map(|(&node, &sum)| (self.shared_failure_count(partition, from, node), sum, node))
+                    .min();
+                if let Some((_, _, to)) = best.filter(|(shared_failure_count, ..)| {
+                    *shared_failure_count < self.shared_failure_count(partition, from, from)
+                }) {
+                    self.shift(Role::Copy, index, (from, to), &mut node_weights);
                 }
             }
         }
@@ -98,15 +100,15 @@ impl Cluster<'_> {
 
     /// Shifts weight from heavily to lightly loaded nodes while that narrows the gap between them.
     fn even_out(&mut self, role: Role) {
-        let mut sums = self.sums(role);
+        let mut node_weights = self.node_weights(role);
         // Start with the heaviest partitions, so that fewer moves are needed.
         let mut order = self.movable.clone();
         order.sort_by_key(|&index| core::cmp::Reverse(self.weights[index]));
         let mut has_shifted = true;
         while core::mem::take(&mut has_shifted) {
             for &index in &order {
-                if let Some(shift_pair) = self.best_way(role, index, &sums) {
-                    self.shift(role, index, shift_pair, &mut sums);
+                if let Some(shift_pair) = self.best_move(role, index, &node_weights) {
+                    self.shift(role, index, shift_pair, &mut node_weights);
                     has_shifted = true;
                 }
             }
@@ -114,15 +116,25 @@ impl Cluster<'_> {
     }
 
     /// Returns the best source and target node for a partition. Ignores gains that the next measurement may reverse.
-    fn best_way(&self, role: Role, index: usize, sums: &BTreeMap<NodeId, u64>) -> Option<(NodeId, NodeId)> {
+    fn best_move(
+        &self,
+        role: Role,
+        index: usize,
+        node_weights: &BTreeMap<NodeId, u64>,
+    ) -> Option<(NodeId, NodeId)> {
         let (partition, weight) = (&self.partitions[index], self.weights[index]);
-        let pairs = role.bearers(partition).iter().flat_map(|&from| sums.keys().map(move |&to| (from, to)));
-        let gaps =
-            pairs.filter_map(|(from, to)| Some((sums.get(&from)?.checked_sub(sums[&to])?, (from, to))));
+        let pairs = role
+            .nodes_in_role(partition)
+            .iter()
+            .flat_map(|&from| node_weights.keys().map(move |&to| (from, to)));
+        let gaps = pairs.filter_map(|(from, to)| {
+            Some((node_weights.get(&from)?.checked_sub(node_weights[&to])?, (from, to)))
+        });
         let is_possible = |&(_, (from, to)): &(u64, (NodeId, NodeId))| match role {
             Role::Copy => {
                 !partition.nodes.contains(&to)
-                    && self.crowding(partition, from, to) <= self.crowding(partition, from, from)
+                    && self.shared_failure_count(partition, from, to)
+                        <= self.shared_failure_count(partition, from, from)
             }
             Role::Lead => partition.nodes.contains(&to),
         };
@@ -137,7 +149,7 @@ impl Cluster<'_> {
         role: Role,
         index: usize,
         (from, to): (NodeId, NodeId),
-        sums: &mut BTreeMap<NodeId, u64>,
+        node_weights: &mut BTreeMap<NodeId, u64>,
     ) {
         for node in &mut self.partitions[index].nodes {
             if *node == from {
@@ -146,8 +158,8 @@ impl Cluster<'_> {
                 *node = from;
             }
         }
-        sums.entry(from).and_modify(|sum| *sum -= self.weights[index]);
-        sums.entry(to).and_modify(|sum| *sum += self.weights[index]);
+        node_weights.entry(from).and_modify(|sum| *sum -= self.weights[index]);
+        node_weights.entry(to).and_modify(|sum| *sum += self.weights[index]);
     }
 }
 
@@ -159,13 +171,16 @@ mod tests {
         Partition { nodes: nodes.iter().copied().map(NodeId).collect(), load }
     }
 
-    fn racks(racks: &[&'static str]) -> Vec<Racked<'static>> {
+    fn racks(racks: &[&'static str]) -> Vec<NodeRack<'static>> {
         (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
     }
 
     fn counts(partitions: &[Partition], role: Role, nodes: u32) -> Vec<usize> {
         let count = |node| {
-            partitions.iter().filter(|partition| role.bearers(partition).contains(&NodeId(node))).count()
+            partitions
+                .iter()
+                .filter(|partition| role.nodes_in_role(partition).contains(&NodeId(node)))
+                .count()
         };
         (1..=nodes).map(count).collect()
     }

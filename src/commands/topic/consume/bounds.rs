@@ -18,9 +18,9 @@ pub(super) struct Bounds {
 
 /// The positions at which reading starts.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct StartPositions {
     /// The start offset for each partition: its end if the requested offset does not exist yet.
-    pub(super) begins: BTreeMap<PartitionIndex, Offset>,
+    pub(super) start_offsets: BTreeMap<PartitionIndex, Offset>,
     /// A message that says which offset is being waited for, if any.
     pub(super) waiting: Option<String>,
 }
@@ -34,9 +34,9 @@ pub(super) fn place(
     partitions: &[(PartitionIndex, Bounds)],
     offset: Offset,
     can_wait: bool,
-) -> Result<Placed, Failure> {
+) -> Result<StartPositions, Failure> {
     if let Some(&(partition, bounds)) = partitions.iter().find(|(_, bounds)| offset < bounds.start) {
-        return Err(log_starts_above(topic, partition, bounds.start, offset));
+        return Err(offset_deleted_error(topic, partition, bounds.start, offset));
     }
     let short: Vec<_> = partitions.iter().filter(|(_, bounds)| offset > bounds.end).collect();
     let mut waiting = None;
@@ -54,8 +54,8 @@ pub(super) fn place(
                 .hint("--from -N begins N records before the end"));
         }
     }
-    let begins = partitions.iter().map(|&(partition, bounds)| (partition, offset.min(bounds.end)));
-    Ok(Placed { begins: begins.collect(), waiting })
+    let start_offsets = partitions.iter().map(|&(partition, bounds)| (partition, offset.min(bounds.end)));
+    Ok(StartPositions { start_offsets: start_offsets.collect(), waiting })
 }
 
 /// Returns a note if the whole requested range has been deleted in some of the `partitions`. `gone` lists those with their start offsets.
@@ -81,7 +81,7 @@ pub(super) fn check_deleted_range(
 }
 
 /// Returns the error for reading an offset that has been deleted.
-pub(super) fn log_starts_above(
+pub(super) fn offset_deleted_error(
     topic: &str,
     partition: PartitionIndex,
     start: Offset,
@@ -101,14 +101,14 @@ mod tests {
         (0..).map(PartitionIndex).zip(bounds).collect()
     }
 
-    fn begins(placed: &Placed) -> Vec<i64> {
-        placed.begins.values().map(|offset| offset.get()).collect()
+    fn start_offsets(placed: &StartPositions) -> Vec<i64> {
+        placed.start_offsets.values().map(|offset| offset.get()).collect()
     }
 
     #[test]
     fn an_offset_that_is_there_is_where_reading_begins() {
         let placed = place("t", &partitions(&[(0, 10), (3, 5)]), Offset(5), false).expect("there");
-        assert_eq!((begins(&placed), placed.waiting), (vec![5, 5], None));
+        assert_eq!((start_offsets(&placed), placed.waiting), (vec![5, 5], None));
     }
 
     #[test]
@@ -124,7 +124,7 @@ mod tests {
             .hint("--from -N begins N records before the end");
         assert_eq!(place("t", &partitions(&[(0, 5)]), Offset(6), false), Err(failure));
         let placed = place("t", &partitions(&[(0, 5)]), Offset(6), true).expect("to come");
-        assert_eq!(begins(&placed), [5]);
+        assert_eq!(start_offsets(&placed), [5]);
         assert_eq!(placed.waiting.as_deref(), Some("t/0 ends at offset 5: waiting for offset 6"));
     }
 
@@ -142,7 +142,7 @@ mod tests {
     fn partitions_that_end_earlier_have_nothing_to_show() {
         let some = partitions(&[(0, 5), (0, 9), (0, 6)]);
         let placed = place("t", &some, Offset(7), false).expect("one has it");
-        assert_eq!((begins(&placed), placed.waiting), (vec![5, 7, 6], None));
+        assert_eq!((start_offsets(&placed), placed.waiting), (vec![5, 7, 6], None));
         let placed = place("t", &some, Offset(7), true).expect("one has it");
         let note = "t/0 ends at offset 5 (and 1 more end before 7): waiting for offset 7";
         assert_eq!(placed.waiting.as_deref(), Some(note));

@@ -12,7 +12,7 @@ use ringmain_wire::plural::{agreeing, counted};
 use tokio::time::timeout;
 
 use super::ConsumeArguments;
-use super::printer::{Form, Printer};
+use super::printer::{Printer, RecordFormat};
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
@@ -21,21 +21,21 @@ use crate::session::{Interrupts, TIMEOUT_DEFAULT, reporting_silence, with_client
 use crate::topic::unknown::explain;
 
 /// The interval between checks whether the end offsets have been reached.
-const POLLED_EVERY: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
-const ASSIGNED_WITHIN: Duration = Duration::from_secs(10);
+const ASSIGNMENT_WARN_AFTER: Duration = Duration::from_secs(10);
 /// How long an interrupted command waits for the printed records to be committed.
-const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Prints the records of the assigned partitions until the requested end or an interrupt.
 pub(super) fn run(
     arguments: &ConsumeArguments,
     group: &str,
-    form: Form,
+    form: RecordFormat,
     format: Format,
 ) -> Result<(), Failure> {
     with_client(&arguments.broker, async |client| {
-        Interrupts::end_in_time()?;
+        Interrupts::exit_after_grace()?;
         let mut interrupts = Interrupts::listen()?;
         let mut printer = Printer::new(form)?;
         let ends = match arguments.until_end() {
@@ -66,7 +66,7 @@ pub(super) fn run(
             Err(error) => return Err(explain(&client, &arguments.topic, error).await),
         };
         let given = arguments.broker.timeout;
-        let reading = Reading {
+        let reading = GroupConsumption {
             group,
             format,
             is_assigned,
@@ -79,7 +79,7 @@ pub(super) fn run(
         let ended = tokio::select! {
             biased;
             () = interrupts.next() => {
-                left_within = left_within.min(INTERRUPTED_AT_MOST);
+                left_within = left_within.min(INTERRUPT_TIMEOUT);
                 Ok(())
             }
             ended = reporting_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
@@ -99,7 +99,7 @@ pub(super) fn run(
     })
 }
 
-struct Reading<'a> {
+struct GroupConsumption<'a> {
     group: &'a str,
     format: Format,
     /// Whether the group has assigned partitions to this consumer.
@@ -112,15 +112,15 @@ struct Reading<'a> {
     record_timeout: Option<Duration>,
 }
 
-impl Reading<'_> {
+impl GroupConsumption<'_> {
     async fn print_all(mut self, member: &mut GroupConsumer, printer: &mut Printer) -> Result<(), Failure> {
         // The timeout starts with the first assignment. Until then the group may be waiting for other members.
         let mut waits_since: Option<Instant> = None;
-        let mut outside = Outside::default();
+        let mut outside = UnassignedTimer::default();
         while self.remaining > 0 && !self.is_done(member) {
             let record = tokio::select! {
                 biased;
-                record = timeout(POLLED_EVERY, member.next_record()) => record,
+                record = timeout(POLL_INTERVAL, member.next_record()) => record,
                 () = stdout_closed() => return Err(Failure::StdoutClosed),
             };
             // No record arrived for a while, possibly because there are no more.
@@ -172,12 +172,12 @@ impl Reading<'_> {
 
 /// Tracks how long this consumer has been without an assignment.
 #[derive(Default)]
-struct Outside {
+struct UnassignedTimer {
     since: Option<Instant>,
     is_reported: bool,
 }
 
-impl Outside {
+impl UnassignedTimer {
     /// Returns whether the wait is long enough to report. Returns `true` only once until the next assignment.
     fn is_due(&mut self, is_assigned: bool, now: Instant) -> bool {
         if is_assigned {
@@ -185,7 +185,7 @@ impl Outside {
             return false;
         }
         let since = *self.since.get_or_insert(now);
-        let is_due = !self.is_reported && now.saturating_duration_since(since) >= ASSIGNED_WITHIN;
+        let is_due = !self.is_reported && now.saturating_duration_since(since) >= ASSIGNMENT_WARN_AFTER;
         self.is_reported |= is_due;
         is_due
     }
@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn who_gets_nothing_from_its_group_is_told_once_each_time() {
-        let (began, mut outside) = (instant(), Outside::default());
+        let (began, mut outside) = (instant(), UnassignedTimer::default());
         let mut told =
             |seconds, is_assigned| outside.is_due(is_assigned, began + Duration::from_secs(seconds));
         assert_eq!([0, 9, 10, 60].map(|seconds| told(seconds, false)), [false, false, true, false]);

@@ -19,24 +19,26 @@ use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::errors::ErrorCode;
 
 pub(crate) use self::arguments::ConsumeArguments;
-use self::bounds::{Bounds, check_deleted_range, log_starts_above, place};
+use self::bounds::{Bounds, check_deleted_range, offset_deleted_error, place};
 use self::lookup::Lookup;
 pub(crate) use self::position::From;
 use ringmain_wire::plural::counted;
 
 use self::position::{To, before_end};
-use self::printer::{Form, Printer};
+use self::printer::{Printer, RecordFormat};
 use super::unknown::explain;
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
-use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
-use crate::session::{ANSWERS_WITHIN, Interrupts, TIMEOUT_DEFAULT, answers, reporting_silence, with_client};
+use crate::output::{PROGRESS_INTERVAL, Progress, bar, stdout_closed};
+use crate::session::{
+    Interrupts, RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, answers, reporting_silence, with_client,
+};
 
 /// How long the broker holds a fetch while there are no records.
 const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
 /// The interval between checks for a partition that reached its end without returning a record.
-const PASSED_OVER_WITHIN: Duration = Duration::from_millis(10);
+const SKIP_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Prints records until the requested end or an interrupt.
 pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Failure> {
@@ -45,19 +47,19 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
         (Some(_), Format::Json) => {
             return Err(Failure::usage("-f TEMPLATE and --format json are two forms of the same records"));
         }
-        (Some(template), Format::Text) => Form::Template(template.clone()),
-        (None, Format::Json) => Form::Json,
-        (None, Format::Text) => Form::Value,
+        (Some(template), Format::Text) => RecordFormat::Template(template.clone()),
+        (None, Format::Json) => RecordFormat::Json,
+        (None, Format::Text) => RecordFormat::Value,
     };
     if let Some(group) = &arguments.group {
         return group::run(arguments, group, form, format);
     }
     with_client(&arguments.broker, async |client| {
-        Interrupts::end_in_time()?;
+        Interrupts::exit_after_grace()?;
         let mut interrupts = Interrupts::listen()?;
         let mut printer = Printer::new(form)?;
         let read = async {
-            let mut reading = Reading::begin(&client, arguments, format).await?;
+            let mut reading = Consumption::begin(&client, arguments, format).await?;
             reading.print_all(&mut printer).await
         };
         let ended = tokio::select! {
@@ -72,7 +74,7 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
 }
 
 /// The state of one run of the command.
-struct Reading {
+struct Consumption {
     client: Client,
     /// The broker's address.
     address: String,
@@ -81,7 +83,7 @@ struct Reading {
     /// The partitions that are still being read.
     open: BTreeMap<PartitionIndex, Range>,
     /// Whether partitions added in the meantime are also read.
-    is_endless: bool,
+    follows_new_partitions: bool,
     /// Records below this offset are not printed. A future offset cannot be fetched, so reading may start earlier.
     first: Offset,
     /// Records still to be printed.
@@ -112,7 +114,7 @@ impl Range {
     }
 }
 
-impl Reading {
+impl Consumption {
     async fn begin(client: &Client, arguments: &ConsumeArguments, format: Format) -> Result<Self, Failure> {
         let topic = match client.topic(&arguments.topic).await {
             Ok(topic) => topic,
@@ -160,7 +162,7 @@ impl Reading {
             if let Some(waiting) = &placed.waiting {
                 note(format, "offset_to_come", waiting);
             }
-            for (partition, begin) in placed.begins {
+            for (partition, begin) in placed.start_offsets {
                 open.entry(partition).and_modify(|range| range.next = begin);
             }
         }
@@ -173,8 +175,8 @@ impl Reading {
         let assigned: Vec<_> =
             open.iter().map(|(&partition, range)| (partition, Start::Offset(range.next))).collect();
         consumer.assign_all(&arguments.topic, &assigned).await?;
-        let is_endless = arguments.to().is_none() && arguments.partitions.is_empty();
-        if is_endless {
+        let follows_new_partitions = arguments.to().is_none() && arguments.partitions.is_empty();
+        if follows_new_partitions {
             consumer.follow(&topic);
         }
         let total = open.values().map(Range::records).sum::<Option<u64>>();
@@ -187,7 +189,7 @@ impl Reading {
             consumer,
             first,
             open,
-            is_endless,
+            follows_new_partitions,
             remaining: arguments.count.unwrap_or(u64::MAX),
             total: arguments.count.into_iter().chain(total).min(),
             printed: 0,
@@ -200,7 +202,7 @@ impl Reading {
         let progress = Progress::new(self.total.is_some() && !stdout().is_terminal());
         let mut shown = instant();
         while self.remaining > 0 && !self.open.is_empty() {
-            if shown.elapsed() >= PROGRESS_EVERY {
+            if shown.elapsed() >= PROGRESS_INTERVAL {
                 shown = instant();
                 let Self { topic, printed, total, .. } = &*self;
                 let records = counted(*printed, "record");
@@ -208,7 +210,7 @@ impl Reading {
             }
             match self.next(printer).await? {
                 None => {
-                    for partition in self.passed_over().collect::<Vec<_>>() {
+                    for partition in self.skipped_to_end().collect::<Vec<_>>() {
                         self.open.remove(&partition);
                         self.consumer.unassign(&self.topic.name, partition);
                     }
@@ -234,7 +236,7 @@ impl Reading {
             if let (Some(range), Ok(start)) = (self.open.get(&partition), start)
                 && range.next < start
             {
-                return log_starts_above(name, partition, start, range.next);
+                return offset_deleted_error(name, partition, start, range.next);
             }
         }
         error.into()
@@ -251,27 +253,27 @@ impl Reading {
         tokio::select! {
             biased;
             fetched = next => Ok(Some(fetched?)),
-            () = self.pass_over() => Ok(None),
+            () = self.wait_for_skipped() => Ok(None),
             () = stdout_closed() => Err(Failure::StdoutClosed),
             failure = self.time_out() => Err(failure),
         }
     }
 
     /// Returns the partitions in which the consumer reached the end by skipping markers or aborted transactions.
-    fn passed_over(&self) -> impl Iterator<Item = PartitionIndex> {
+    fn skipped_to_end(&self) -> impl Iterator<Item = PartitionIndex> {
         self.open.iter().filter_map(|(&partition, range)| {
             let end = range.end?;
             (self.consumer.position(&self.topic.name, partition)?.offset >= end).then_some(partition)
         })
     }
 
-    /// Waits until `passed_over` returns a partition.
-    async fn pass_over(&self) {
+    /// Waits until `skipped_to_end` returns a partition.
+    async fn wait_for_skipped(&self) {
         if self.open.values().all(|range| range.end.is_none()) {
             return std::future::pending().await;
         }
-        while self.passed_over().next().is_none() {
-            tokio::time::sleep(PASSED_OVER_WITHIN).await;
+        while self.skipped_to_end().next().is_none() {
+            tokio::time::sleep(SKIP_CHECK_INTERVAL).await;
         }
     }
 
@@ -279,7 +281,7 @@ impl Reading {
     async fn time_out(&self) -> Failure {
         let Some(record_timeout) = self.record_timeout else { return std::future::pending().await };
         // Probe the broker during the last part of the timeout, so that the total stays within it.
-        let last_moments = ANSWERS_WITHIN.min(record_timeout / 4);
+        let last_moments = RESPONSE_TIMEOUT.min(record_timeout / 4);
         tokio::time::sleep(record_timeout - last_moments).await;
         let (is_responsive, ()) =
             tokio::join!(answers(&self.client, last_moments), tokio::time::sleep(last_moments));
@@ -293,7 +295,7 @@ impl Reading {
     }
 
     fn print(&mut self, record: &Record, printer: &mut Printer) -> Result<(), Failure> {
-        if self.is_endless {
+        if self.follows_new_partitions {
             self.open.entry(record.partition).or_insert(Range { next: record.offset, end: None });
         }
         // Ignore the record if its partition or the whole command is finished.

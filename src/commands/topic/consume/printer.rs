@@ -15,7 +15,7 @@ const BUFFER_BYTES: usize = 64 * 1024;
 
 /// The output format of a record.
 #[derive(Clone, Debug)]
-pub(super) enum Form {
+pub(super) enum RecordFormat {
     /// The value followed by a newline.
     Value,
     /// Formatted with a template.
@@ -27,7 +27,7 @@ pub(super) enum Form {
 /// Writes records to stdout.
 #[derive(Debug)]
 pub(super) struct Printer {
-    form: Form,
+    form: RecordFormat,
     stdout: File,
     buffer: Vec<u8>,
 }
@@ -35,7 +35,7 @@ pub(super) struct Printer {
 impl Printer {
     /// # Errors
     /// Returns an error if there is no standard output.
-    pub(super) fn new(form: Form) -> Result<Self, Failure> {
+    pub(super) fn new(form: RecordFormat) -> Result<Self, Failure> {
         Ok(Self { form, stdout: unbuffered_stdout()?, buffer: Vec::with_capacity(2 * BUFFER_BYTES) })
     }
 
@@ -59,14 +59,14 @@ impl Printer {
     }
 }
 
-fn render(form: &Form, record: &Record, out: &mut Vec<u8>) {
+fn render(form: &RecordFormat, record: &Record, out: &mut Vec<u8>) {
     match form {
-        Form::Value => {
+        RecordFormat::Value => {
             out.extend_from_slice(record.value.as_deref().unwrap_or_default());
             out.push(b'\n');
         }
-        Form::Template(template) => template.render(record, out),
-        Form::Json => {
+        RecordFormat::Template(template) => template.render(record, out),
+        RecordFormat::Json => {
             serde_json::to_writer(&mut *out, &RecordDocument::new(record))
                 .expect("writing to memory does not fail");
             out.push(b'\n');
@@ -79,7 +79,7 @@ mod tests {
     use super::super::template::tests::records;
     use super::*;
 
-    fn rendered(form: &Form) -> String {
+    fn rendered(form: &RecordFormat) -> String {
         let mut out = Vec::new();
         for record in records() {
             render(form, &record, &mut out);
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_record_is_an_object_a_line() {
         assert_eq!(
-            rendered(&Form::Json),
+            rendered(&RecordFormat::Json),
             "{\"topic\":\"orders\",\"partition\":3,\"offset\":70,\"timestamp_ms\":1700000000123,\"key\":\"k\",\
              \"value\":{\"base64\":\"dv8=\"},\"headers\":[{\"name\":\"a\",\"value\":\"1\"},\
              {\"name\":\"b\",\"value\":null}]}\n\
@@ -101,8 +101,8 @@ mod tests {
 
     #[test]
     fn only_the_plain_form_appends_a_newline() {
-        assert_eq!(rendered(&Form::Value), "v\u{fffd}\n\n");
+        assert_eq!(rendered(&RecordFormat::Value), "v\u{fffd}\n\n");
         let template = Template::parse("%o").expect("a template");
-        assert_eq!(rendered(&Form::Template(template)), "7070");
+        assert_eq!(rendered(&RecordFormat::Template(template)), "7070");
     }
 }

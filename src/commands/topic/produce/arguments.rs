@@ -145,7 +145,7 @@ impl ProduceArguments {
             Some(InputArgument::Json) => Lines::Records,
             Some(InputArgument::Lines) => Lines::Plain,
             None if has_rules => Lines::Plain,
-            None => Lines::Unseen,
+            None => Lines::Undetected,
         }
     }
 

@@ -9,16 +9,16 @@ const BYTE_ORDER_MARKS_16: [&[u8]; 2] = [b"\xff\xfe", b"\xfe\xff"];
 
 /// Checks the encoding of lines that are sent as records unchanged.
 #[derive(Debug)]
-pub(super) struct Encoding {
+pub(super) struct EncodingChecker {
     /// Disables the checks. A user who specifies the delimiter knows the input.
-    is_trusted: bool,
+    skips_checks: bool,
     is_first_line: bool,
-    told: Vec<&'static str>,
+    reported: Vec<&'static str>,
 }
 
-impl Encoding {
-    pub(super) const fn new(is_trusted: bool) -> Self {
-        Self { is_trusted, is_first_line: true, told: Vec::new() }
+impl EncodingChecker {
+    pub(super) const fn new(skips_checks: bool) -> Self {
+        Self { skips_checks, is_first_line: true, reported: Vec::new() }
     }
 
     /// Marks the next line as the first of a file.
@@ -30,9 +30,9 @@ impl Encoding {
     ///
     /// # Errors
     /// Returns an error if the file is UTF-16, which cannot be split at newline bytes.
-    pub(super) fn look(&mut self, line: &[u8]) -> Result<Option<&'static str>, Failure> {
+    pub(super) fn check_line(&mut self, line: &[u8]) -> Result<Option<&'static str>, Failure> {
         let is_first = core::mem::take(&mut self.is_first_line);
-        if self.is_trusted {
+        if self.skips_checks {
             return Ok(None);
         }
         if is_first && BYTE_ORDER_MARKS_16.iter().any(|mark| line.starts_with(mark)) {
@@ -46,9 +46,9 @@ impl Encoding {
         } else {
             return Ok(None);
         };
-        let is_new = !self.told.contains(&note);
+        let is_new = !self.reported.contains(&note);
         if is_new {
-            self.told.push(note);
+            self.reported.push(note);
         }
         Ok(is_new.then_some(note))
     }
@@ -59,30 +59,30 @@ mod tests {
     use super::*;
 
     /// Returns, for each of these lines of a file, whether it triggers a warning.
-    fn said(encoding: &mut Encoding, lines: &[&[u8]]) -> Vec<bool> {
+    fn said(encoding: &mut EncodingChecker, lines: &[&[u8]]) -> Vec<bool> {
         encoding.begin_file();
-        lines.iter().map(|line| encoding.look(line).unwrap().is_some()).collect()
+        lines.iter().map(|line| encoding.check_line(line).unwrap().is_some()).collect()
     }
 
     #[test]
     fn byte_order_mark_and_carriage_returns_are_reported_once() {
-        let mut encoding = Encoding::new(false);
+        let mut encoding = EncodingChecker::new(false);
         // Binary data is bound to contain a carriage return somewhere.
         assert_eq!(said(&mut encoding, &[b"a", b"\xef\xbb\xbfb", b"c\r"]), [false; 3]);
         assert_eq!(said(&mut encoding, &[b"\xef\xbb\xbfa", b"b\r"]), [true, false]);
         assert_eq!(said(&mut encoding, &[b"a\r", b"b\r"]), [true, false]);
         assert_eq!(said(&mut encoding, &[b"c\r"]), [false]);
-        assert_eq!(said(&mut Encoding::new(true), &[b"\xef\xbb\xbfa\r", b"b\r"]), [false, false]);
+        assert_eq!(said(&mut EncodingChecker::new(true), &[b"\xef\xbb\xbfa\r", b"b\r"]), [false, false]);
     }
 
     #[test]
     fn utf_16_text_is_refused_by_name() {
         for first in [b"\xff\xfea\0".as_slice(), b"\xfe\xff\0a"] {
-            let failure = Encoding::new(false).look(first).unwrap_err();
+            let failure = EncodingChecker::new(false).check_line(first).unwrap_err();
             assert!(format!("{failure:?}").contains("UTF-16"), "{failure:?}");
-            assert_eq!(Encoding::new(true).look(first), Ok(None));
+            assert_eq!(EncodingChecker::new(true).check_line(first), Ok(None));
         }
-        let mut encoding = Encoding::new(false);
+        let mut encoding = EncodingChecker::new(false);
         assert_eq!(said(&mut encoding, &[b"a", b"\xff\xfe"]), [false, false], "only where a file begins");
     }
 }

@@ -12,7 +12,7 @@ use super::BYTE_ORDER_MARK;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lines {
     /// No line has been read yet.
-    Unseen,
+    Undetected,
     /// Each line is a value, or is split as the flags specify.
     Plain,
     /// Each line is an exported record.

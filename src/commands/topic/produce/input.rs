@@ -11,11 +11,11 @@ use crate::failure::Failure;
 /// The buffer size of one read.
 const READ_BYTES: usize = 64 * 1024;
 /// The maximum number of queued reads.
-const READS_WAITING_MAX: usize = 4;
+const QUEUED_READS_MAX: usize = 4;
 
 /// A message from the reader thread.
 #[derive(Debug)]
-pub(super) enum Piece {
+pub(super) enum InputEvent {
     /// A chunk of input.
     Bytes(Vec<u8>),
     /// The end of a file, which also ends its last record.
@@ -25,7 +25,7 @@ pub(super) enum Piece {
 }
 
 /// The receiver of input chunks. It yields `None` after the last.
-pub(super) type Input = mpsc::Receiver<Piece>;
+pub(super) type Input = mpsc::Receiver<InputEvent>;
 
 /// Opens all of `files` and starts reading them in order. `-` or an empty list means stdin.
 ///
@@ -43,12 +43,12 @@ pub(super) fn open(files: &[PathBuf]) -> Result<Input, Failure> {
         };
         sources.push((path.clone(), source));
     }
-    let (sender, receiver) = mpsc::channel(READS_WAITING_MAX);
+    let (sender, receiver) = mpsc::channel(QUEUED_READS_MAX);
     let started = std::thread::Builder::new().name("ringmain-input".to_owned()).spawn(move || {
         for (path, source) in sources {
             let end = match read_all(source, &sender) {
-                Ok(()) => Piece::EndOfFile,
-                Err(error) => Piece::Failed(unreadable(&path, &error)),
+                Ok(()) => InputEvent::EndOfFile,
+                Err(error) => InputEvent::Failed(unreadable(&path, &error)),
             };
             if sender.blocking_send(end).is_err() {
                 return;
@@ -72,14 +72,14 @@ pub(super) fn known_bytes(files: &[PathBuf]) -> Option<u64> {
 }
 
 /// Reads until the end of the source, or until the receiver is dropped.
-fn read_all(mut source: impl Read, sender: &mpsc::Sender<Piece>) -> io::Result<()> {
+fn read_all(mut source: impl Read, sender: &mpsc::Sender<InputEvent>) -> io::Result<()> {
     loop {
         let mut bytes = vec![0; READ_BYTES];
         match source.read(&mut bytes) {
             Ok(0) => return Ok(()),
             Ok(length) => {
                 bytes.truncate(length);
-                if sender.blocking_send(Piece::Bytes(bytes)).is_err() {
+                if sender.blocking_send(InputEvent::Bytes(bytes)).is_err() {
                     return Ok(());
                 }
             }

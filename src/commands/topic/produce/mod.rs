@@ -25,9 +25,9 @@ use tokio::time::Interval;
 pub(crate) use self::arguments::ProduceArguments;
 use ringmain_wire::plural::{agreeing, counted};
 
-use self::encoding::{BYTE_ORDER_MARK, Encoding};
+use self::encoding::{BYTE_ORDER_MARK, EncodingChecker};
 use self::exported::{ImportedRecord, Lines};
-use self::input::{Input, Piece};
+use self::input::{Input, InputEvent};
 use self::limits::{BatchLimit, record_bytes};
 use self::outstanding::Outstanding;
 use self::record::{BorrowedHeaders, RecordRules};
@@ -38,13 +38,13 @@ use super::unknown::explain;
 use crate::clock;
 use crate::common::Format;
 use crate::failure::{Failure, note};
-use crate::output::{PROGRESS_EVERY, Progress, bar, stdout_closed};
+use crate::output::{PROGRESS_INTERVAL, Progress, bar, stdout_closed};
 use crate::session::{Interrupts, reporting_silence, with_client};
 
 /// The default delivery timeout of a record, including retries across broker restarts.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(120);
 /// How long an interrupted command waits for in-flight records.
-const INTERRUPTED_AT_MOST: Duration = Duration::from_secs(5);
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Short enough for interactive input, long enough to fill batches from a pipe.
 const LINGER: Duration = Duration::from_millis(5);
 /// The largest record, and so the longest line.
@@ -80,7 +80,7 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
                 client.transactional_producer(id, timeout, producer_config(arguments, limit)).await?;
             transaction = Some(holder.insert(producer).begin().await?);
         }
-        let mut production = Production {
+        let mut production = ProduceRun {
             transaction,
             topic: &arguments.topic,
             limit,
@@ -88,36 +88,40 @@ pub(super) fn run(arguments: &ProduceArguments, format: Format) -> Result<(), Fa
             rules: &rules,
             headers: &headers,
             lines: arguments.lines(),
-            guesses_left: if arguments.lines() == Lines::Unseen { JSON_DETECTION_LINES } else { 0 },
+            detection_lines_left: if arguments.lines() == Lines::Undetected {
+                JSON_DETECTION_LINES
+            } else {
+                0
+            },
             line: 0,
-            encoding: Encoding::new(arguments.has_delimiter()),
+            encoding: EncodingChecker::new(arguments.has_delimiter()),
             outstanding: Outstanding::new(),
             report,
             format,
             interrupts: Interrupts::listen()?,
             // Do not disturb interactive input or a report on the terminal.
             progress: Progress::new(!(stdin().is_terminal() || arguments.report && stdout().is_terminal())),
-            progress_due: tokio::time::interval(PROGRESS_EVERY),
+            progress_due: tokio::time::interval(PROGRESS_INTERVAL),
             input_bytes: input::known_bytes(&arguments.files),
             read_bytes: 0,
-            taken: 0,
-            landed: 0,
+            accepted: 0,
+            acked: 0,
         };
-        Interrupts::end_in_time()?;
+        Interrupts::exit_after_grace()?;
         let may_be_exported = match arguments.lines() {
             Lines::Records => true,
-            lines => format == Format::Json && lines == Lines::Unseen,
+            lines => format == Format::Json && lines == Lines::Undetected,
         };
         let line_bytes_max = if may_be_exported { EXPORTED_BYTES_MAX } else { RECORD_BYTES_MAX };
         let splitter = Splitter::new(arguments.delimiter(), line_bytes_max);
         let work = async {
             let ending = match production.read(&mut pieces, splitter).await {
-                Ok(()) => Ending::InputDone,
+                Ok(()) => StopReason::InputDone,
                 Err(ending) => ending,
             };
             match production.transaction.take() {
-                Some(transaction) => production.conclude(transaction, ending).await,
-                None => production.settle(ending).await,
+                Some(transaction) => production.commit_or_abort(transaction, ending).await,
+                None => production.complete(ending).await,
             }
         };
         reporting_silence(&client, format, work).await
@@ -151,14 +155,14 @@ fn producer_config(arguments: &ProduceArguments, limit: BatchLimit) -> ProducerC
 }
 
 /// The reason why reading the input stopped.
-enum Ending {
+enum StopReason {
     InputDone,
     Interrupted,
     Failed(Failure),
 }
 
 /// The context kept for an in-flight record.
-struct Sent {
+struct InFlightRecord {
     /// The record's number in the input, starting at 1.
     number: u64,
     /// The size of its key, value and headers.
@@ -168,10 +172,10 @@ struct Sent {
 }
 
 /// A record's outcome.
-type Outcome = (Result<Delivered, ClientError>, Sent);
+type Outcome = (Result<Delivered, ClientError>, InFlightRecord);
 
 /// The state of one run of the command.
-struct Production<'a> {
+struct ProduceRun<'a> {
     topic: &'a str,
     limit: BatchLimit,
     producer: Producer,
@@ -181,11 +185,11 @@ struct Production<'a> {
     headers: &'a BorrowedHeaders<'a>,
     lines: Lines,
     /// The number of lines still to be checked for unannounced JSON records.
-    guesses_left: u32,
+    detection_lines_left: u32,
     /// The current line number, starting at 1.
     line: u64,
-    encoding: Encoding,
-    outstanding: Outstanding<PendingDelivery, Sent>,
+    encoding: EncodingChecker,
+    outstanding: Outstanding<PendingDelivery, InFlightRecord>,
     report: Option<Report>,
     format: Format,
     interrupts: Interrupts,
@@ -195,40 +199,40 @@ struct Production<'a> {
     input_bytes: Option<u64>,
     read_bytes: u64,
     /// The number of records that the producer accepted.
-    taken: u64,
+    accepted: u64,
     /// The number of records that were acknowledged.
-    landed: u64,
+    acked: u64,
 }
 
-impl Production<'_> {
+impl ProduceRun<'_> {
     /// Reads and sends the input until it ends or something fails.
-    async fn read(&mut self, pieces: &mut Input, mut splitter: Splitter) -> Result<(), Ending> {
+    async fn read(&mut self, pieces: &mut Input, mut splitter: Splitter) -> Result<(), StopReason> {
         let mut stdout_closed = std::pin::pin!(stdout_closed());
         loop {
             tokio::select! {
                 biased;
-                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                () = self.interrupts.next() => return Err(StopReason::Interrupted),
                 () = &mut stdout_closed, if self.report.is_some() => {
-                    return Err(Ending::Failed(Failure::StdoutClosed));
+                    return Err(StopReason::Failed(Failure::StdoutClosed));
                 }
                 _ = self.progress_due.tick() => self.show_progress(),
-                outcome = self.outstanding.next() => self.book(outcome)?,
+                outcome = self.outstanding.next() => self.record_outcome(outcome)?,
                 ending = transaction::failed(self.transaction.as_ref()) => return Err(ending),
                 piece = pieces.recv() => match piece {
-                    Some(Piece::Bytes(bytes)) => {
+                    Some(InputEvent::Bytes(bytes)) => {
                         self.read_bytes += bytes.len() as u64;
                         splitter.push(&bytes);
                         while let Some(line) = splitter.next().map_err(|TooLong| self.too_long())? {
                             self.take(line).await?;
                         }
                     }
-                    Some(Piece::EndOfFile) => {
+                    Some(InputEvent::EndOfFile) => {
                         if let Some(line) = splitter.finish() {
                             self.take(line).await?;
                         }
                         self.encoding.begin_file();
                     }
-                    Some(Piece::Failed(failure)) => return Err(Ending::Failed(failure)),
+                    Some(InputEvent::Failed(failure)) => return Err(StopReason::Failed(failure)),
                     None => return Ok(()),
                 },
             }
@@ -236,9 +240,9 @@ impl Production<'_> {
     }
 
     /// Converts one line to a record and sends it.
-    async fn take(&mut self, line: &[u8]) -> Result<(), Ending> {
+    async fn take(&mut self, line: &[u8]) -> Result<(), StopReason> {
         self.line += 1;
-        if self.lines == Lines::Unseen {
+        if self.lines == Lines::Undetected {
             self.lines = self.detect_line_format(line);
         }
         let record = match self.lines {
@@ -246,26 +250,28 @@ impl Production<'_> {
             Lines::Exported => {
                 Some(ImportedRecord::parse(line).map_err(|problem| self.not_exported(&problem))?)
             }
-            Lines::Records => match ImportedRecord::read(line).map_err(|problem| self.no_record(&problem))? {
-                None => return Ok(()),
-                record => record,
-            },
-            Lines::Plain | Lines::Unseen => None,
+            Lines::Records => {
+                match ImportedRecord::read(line).map_err(|problem| self.invalid_record_error(&problem))? {
+                    None => return Ok(()),
+                    record => record,
+                }
+            }
+            Lines::Plain | Lines::Undetected => None,
         };
         if let Some(record) = record {
             let headers = record.borrow_headers();
             return self.send(&record.record(self.rules.partition, &headers, clock::now())).await;
         }
-        if self.guesses_left > 0 {
-            self.guesses_left -= 1;
+        if self.detection_lines_left > 0 {
+            self.detection_lines_left -= 1;
             if looks_like_record(line) {
-                self.guesses_left = 0;
+                self.detection_lines_left = 0;
                 let words = "the input looks like records in JSON, and each line of it becomes a value as it is; --input json makes \
                              records of them, and --input lines says that this is meant";
                 note(self.format, "input", words);
             }
         }
-        if let Some(words) = self.encoding.look(line).map_err(Ending::Failed)? {
+        if let Some(words) = self.encoding.check_line(line).map_err(StopReason::Failed)? {
             note(self.format, "input", words);
         }
         let (rules, headers) = (self.rules, self.headers);
@@ -278,20 +284,20 @@ impl Production<'_> {
         if is_exported { Lines::Exported } else { Lines::Plain }
     }
 
-    fn no_record(&self, problem: &str) -> Ending {
-        Ending::Failed(Failure::failed("input", format!("line {} is no record: {problem}", self.line)))
+    fn invalid_record_error(&self, problem: &str) -> StopReason {
+        StopReason::Failed(Failure::failed("input", format!("line {} is no record: {problem}", self.line)))
     }
 
-    fn not_exported(&self, problem: &str) -> Ending {
-        let number = self.taken + 1;
+    fn not_exported(&self, problem: &str) -> StopReason {
+        let number = self.accepted + 1;
         let message =
             format!("record {number} is none of `topic consume --format json`, as the first is: {problem}");
-        Ending::Failed(Failure::failed("input", message))
+        StopReason::Failed(Failure::failed("input", message))
     }
 
     /// Passes one record to the producer, handling outcomes while it waits.
-    async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), Ending> {
-        let (number, bytes) = (self.taken + 1, record_bytes(record));
+    async fn send(&mut self, record: &ProduceRecord<'_>) -> Result<(), StopReason> {
+        let (number, bytes) = (self.accepted + 1, record_bytes(record));
         if self.transaction.is_some() {
             return self.send_in_transaction(record, bytes).await;
         }
@@ -303,94 +309,95 @@ impl Production<'_> {
             }
             tokio::select! {
                 biased;
-                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                () = self.interrupts.next() => return Err(StopReason::Interrupted),
                 _ = self.progress_due.tick() => self.show_progress(),
                 // A completed record frees buffer space.
-                outcome = self.outstanding.next() => self.book(outcome)?,
+                outcome = self.outstanding.next() => self.record_outcome(outcome)?,
                 sent = self.producer.send(self.topic, record) => {
                     break sent.map_err(|error| self.refused(error, number, bytes))?;
                 }
             }
         };
         let reported = self.report.is_some().then(|| record.value.map(<[u8]>::to_vec));
-        self.taken += 1;
-        self.outstanding.push(pending, Sent { number, bytes, reported });
+        self.accepted += 1;
+        self.outstanding.push(pending, InFlightRecord { number, bytes, reported });
         while let Some(outcome) = self.outstanding.take() {
-            self.book(outcome)?;
+            self.record_outcome(outcome)?;
         }
         Ok(())
     }
 
-    fn book(&mut self, (outcome, sent): Outcome) -> Result<(), Ending> {
-        let Sent { number, bytes, reported } = sent;
+    fn record_outcome(&mut self, (outcome, sent): Outcome) -> Result<(), StopReason> {
+        let InFlightRecord { number, bytes, reported } = sent;
         let delivered = outcome.map_err(|error| self.refused(error, number, bytes))?;
-        self.landed += 1;
+        self.acked += 1;
         if let (Some(report), Some(value)) = (&mut self.report, reported)
             && let Err(failure) = report.write(&delivered, value.as_deref())
         {
             // Report the failure only once. In-flight records are still delivered.
             self.report = None;
-            return Err(Ending::Failed(failure));
+            return Err(StopReason::Failed(failure));
         }
         Ok(())
     }
 
-    fn refused(&self, error: ClientError, number: u64, bytes: usize) -> Ending {
-        Ending::Failed(self.limit.explain(self.topic, number, bytes, error))
+    fn refused(&self, error: ClientError, number: u64, bytes: usize) -> StopReason {
+        StopReason::Failed(self.limit.explain(self.topic, number, bytes, error))
     }
 
     /// Waits for in-flight records and returns the command's result.
-    async fn settle(mut self, mut ending: Ending) -> Result<(), Failure> {
-        let read_all = matches!(ending, Ending::InputDone);
-        if !matches!(ending, Ending::Interrupted)
+    async fn complete(mut self, mut ending: StopReason) -> Result<(), Failure> {
+        let read_all = matches!(ending, StopReason::InputDone);
+        if !matches!(ending, StopReason::Interrupted)
             && let Err(later) = self.collect().await
         {
             // Report the first failure. A closed stdout does not count as one.
-            let has_failed = matches!(&ending, Ending::Failed(failure) if *failure != Failure::StdoutClosed);
-            if !has_failed || matches!(later, Ending::Interrupted) {
+            let has_failed =
+                matches!(&ending, StopReason::Failed(failure) if *failure != Failure::StdoutClosed);
+            if !has_failed || matches!(later, StopReason::Interrupted) {
                 ending = later;
             }
         }
-        if matches!(ending, Ending::Interrupted) {
+        if matches!(ending, StopReason::Interrupted) {
             // Ignore a timeout, second interrupt or failure: the counts below show the result.
-            let _ = tokio::time::timeout(INTERRUPTED_AT_MOST, self.collect()).await;
+            let _ = tokio::time::timeout(INTERRUPT_TIMEOUT, self.collect()).await;
         }
-        let (landed, taken) = (self.landed, self.taken);
-        let records = counted(taken, "record");
+        let (acked, accepted) = (self.acked, self.accepted);
+        let records = counted(accepted, "record");
         match ending {
-            Ending::InputDone => Ok(()),
-            Ending::Interrupted => {
+            StopReason::InputDone => Ok(()),
+            StopReason::Interrupted => {
                 let failure =
-                    Failure::failed("interrupted", format!("interrupted: {landed} of {records} landed"));
-                Err(if landed < taken { failure.hint("the others may have landed, too") } else { failure })
+                    Failure::failed("interrupted", format!("interrupted: {acked} of {records} landed"));
+                Err(if acked < accepted { failure.hint("the others may have landed, too") } else { failure })
             }
-            Ending::Failed(Failure::StdoutClosed) if read_all && landed == taken => {
+            StopReason::Failed(Failure::StdoutClosed) if read_all && acked == accepted => {
                 Err(Failure::StdoutClosed)
             }
             // The report has no reader, but the records were still meant to be sent, so this is a failure.
-            Ending::Failed(Failure::StdoutClosed) => {
+            StopReason::Failed(Failure::StdoutClosed) => {
                 let rest = if read_all { "" } else { ", no more were read" };
-                let were = agreeing(landed, "was", "were");
+                let were = agreeing(acked, "was", "were");
                 let message =
-                    format!("stdout was closed: {landed} of {records} read {were} acknowledged{rest}");
+                    format!("stdout was closed: {acked} of {records} read {were} acknowledged{rest}");
                 Err(Failure::failed("stdout_closed", message))
             }
-            Ending::Failed(failure) => {
-                Err(failure.followed_by(&format!("; {landed} of {records} landed, no more were read")))
+            StopReason::Failed(failure) => {
+                Err(failure.followed_by(&format!("; {acked} of {records} landed, no more were read")))
             }
         }
     }
 
     /// Waits for all in-flight records. Returns the first failure at the end, or an interrupt immediately.
-    async fn collect(&mut self) -> Result<(), Ending> {
+    async fn collect(&mut self) -> Result<(), StopReason> {
         let mut collected = Ok(());
         while self.outstanding.len() > 0 {
             tokio::select! {
                 biased;
-                () = self.interrupts.next() => return Err(Ending::Interrupted),
+                () = self.interrupts.next() => return Err(StopReason::Interrupted),
                 _ = self.progress_due.tick() => self.show_progress(),
                 outcome = self.outstanding.next() => {
-                    let handled = self.book(outcome);
+                    let handled = self.record_outcome(outcome);
                     if collected.is_ok() {
                         collected = handled;
                     }
@@ -401,18 +408,18 @@ impl Production<'_> {
     }
 
     fn show_progress(&self) {
-        let Self { topic, landed, taken, .. } = self;
+        let Self { topic, acked, accepted, .. } = self;
         let read = bar(self.read_bytes, self.input_bytes);
-        let records = counted(*taken, "record");
+        let records = counted(*accepted, "record");
         if self.transaction.is_some() {
             return self.progress.show(&format!("{topic}: {records} in the transaction{read}"));
         }
-        self.progress.show(&format!("{topic}: {landed} of {records} acknowledged{read}"));
+        self.progress.show(&format!("{topic}: {acked} of {records} acknowledged{read}"));
     }
 
-    fn too_long(&self) -> Ending {
-        let number = self.taken + 1;
-        Ending::Failed(
+    fn too_long(&self) -> StopReason {
+        let number = self.accepted + 1;
+        StopReason::Failed(
             Failure::failed(
                 "message_too_large",
                 format!("record {number} is longer than {RECORD_BYTES_MAX} bytes"),

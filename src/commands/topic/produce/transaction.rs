@@ -5,7 +5,7 @@ use std::time::Duration;
 use ringmain_client::{ClientError, ProduceRecord, Transaction, TransactionErrorCode};
 use ringmain_wire::plural::counted;
 
-use super::{Ending, INTERRUPTED_AT_MOST, Production};
+use super::{INTERRUPT_TIMEOUT, ProduceRun, StopReason};
 use crate::failure::Failure;
 
 /// The default transaction timeout.
@@ -14,50 +14,50 @@ pub(super) const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
 /// first.
 const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(5);
 
-impl Production<'_> {
+impl ProduceRun<'_> {
     /// Sends one record of `bytes` bytes in the transaction.
     pub(super) async fn send_in_transaction(
         &mut self,
         record: &ProduceRecord<'_>,
         bytes: usize,
-    ) -> Result<(), Ending> {
+    ) -> Result<(), StopReason> {
         let transaction = self.transaction.as_mut().expect("asked only where there is one");
         let sent = tokio::select! {
             biased;
             sent = transaction.send(self.topic, record) => sent,
-            () = self.interrupts.next() => return Err(Ending::Interrupted),
+            () = self.interrupts.next() => return Err(StopReason::Interrupted),
         };
         sent.map_err(|error| match error {
-            ClientError::Transaction { .. } => Ending::Failed(explain(error)),
-            _ => self.refused(error, self.taken + 1, bytes),
+            ClientError::Transaction { .. } => StopReason::Failed(explain(error)),
+            _ => self.refused(error, self.accepted + 1, bytes),
         })?;
-        self.taken += 1;
+        self.accepted += 1;
         Ok(())
     }
 
     /// Commits if the input ended normally, and aborts otherwise. Returns the command's result.
-    pub(super) async fn conclude(
+    pub(super) async fn commit_or_abort(
         mut self,
         mut transaction: Transaction<'_>,
-        mut ending: Ending,
+        mut ending: StopReason,
     ) -> Result<(), Failure> {
-        if matches!(ending, Ending::InputDone) {
+        if matches!(ending, StopReason::InputDone) {
             let stored =
                 async { tokio::join!(transaction.flush(), tokio::time::sleep(SIGNAL_GRACE_PERIOD)).0 };
             ending = tokio::select! {
                 biased;
-                () = self.interrupts.next() => Ending::Interrupted,
-                stored = stored => stored.map_or_else(|error| Ending::Failed(explain(error)), |()| Ending::InputDone),
+                () = self.interrupts.next() => StopReason::Interrupted,
+                stored = stored => stored.map_or_else(|error| StopReason::Failed(explain(error)), |()| StopReason::InputDone),
             };
         }
-        let aborted = format!("; the transaction is aborted with its {}", counted(self.taken, "record"));
+        let aborted = format!("; the transaction is aborted with its {}", counted(self.accepted, "record"));
         let failure = match ending {
-            Ending::InputDone => return self.commit(transaction, &aborted).await,
-            Ending::Interrupted => Failure::failed("interrupted", "interrupted"),
-            Ending::Failed(failure) => failure,
+            StopReason::InputDone => return self.commit(transaction, &aborted).await,
+            StopReason::Interrupted => Failure::failed("interrupted", "interrupted"),
+            StopReason::Failed(failure) => failure,
         };
         let failure = failure.followed_by(&aborted);
-        match tokio::time::timeout(INTERRUPTED_AT_MOST, transaction.abort()).await {
+        match tokio::time::timeout(INTERRUPT_TIMEOUT, transaction.abort()).await {
             Ok(Ok(()) | Err(ClientError::Transaction { code: TransactionErrorCode::Fenced, .. })) => Err(failure),
             _ => Err(failure.hint(
                 "the broker has not confirmed that: readers may wait until its time-out, or `ringmain txn abort`",
@@ -84,9 +84,9 @@ impl Production<'_> {
 }
 
 /// Waits until the transaction fails. Never completes if there is no transaction.
-pub(super) async fn failed(transaction: Option<&Transaction<'_>>) -> Ending {
+pub(super) async fn failed(transaction: Option<&Transaction<'_>>) -> StopReason {
     match transaction {
-        Some(transaction) => Ending::Failed(explain(transaction.failed().await)),
+        Some(transaction) => StopReason::Failed(explain(transaction.failed().await)),
         None => std::future::pending().await,
     }
 }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
 use super::Partitions;
-use super::interests::Reads;
+use super::interests::MatchedTopics;
 use crate::groups::Name;
 use crate::groups::allowance::Allowance;
 
 /// The number of partitions or topics processed between checks of the allowance.
-const PIECE: usize = 128;
+const ITEMS_PER_CHUNK: usize = 128;
 /// The number of partitions or topics whose processing counts as one step.
 const ITEMS_PER_STEP: usize = 8;
 
@@ -43,14 +43,14 @@ impl Assignor {
 
 /// A member, as input to the assignor.
 #[derive(Debug)]
-pub(super) struct Reader {
+pub(super) struct AssignorMember {
     pub(super) id: Name,
     /// The tie-breaker between equal members. It is stable across restarts of a static member.
     pub(super) order: Name,
     /// The index of the member's subscription among the group's interests.
     pub(super) kind: usize,
     /// The member's previous target assignment.
-    pub(super) had: Arc<Partitions>,
+    pub(super) previous_target: Arc<Partitions>,
 }
 
 /// An assignment that is being computed.
@@ -58,8 +58,8 @@ pub(super) struct Reader {
 pub(super) struct Assigning {
     assignor: Assignor,
     /// The subscribed topics of each kind of reader.
-    kinds: Vec<Arc<Reads>>,
-    readers: Vec<Reader>,
+    kinds: Vec<Arc<MatchedTopics>>,
+    readers: Vec<AssignorMember>,
     step: Step,
     /// For each topic: its number of partitions and the kinds that subscribe to it.
     found: BTreeMap<TopicId, (u32, Vec<usize>)>,
@@ -69,7 +69,7 @@ pub(super) struct Assigning {
     /// The reader of each partition, indexed by the partition's number in this computation.
     owners: Vec<Option<u32>>,
     /// Each reader's new assignment, by class.
-    shares: Vec<Share>,
+    new_assignments: Vec<MemberAssignment>,
     /// The readers of each kind, ordered by their number of partitions.
     loads: Vec<BTreeSet<(usize, usize)>>,
     /// The readers whose assignment has changed, with the new assignment.
@@ -78,7 +78,7 @@ pub(super) struct Assigning {
 
 /// The partitions of one reader.
 #[derive(Clone, Debug, Default)]
-struct Share {
+struct MemberAssignment {
     by_class: BTreeMap<usize, VecDeque<usize>>,
     count: usize,
 }
@@ -108,9 +108,9 @@ enum Step {
     /// Lets each reader keep its previous partitions for now.
     Keep { reader: usize, after: Option<PartitionId> },
     /// Distributes the unowned partitions, class by class.
-    Give { order: Vec<usize>, topic: usize, index: u32 },
+    Distribute { order: Vec<usize>, topic: usize, index: u32 },
     /// Moves partitions from readers that have more to readers that have fewer.
-    Level { givers: BTreeSet<(usize, usize)>, has_moved: bool },
+    Balance { donors: BTreeSet<(usize, usize)>, has_moved: bool },
     /// Divides the topics into ranges for their readers in order, class by class.
     Divide { class: usize, topic: usize, readers: Vec<usize> },
     /// Converts the numbers back to partition ids.
@@ -119,7 +119,11 @@ enum Step {
 
 impl Assigning {
     /// Starts a new computation.
-    pub(super) fn new(assignor: Assignor, kinds: Vec<Arc<Reads>>, readers: Vec<Reader>) -> Self {
+    pub(super) fn new(
+        assignor: Assignor,
+        kinds: Vec<Arc<MatchedTopics>>,
+        readers: Vec<AssignorMember>,
+    ) -> Self {
         Self {
             assignor,
             step: Step::Gather { kind: 0, after: None },
@@ -127,7 +131,7 @@ impl Assigning {
             topics: Vec::new(),
             classes: Vec::new(),
             owners: Vec::new(),
-            shares: vec![Share::default(); readers.len()],
+            new_assignments: vec![MemberAssignment::default(); readers.len()],
             loads: vec![BTreeSet::new(); kinds.len()],
             changed: Vec::new(),
             kinds,
@@ -143,15 +147,15 @@ impl Assigning {
     }
 
     /// Continues the computation. When it is done, returns the members whose assignment has changed, with their new assignments.
-    pub(super) fn go_on(&mut self, left: &mut Allowance) -> Option<Vec<(Name, Arc<Partitions>)>> {
+    pub(super) fn resume(&mut self, left: &mut Allowance) -> Option<Vec<(Name, Arc<Partitions>)>> {
         while left.is_left() {
             let step = core::mem::replace(&mut self.step, Step::Collect { reader: 0 });
             self.step = match step {
                 Step::Gather { kind, after } => self.gather(kind, after, left),
                 Step::Number(classes) => self.number(classes, left),
                 Step::Keep { reader, after } => self.keep(reader, after, left),
-                Step::Give { order, topic, index } => self.give_out(order, topic, index, left),
-                Step::Level { givers, has_moved } => self.level(givers, has_moved, left),
+                Step::Distribute { order, topic, index } => self.distribute(order, topic, index, left),
+                Step::Balance { donors, has_moved } => self.balance(donors, has_moved, left),
                 Step::Divide { class, topic, readers } => self.divide(class, topic, readers, left),
                 Step::Collect { reader } if reader == self.readers.len() => {
                     return Some(core::mem::take(&mut self.changed));
@@ -166,12 +170,12 @@ impl Assigning {
         let Some(reads) = self.kinds.get(kind) else { return Step::Number(BTreeMap::new()) };
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
-        for (name, topic) in reads.range::<Name, _>((after, Bound::Unbounded)).take(PIECE) {
+        for (name, topic) in reads.range::<Name, _>((after, Bound::Unbounded)).take(ITEMS_PER_CHUNK) {
             let (_, kinds) = self.found.entry(topic.id).or_insert((topic.partitions, Vec::new()));
             kinds.push(kind);
             last = Some(name.clone());
         }
-        left.spend(PIECE / ITEMS_PER_STEP);
+        left.spend(ITEMS_PER_CHUNK / ITEMS_PER_STEP);
         match last {
             Some(last) => Step::Gather { kind, after: Some(last) },
             None => Step::Gather { kind: kind + 1, after: None },
@@ -179,13 +183,13 @@ impl Assigning {
     }
 
     fn number(&mut self, mut classes: BTreeMap<Vec<usize>, usize>, left: &mut Allowance) -> Step {
-        for _ in 0..PIECE {
+        for _ in 0..ITEMS_PER_CHUNK {
             let Some((id, (partitions, kinds))) = self.found.pop_first() else {
                 let last = self.topics.last();
                 self.owners = vec![None; last.map_or(0, |topic| topic.first + topic.partitions as usize)];
                 return match self.assignor {
                     Assignor::Uniform => Step::Keep { reader: 0, after: None },
-                    Assignor::Range => Step::Divide { class: 0, topic: 0, readers: self.readers_of(0) },
+                    Assignor::Range => Step::Divide { class: 0, topic: 0, readers: self.members_of(0) },
                 };
             };
             let class = *classes.entry(kinds).or_insert_with_key(|kinds| {
@@ -196,12 +200,12 @@ impl Assigning {
             let first = self.topics.last().map_or(0, |last| last.first + last.partitions as usize);
             self.topics.push(Topic { id, partitions, first, class });
         }
-        left.spend(PIECE / ITEMS_PER_STEP);
+        left.spend(ITEMS_PER_CHUNK / ITEMS_PER_STEP);
         Step::Number(classes)
     }
 
     fn keep(&mut self, reader: usize, after: Option<PartitionId>, left: &mut Allowance) -> Step {
-        let Some(Reader { kind, had, .. }) = self.readers.get(reader) else {
+        let Some(AssignorMember { kind, previous_target, .. }) = self.readers.get(reader) else {
             let mut order: Vec<usize> = (0..self.classes.len()).collect();
             // Distribute the classes with the fewest readers first. `order` is consumed from its end.
             let readers = |&class: &usize| {
@@ -209,12 +213,12 @@ impl Assigning {
                 core::cmp::Reverse((kinds.map(|&kind| self.loads[kind].len()).sum::<usize>(), class))
             };
             order.sort_by_cached_key(readers);
-            return Step::Give { order, topic: 0, index: 0 };
+            return Step::Distribute { order, topic: 0, index: 0 };
         };
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let (mut topic, mut last) = (None::<usize>, None);
-        let assignment = &mut self.shares[reader];
-        for &partition in had.range((after, Bound::Unbounded)).take(PIECE) {
+        let assignment = &mut self.new_assignments[reader];
+        for &partition in previous_target.range((after, Bound::Unbounded)).take(ITEMS_PER_CHUNK) {
             last = Some(partition);
             if topic.is_none_or(|topic| self.topics[topic].id != partition.topic) {
                 topic = self.topics.binary_search_by_key(&partition.topic, |topic| topic.id).ok();
@@ -230,7 +234,7 @@ impl Assigning {
                 }
             }
         }
-        left.spend(PIECE / ITEMS_PER_STEP);
+        left.spend(ITEMS_PER_CHUNK / ITEMS_PER_STEP);
         if last.is_some() {
             return Step::Keep { reader, after: last };
         }
@@ -238,81 +242,81 @@ impl Assigning {
         Step::Keep { reader: reader + 1, after: None }
     }
 
-    fn give_out(&mut self, mut order: Vec<usize>, topic: usize, index: u32, left: &mut Allowance) -> Step {
+    fn distribute(&mut self, mut order: Vec<usize>, topic: usize, index: u32, left: &mut Allowance) -> Step {
         let Some(&class) = order.last() else {
-            return Step::Level { givers: self.givers(), has_moved: false };
+            return Step::Balance { donors: self.donors(), has_moved: false };
         };
         let Some(&position) = self.classes[class].topics.get(topic) else {
             order.pop();
-            return Step::Give { order, topic: 0, index: 0 };
+            return Step::Distribute { order, topic: 0, index: 0 };
         };
         let Topic { partitions, first, .. } = self.topics[position];
-        left.spend(PIECE / ITEMS_PER_STEP);
-        let end = partitions.min(index + PIECE as u32);
+        left.spend(ITEMS_PER_CHUNK / ITEMS_PER_STEP);
+        let end = partitions.min(index + ITEMS_PER_CHUNK as u32);
         for index in index..end {
             let number = first + index as usize;
             if self.owners[number].is_none()
-                && let Some((_, reader)) = self.least(class, left)
+                && let Some((_, reader)) = self.least_loaded(class, left)
             {
                 self.owners[number] = Some(reader as u32);
                 self.change(reader, class, |assignment| assignment.push_back(number));
                 if !left.is_left() {
-                    return Step::Give { order, topic, index: index + 1 };
+                    return Step::Distribute { order, topic, index: index + 1 };
                 }
             }
         }
         if end < partitions {
-            Step::Give { order, topic, index: end }
+            Step::Distribute { order, topic, index: end }
         } else {
-            Step::Give { order, topic: topic + 1, index: 0 }
+            Step::Distribute { order, topic: topic + 1, index: 0 }
         }
     }
 
     /// Balances the assignment. The reader with the most partitions gives first, so that none gives what it would get back. Each move
     /// reduces the imbalance, so this terminates.
-    fn level(
+    fn balance(
         &mut self,
-        mut givers: BTreeSet<(usize, usize)>,
+        mut donors: BTreeSet<(usize, usize)>,
         mut has_moved: bool,
         left: &mut Allowance,
     ) -> Step {
         while left.is_left() {
             left.spend(1);
-            let Some((load_before, from)) = givers.pop_last() else {
+            let Some((load_before, from)) = donors.pop_last() else {
                 if !has_moved {
                     return Step::Collect { reader: 0 };
                 }
                 has_moved = false;
-                givers = self.givers();
+                donors = self.donors();
                 left.spend(self.readers.len() / ITEMS_PER_STEP);
                 continue;
             };
             let Some((class, to)) = self.surplus(from, left) else { continue };
-            let its_load = self.shares[to].count;
+            let its_load = self.new_assignments[to].count;
             let mut moved = None;
             self.change(from, class, |assignment| moved = assignment.pop_front());
             self.change(to, class, |assignment| assignment.extend(moved));
-            givers.insert((load_before - 1, from));
-            if givers.remove(&(its_load, to)) {
-                givers.insert((its_load + 1, to));
+            donors.insert((load_before - 1, from));
+            if donors.remove(&(its_load, to)) {
+                donors.insert((its_load + 1, to));
             }
             has_moved = true;
         }
-        Step::Level { givers, has_moved }
+        Step::Balance { donors, has_moved }
     }
 
     fn divide(&mut self, class: usize, topic: usize, readers: Vec<usize>, left: &mut Allowance) -> Step {
         let Some(of) = self.classes.get(class) else { return Step::Collect { reader: 0 } };
         let Some(&position) = of.topics.get(topic) else {
             left.spend(self.readers.len() / ITEMS_PER_STEP);
-            return Step::Divide { class: class + 1, topic: 0, readers: self.readers_of(class + 1) };
+            return Step::Divide { class: class + 1, topic: 0, readers: self.members_of(class + 1) };
         };
         let Topic { partitions, first, .. } = self.topics[position];
         let count = readers.len().max(1) as u32;
         let begin = |position: u32| position * (partitions / count) + position.min(partitions % count);
         for (position, &reader) in (0..partitions.min(count)).zip(&readers) {
             let assignment = (begin(position)..begin(position + 1)).map(|index| first + index as usize);
-            self.shares[reader].by_class.entry(class).or_default().extend(assignment);
+            self.new_assignments[reader].by_class.entry(class).or_default().extend(assignment);
         }
         left.spend(1 + partitions as usize / ITEMS_PER_STEP);
         Step::Divide { class, topic: topic + 1, readers }
@@ -320,7 +324,7 @@ impl Assigning {
 
     fn collect(&mut self, reader: usize, left: &mut Allowance) -> Step {
         let mut numbers: Vec<usize> =
-            core::mem::take(&mut self.shares[reader]).by_class.into_values().flatten().collect();
+            core::mem::take(&mut self.new_assignments[reader]).by_class.into_values().flatten().collect();
         numbers.sort_unstable();
         left.spend(1 + numbers.len() / ITEMS_PER_STEP);
         let mut topic = 0;
@@ -333,15 +337,15 @@ impl Assigning {
             PartitionId::new(id, PartitionIndex((number - first) as u32))
         });
         let partitions: Partitions = partitions.collect();
-        let Reader { id, had, .. } = &self.readers[reader];
-        if **had != partitions {
+        let AssignorMember { id, previous_target, .. } = &self.readers[reader];
+        if **previous_target != partitions {
             self.changed.push((id.clone(), Arc::new(partitions)));
         }
         Step::Collect { reader: reader + 1 }
     }
 
     /// Returns the readers of a class of topics, in their order.
-    fn readers_of(&self, class: usize) -> Vec<usize> {
+    fn members_of(&self, class: usize) -> Vec<usize> {
         let Some(class) = self.classes.get(class) else { return Vec::new() };
         let reads = |&reader: &usize| class.kinds.binary_search(&self.readers[reader].kind).is_ok();
         let mut readers: Vec<usize> = (0..self.readers.len()).filter(reads).collect();
@@ -350,7 +354,7 @@ impl Assigning {
     }
 
     /// Returns the partition count and index of the least loaded reader of a class. The cost grows with the number of kinds in the class.
-    fn least(&self, class: usize, left: &mut Allowance) -> Option<(usize, usize)> {
+    fn least_loaded(&self, class: usize, left: &mut Allowance) -> Option<(usize, usize)> {
         let kinds = self.classes[class].kinds.iter();
         left.spend(1 + kinds.len() / ITEMS_PER_STEP);
         kinds.filter_map(|&kind| self.loads[kind].first().copied()).min()
@@ -358,10 +362,10 @@ impl Assigning {
 
     /// Returns a class from which `reader` should give a partition to a less loaded reader, and that reader.
     fn surplus(&self, reader: usize, left: &mut Allowance) -> Option<(usize, usize)> {
-        let assignment = &self.shares[reader];
+        let assignment = &self.new_assignments[reader];
         let (mut fewest, mut found) = (assignment.count, None);
         for (&class, _) in assignment.by_class.iter().filter(|(_, numbers)| !numbers.is_empty()) {
-            if let Some((load, to)) = self.least(class, left).filter(|(load, _)| load + 1 < fewest) {
+            if let Some((load, to)) = self.least_loaded(class, left).filter(|(load, _)| load + 1 < fewest) {
                 (fewest, found) = (load + 1, Some((class, to)));
             }
         }
@@ -369,7 +373,7 @@ impl Assigning {
     }
 
     fn change(&mut self, reader: usize, class: usize, change: impl FnOnce(&mut VecDeque<usize>)) {
-        let assignment = &mut self.shares[reader];
+        let assignment = &mut self.new_assignments[reader];
         let loads = &mut self.loads[self.readers[reader].kind];
         loads.remove(&(assignment.count, reader));
         let numbers = assignment.by_class.entry(class).or_default();
@@ -380,8 +384,12 @@ impl Assigning {
     }
 
     /// Returns all readers, ordered by their number of partitions.
-    fn givers(&self) -> BTreeSet<(usize, usize)> {
-        self.shares.iter().enumerate().map(|(reader, assignment)| (assignment.count, reader)).collect()
+    fn donors(&self) -> BTreeSet<(usize, usize)> {
+        self.new_assignments
+            .iter()
+            .enumerate()
+            .map(|(reader, assignment)| (assignment.count, reader))
+            .collect()
     }
 }
 
@@ -396,29 +404,41 @@ mod tests {
         TopicId([number; 16])
     }
 
-    fn assign(assignor: Assignor, read: &[&[u8]], had: &[Partitions], topics: &[u32]) -> Vec<Partitions> {
+    fn assign(
+        assignor: Assignor,
+        read: &[&[u8]],
+        previous_target: &[Partitions],
+        topics: &[u32],
+    ) -> Vec<Partitions> {
         let mut kinds: Vec<&[u8]> = read.to_vec();
         kinds.sort_unstable();
         kinds.dedup();
-        let readers = read.iter().zip(had).enumerate().map(|(reader, (read, had))| {
-            let id = Name::from(format!("{reader:03}"));
-            let kind = kinds.binary_search(read).unwrap();
-            Reader { order: id.clone(), id, kind, had: Arc::new(had.clone()) }
-        });
-        let readers: Vec<Reader> = readers.collect();
+        let readers =
+            read.iter().zip(previous_target).enumerate().map(|(reader, (read, previous_target))| {
+                let id = Name::from(format!("{reader:03}"));
+                let kind = kinds.binary_search(read).unwrap();
+                AssignorMember {
+                    order: id.clone(),
+                    id,
+                    kind,
+                    previous_target: Arc::new(previous_target.clone()),
+                }
+            });
+        let readers: Vec<AssignorMember> = readers.collect();
         let reads = |kind: &&[u8]| {
             let shape =
                 |&number: &u8| TopicShape { id: topic(number), partitions: topics[usize::from(number)] };
-            let reads: Reads = kind.iter().map(|number| (number.to_string().into(), shape(number))).collect();
+            let reads: MatchedTopics =
+                kind.iter().map(|number| (number.to_string().into(), shape(number))).collect();
             Arc::new(reads)
         };
         let mut assigning = Assigning::new(assignor, kinds.iter().map(reads).collect(), readers);
         let changed = loop {
-            if let Some(changed) = assigning.go_on(&mut Allowance::new(1)) {
+            if let Some(changed) = assigning.resume(&mut Allowance::new(1)) {
                 break changed;
             }
         };
-        let mut assignments = had[..read.len()].to_vec();
+        let mut assignments = previous_target[..read.len()].to_vec();
         for (id, assignment) in changed {
             assignments[id.parse::<usize>().unwrap()] = Partitions::clone(&assignment);
         }
@@ -443,8 +463,8 @@ mod tests {
     fn a_newcomer_gets_its_part_and_nobody_else_notices() {
         let before = assign(Assignor::Uniform, &[&[0], &[0], &[0]], &vec![Partitions::new(); 3], &[10]);
         assert_eq!(before.iter().map(BTreeSet::len).collect::<Vec<_>>(), [4, 3, 3]);
-        let had = [before.clone(), vec![Partitions::new()]].concat();
-        let after = assign(Assignor::Uniform, &[&[0], &[0], &[0], &[0]], &had, &[10]);
+        let previous_target = [before.clone(), vec![Partitions::new()]].concat();
+        let after = assign(Assignor::Uniform, &[&[0], &[0], &[0], &[0]], &previous_target, &[10]);
         let mut counts: Vec<usize> = after.iter().map(BTreeSet::len).collect();
         assert!(before.iter().zip(&after).all(|(before, after)| after.is_subset(before)), "{after:?}");
         counts.sort_unstable();
@@ -454,18 +474,22 @@ mod tests {
     #[test]
     fn the_more_kinds_of_readers_there_are_the_fewer_partitions_are_given_out_at_once() {
         let given_at_once = |kinds: usize| {
-            let reads =
-                |_| Arc::new(Reads::from([("orders".into(), TopicShape { id: topic(0), partitions: 100 })]));
+            let reads = |_| {
+                Arc::new(MatchedTopics::from([(
+                    "orders".into(),
+                    TopicShape { id: topic(0), partitions: 100 },
+                )]))
+            };
             let reader = |kind: usize| {
                 let id = Name::from(format!("{kind:04}"));
-                Reader { order: id.clone(), id, kind, had: Arc::new(Partitions::new()) }
+                AssignorMember { order: id.clone(), id, kind, previous_target: Arc::new(Partitions::new()) }
             };
             let readers = (0..kinds).map(reader).collect();
             let mut assigning = Assigning::new(Assignor::Uniform, (0..kinds).map(reads).collect(), readers);
-            while !matches!(assigning.step, Step::Give { .. }) {
-                assigning.go_on(&mut Allowance::new(1));
+            while !matches!(assigning.step, Step::Distribute { .. }) {
+                assigning.resume(&mut Allowance::new(1));
             }
-            assigning.go_on(&mut Allowance::new(100));
+            assigning.resume(&mut Allowance::new(100));
             assigning.owners.iter().flatten().count()
         };
         let [few, many] = [2, 2_000].map(given_at_once);
@@ -488,18 +512,18 @@ mod tests {
         #[test]
         fn everything_is_read_once_and_by_as_few_as_must_be_more_than_others(
             read in prop::collection::vec(prop::collection::btree_set(0..4_u8, 1..4), 1..8),
-            had in prop::collection::vec(prop::collection::btree_set((0..5_u8, 0..12_u32), 0..12), 8),
+            previous_target in prop::collection::vec(prop::collection::btree_set((0..5_u8, 0..12_u32), 0..12), 8),
             topics in prop::collection::vec(1..10_u32, 4),
             is_range: bool,
         ) {
             let read: Vec<Vec<u8>> = read.into_iter().map(|read| read.into_iter().collect()).collect();
             let read: Vec<&[u8]> = read.iter().map(Vec::as_slice).collect();
-            let had = had.into_iter().map(|had| {
-                had.into_iter().map(|(number, index)| PartitionId::new(topic(number), PartitionIndex(index))).collect()
+            let previous_target = previous_target.into_iter().map(|previous_target| {
+                previous_target.into_iter().map(|(number, index)| PartitionId::new(topic(number), PartitionIndex(index))).collect()
             });
-            let had: Vec<Partitions> = had.take(read.len()).collect();
+            let previous_target: Vec<Partitions> = previous_target.take(read.len()).collect();
             let assignor = if is_range { Assignor::Range } else { Assignor::Uniform };
-            let assignments = assign(assignor, &read, &had, &topics);
+            let assignments = assign(assignor, &read, &previous_target, &topics);
             let mut all = Partitions::new();
             for (assignment, read) in assignments.iter().zip(&read) {
                 for partition in assignment {
@@ -513,8 +537,8 @@ mod tests {
                 for (assignment, _) in assignments.iter().zip(&read) {
                     for partition in assignment {
                         let others = assignments.iter().zip(&read).filter(|(_, read)| read.contains(&partition.topic.0[0]));
-                        let least = others.map(|(assignment, _)| assignment.len()).min();
-                        prop_assert!(Some(assignment.len()) <= least.map(|least| least + 1), "{assignments:?}");
+                        let least_loaded = others.map(|(assignment, _)| assignment.len()).min();
+                        prop_assert!(Some(assignment.len()) <= least_loaded.map(|least_loaded| least_loaded + 1), "{assignments:?}");
                     }
                 }
             }

@@ -13,10 +13,10 @@ use ringmain_wire::consumer_protocol::{
 };
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 
-use super::heartbeat::JOINS;
-use super::{AWAY, ConsumerGroup, Member, Partitions, Step, Subscriber};
+use super::heartbeat::JOIN_EPOCH;
+use super::{ConsumerGroup, Member, MemberMetadata, Partitions, STATIC_LEAVE_EPOCH, Step};
 use crate::groups::context::Context;
-use crate::groups::journal::Then;
+use crate::groups::journal::AppendAction;
 use crate::groups::membership::Membership;
 use crate::groups::record::{Generation, MemberRecord, Record};
 use crate::groups::{
@@ -58,18 +58,18 @@ impl ConsumerGroup {
                 return Err(GroupError::OtherProtocol);
             };
             let reads = reads.into_iter().map(str::to_owned).collect();
-            let mut assigned = identify(given, topics);
+            let mut assigned = resolve_topic_ids(given, topics);
             // Some assignors give a partition to two members.
             assigned.retain(|partition| !group.holders.contains_key(partition));
-            owned.push((id.clone(), identify(owned_partitions, topics)));
-            let about = Subscriber {
+            owned.push((id.clone(), resolve_topic_ids(owned_partitions, topics)));
+            let about = MemberMetadata {
                 instance: record.instance,
                 client_id: record.client_id,
                 client_host: record.client_host,
                 topics: reads,
                 rebalance_timeout: record.rebalance_timeout,
                 classic: Some(ClassicMember { session_timeout: record.session_timeout, protocols }),
-                ..Subscriber::default()
+                ..MemberMetadata::default()
             };
             let (target, epoch) = (Arc::new(assigned.clone()), number);
             let member = Member { about, epoch, epoch_before: epoch, assigned, target, ..Member::default() };
@@ -81,7 +81,7 @@ impl ConsumerGroup {
             group.holders.extend(kept.iter().map(|&partition| (partition, id.clone())));
             if let Some(member) = group.members.get_mut(&id) {
                 member.assigned.extend(kept);
-                member.note_held();
+                member.update_held_since();
             }
             group.count(&id);
         }
@@ -93,13 +93,15 @@ impl ConsumerGroup {
     /// Starts the sessions of the converted members.
     pub(in crate::groups) fn begin(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
-        ids.iter().for_each(|id| self.hear(cx, id));
+        ids.iter().for_each(|id| self.record_heartbeat(cx, id));
         self.forget_log();
     }
 
     /// Returns whether no consumer protocol member is present. Static members that have stopped may return with the classic protocol.
     pub(in crate::groups) fn is_left(&self) -> bool {
-        self.members.values().all(|member| member.about.classic.is_some() || member.epoch == AWAY)
+        self.members
+            .values()
+            .all(|member| member.about.classic.is_some() || member.epoch == STATIC_LEAVE_EPOCH)
     }
 
     /// Converts the group back: its classic members continue in the returned generation, whose number is at least `number`.
@@ -111,8 +113,10 @@ impl ConsumerGroup {
     ) -> Generation {
         let mut known = self.members.values().filter_map(|member| member.about.classic.as_ref());
         let protocols = known.next().into_iter().flat_map(|classic| &classic.protocols);
-        let protocol =
-            protocols.map(|protocol| &protocol.name).find(|name| self.is_common(name, None)).cloned();
+        let protocol = protocols
+            .map(|protocol| &protocol.name)
+            .find(|name| self.is_supported_by_all(name, None))
+            .cloned();
         let name = protocol.as_deref().unwrap_or_default();
         let members =
             self.members.iter().filter_map(|(id, member)| member.record(id, name, topics)).collect();
@@ -136,7 +140,7 @@ impl ConsumerGroup {
         };
         let record = Record::Group { group: self.name.clone(), generation: Some(generation.clone()) };
         let records = self.tombstones().chain([record]).collect();
-        cx.out.journal.push(cx.now.wall, records, Then::Nothing);
+        cx.out.journal.push(cx.now.wall, records, AppendAction::Nothing);
         generation
     }
 
@@ -153,8 +157,10 @@ impl ConsumerGroup {
         let given = metadata.and_then(|given| decode_subscription(given).zip(decode_owned(given)));
         // Ignore the protocols that a static member supported before it returned.
         let before = instance.as_ref().and_then(|instance| self.instances.get(instance));
-        let is_common = protocols.iter().any(|protocol| self.is_common(&protocol.name, before));
-        let Some((reads, owned_partitions)) = given.filter(|_| protocol_type == PROTOCOL_TYPE && is_common)
+        let is_supported_by_all =
+            protocols.iter().any(|protocol| self.is_supported_by_all(&protocol.name, before));
+        let Some((reads, owned_partitions)) =
+            given.filter(|_| protocol_type == PROTOCOL_TYPE && is_supported_by_all)
         else {
             return Err(GroupError::InconsistentProtocol);
         };
@@ -168,7 +174,7 @@ impl ConsumerGroup {
         let epoch = match known.map(|id| &self.members[&id]) {
             Some(known) if known.about.classic.is_none() => return Err(GroupError::UnknownMember),
             Some(known) => known.epoch,
-            None => JOINS,
+            None => JOIN_EPOCH,
         };
         let member = if member.is_empty() {
             let id = cx.ids.make(instance.as_deref().unwrap_or(&client_id));
@@ -193,10 +199,10 @@ impl ConsumerGroup {
             topics: Some(reads),
             pattern: Some(String::new()),
             assignor: None,
-            partitions: Some(if epoch == JOINS {
+            partitions: Some(if epoch == JOIN_EPOCH {
                 Partitions::new()
             } else {
-                identify(owned_partitions, topics)
+                resolve_topic_ids(owned_partitions, topics)
             }),
             classic: Some(ClassicMember { session_timeout: join.session_timeout, protocols }),
         })
@@ -237,7 +243,7 @@ impl ConsumerGroup {
             assignment: member.assignment(topics),
         };
         cx.out.timers.clear(self.revocation(&id));
-        self.hear(cx, &id);
+        self.record_heartbeat(cx, &id);
         Ok(synced)
     }
 
@@ -248,7 +254,7 @@ impl ConsumerGroup {
         from: &Caller,
     ) -> Result<(), GroupError> {
         let id = self.find_classic(from)?;
-        self.hear(cx, &id);
+        self.record_heartbeat(cx, &id);
         let member = &self.members[&id];
         let is_free = |partition: &PartitionId| !self.holders.contains_key(partition);
         let can_progress = match member.step {
@@ -260,7 +266,7 @@ impl ConsumerGroup {
         if !can_progress {
             return Ok(());
         }
-        cx.out.timers.set_once(self.revocation(&id), cx.now.mono + member.about.rebalance_timeout);
+        cx.out.timers.set_if_absent(self.revocation(&id), cx.now.mono + member.about.rebalance_timeout);
         Err(GroupError::Rebalancing)
     }
 
@@ -276,7 +282,7 @@ impl ConsumerGroup {
 
     /// Returns whether all classic members, except `except`, support this assignment protocol. None is used now, but one is needed once
     /// only classic members remain.
-    fn is_common(&self, protocol: &str, except: Option<&Name>) -> bool {
+    fn is_supported_by_all(&self, protocol: &str, except: Option<&Name>) -> bool {
         let members = self.members.iter().filter(|(id, _)| Some(*id) != except);
         let mut members = members.filter_map(|(_, member)| member.about.classic.as_ref());
         members.all(|classic| classic.protocols.iter().any(|known| known.name == protocol))
@@ -307,7 +313,7 @@ impl Member {
 
     /// Returns the member's record for a classic generation, or `None` if it uses the consumer protocol.
     fn record(&self, id: &Name, protocol: &str, topics: &dyn Topics) -> Option<MemberRecord> {
-        let Subscriber { instance, client_id, client_host, rebalance_timeout, classic, .. } = &self.about;
+        let MemberMetadata { instance, client_id, client_host, rebalance_timeout, classic, .. } = &self.about;
         let ClassicMember { session_timeout, protocols } = classic.as_ref()?;
         let known = protocols.iter().find(|known| known.name == protocol)?;
         Some(MemberRecord {
@@ -324,7 +330,7 @@ impl Member {
 }
 
 /// Resolves topic names to ids, skipping partitions that do not exist.
-fn identify(shares: Shares, topics: &dyn Topics) -> Partitions {
+fn resolve_topic_ids(shares: Shares, topics: &dyn Topics) -> Partitions {
     let known = shares.into_iter().filter_map(|(topic, indexes)| Some((topics.find(&topic)?, indexes)));
     let partitions = known.flat_map(|(topic, indexes)| {
         let indexes = indexes.into_iter().filter(move |index| index.get() < topic.partitions);

@@ -121,8 +121,8 @@ impl ConsumerGroup {
             topics: member.about.topics.iter().cloned().collect(),
             pattern: member.about.pattern.clone(),
             kind: if member.about.classic.is_some() { GroupType::Classic } else { GroupType::Consumer },
-            assigned: shares(&member.assigned, &names),
-            target: shares(&member.target, &names),
+            assigned: group_by_topic(&member.assigned, &names),
+            target: group_by_topic(&member.target, &names),
         };
         ConsumerGroupDescription {
             state: self.state(),
@@ -144,7 +144,7 @@ impl ConsumerGroup {
         member: &Member,
         names: &BTreeMap<TopicId, &str>,
     ) -> MemberDescription {
-        let assigned = shares(&member.assigned, names);
+        let assigned = group_by_topic(&member.assigned, names);
         MemberDescription {
             id: id.clone(),
             instance: member.about.instance.clone(),
@@ -157,7 +157,7 @@ impl ConsumerGroup {
                 Step::Waiting => MemberStep::AwaitsRelease,
                 Step::Stable => MemberStep::Assigned,
             },
-            silent_for: now.since(member.heard),
+            silent_for: now.since(member.last_heartbeat),
             metadata: encode_subscription(self.interests.reads(member.interest).keys().map(|topic| &**topic))
                 .into(),
             assignment: encode_assignment(assigned.iter().map(|share| (&*share.topic, &*share.partitions)))
@@ -167,17 +167,17 @@ impl ConsumerGroup {
 }
 
 /// Groups partitions by topic. Deleted topics are omitted, because their names are unknown.
-fn shares(partitions: &Partitions, names: &BTreeMap<TopicId, &str>) -> Vec<TopicShare> {
-    let mut shares: Vec<TopicShare> = Vec::new();
+fn group_by_topic(partitions: &Partitions, names: &BTreeMap<TopicId, &str>) -> Vec<TopicShare> {
+    let mut group_by_topic: Vec<TopicShare> = Vec::new();
     for partition in partitions {
-        match shares.last_mut().filter(|share| share.id == partition.topic) {
+        match group_by_topic.last_mut().filter(|share| share.id == partition.topic) {
             Some(share) => share.partitions.push(partition.index),
             None => {
                 let Some(topic) = names.get(&partition.topic) else { continue };
                 let (id, topic) = (partition.topic, (*topic).to_owned());
-                shares.push(TopicShare { id, topic, partitions: vec![partition.index] });
+                group_by_topic.push(TopicShare { id, topic, partitions: vec![partition.index] });
             }
         }
     }
-    shares
+    group_by_topic
 }

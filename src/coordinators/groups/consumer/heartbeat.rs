@@ -7,16 +7,17 @@ use ringmain_wire::ids::{PartitionId, TopicId};
 use super::assignor::Assignor;
 use super::interests::InterestId;
 use super::pattern::compile;
-use super::rounds::{Beat, Heard, Waiter};
+use super::rounds::{Heard, PendingHeartbeat, Waiter};
 use super::{
-    AWAY, ConsumerGroup, Member, Partitions, REBALANCE_TIMEOUT_DEFAULT, Step, Subscriber, member_bytes,
+    ConsumerGroup, Member, MemberMetadata, Partitions, REBALANCE_TIMEOUT_DEFAULT, STATIC_LEAVE_EPOCH, Step,
+    member_bytes,
 };
 use crate::groups::context::Context;
 use crate::groups::record::TEXT_BYTES_MAX;
 use crate::groups::{Cause, ConsumerHeard, ConsumerHeartbeat, GroupError, Name, Topics};
 
 /// The epoch with which a member joins. A lower epoch means that it leaves.
-pub(super) const JOINS: i32 = 0;
+pub(super) const JOIN_EPOCH: i32 = 0;
 
 impl ConsumerGroup {
     /// Handles a heartbeat. One that has to wait gets its response from [`work`](Self::work).
@@ -28,24 +29,24 @@ impl ConsumerGroup {
         waiter: Waiter,
     ) -> Result<Option<Heard>, GroupError> {
         self.own_times = topics.own_times(&self.name);
-        if beat.epoch < JOINS {
+        if beat.epoch < JOIN_EPOCH {
             let heard = self.leave(cx, &beat)?;
-            self.write_down(cx);
+            self.log_changes(cx);
             return Ok(Some((waiter, Ok(heard))));
         }
-        let beat = self.stay(cx, beat, waiter)?;
+        let beat = self.apply_heartbeat(cx, beat, waiter)?;
         Ok(self.respond_or_wait(cx, beat))
     }
 
     /// Handles a member that leaves, permanently or temporarily.
     fn leave(&mut self, cx: &mut Context<'_>, beat: &ConsumerHeartbeat) -> Result<ConsumerHeard, GroupError> {
         let id = self.find(&beat.member, beat.instance.as_deref())?;
-        if beat.epoch == AWAY {
-            self.hear(cx, &id);
+        if beat.epoch == STATIC_LEAVE_EPOCH {
+            self.record_heartbeat(cx, &id);
             cx.out.timers.clear(self.revocation(&id));
             self.drop_revoked(&id);
             if let Some(member) = self.members.get_mut(&id) {
-                (member.epoch, member.step) = (AWAY, Step::Stable);
+                (member.epoch, member.step) = (STATIC_LEAVE_EPOCH, Step::Stable);
             }
             self.unlogged.member(&id).current = true;
         } else {
@@ -60,26 +61,26 @@ impl ConsumerGroup {
     }
 
     /// Applies the heartbeat of a joining or existing member.
-    fn stay(
+    fn apply_heartbeat(
         &mut self,
         cx: &mut Context<'_>,
         beat: ConsumerHeartbeat,
         waiter: Waiter,
-    ) -> Result<Beat, GroupError> {
-        let (id, is_new) = self.recognize(cx, &beat)?;
+    ) -> Result<PendingHeartbeat, GroupError> {
+        let (id, is_new) = self.identify_member(cx, &beat)?;
         let is_full = beat.rebalance_timeout.is_some()
             && (beat.topics.is_some() || beat.pattern.is_some())
             && beat.partitions.is_some();
-        let sends_full_assignment = is_full || beat.epoch == JOINS;
+        let sends_full_assignment = is_full || beat.epoch == JOIN_EPOCH;
         let reported = beat.partitions.clone();
         let member = self.members.get_mut(&id).expect("it was recognized");
-        let assigned_before = member.assigned.clone();
+        let previous_assignment = member.assigned.clone();
         let change = member.about.update(beat);
         if change.is_subscription {
             let before = member.interest;
             member.interest = self.interests.take(&member.about);
             self.interests.leave(before);
-            self.interests.forget_unused();
+            self.interests.remove_unused();
         }
         if change.is_any {
             self.unlogged.member(&id).about = true;
@@ -90,18 +91,18 @@ impl ConsumerGroup {
         } else if change.is_subscription {
             self.rebalance(cx.now, &id, Cause::Changed);
         }
-        self.hear(cx, &id);
-        Ok(Beat { waiter, member: id, sends_full_assignment, reported, assigned_before })
+        self.record_heartbeat(cx, &id);
+        Ok(PendingHeartbeat { waiter, member: id, sends_full_assignment, reported, previous_assignment })
     }
 
     /// Identifies the member that sent a heartbeat and returns whether it is new.
-    fn recognize(
+    fn identify_member(
         &mut self,
         cx: &mut Context<'_>,
         beat: &ConsumerHeartbeat,
     ) -> Result<(Name, bool), GroupError> {
         let id = Name::from(beat.member.as_str());
-        let joins = beat.epoch == JOINS;
+        let joins = beat.epoch == JOIN_EPOCH;
         let known = match &beat.instance {
             Some(instance) => self.instances.get(instance).cloned(),
             None => self.members.get_key_value(&id).map(|(id, _)| id.clone()),
@@ -118,14 +119,15 @@ impl ConsumerGroup {
             if self.members.is_empty() {
                 self.since = cx.now.wall;
             }
-            self.insert(id.clone(), Member { about: Subscriber::new(beat), ..Member::default() });
+            self.insert(id.clone(), Member { about: MemberMetadata::new(beat), ..Member::default() });
             return Ok((id, true));
         };
         if known != id {
             let before = &self.members[&known];
             // Classic protocol members do not announce that they will return.
-            let is_released =
-                before.epoch == AWAY || before.about.classic.is_some() || beat.classic.is_some();
+            let is_released = before.epoch == STATIC_LEAVE_EPOCH
+                || before.about.classic.is_some()
+                || beat.classic.is_some();
             match joins {
                 false => return Err(GroupError::FencedInstance),
                 true if !is_released => return Err(GroupError::UnreleasedInstance),
@@ -136,7 +138,7 @@ impl ConsumerGroup {
             // A joining member owns nothing: its revoked partitions are free, and its assigned ones are given to it again.
             self.drop_revoked(&id);
             if let Some(member) = self.members.get_mut(&id) {
-                (member.epoch, member.epoch_before, member.step) = (JOINS, JOINS, Step::Stable);
+                (member.epoch, member.epoch_before, member.step) = (JOIN_EPOCH, JOIN_EPOCH, Step::Stable);
                 member.held_since.clear();
             }
             self.unlogged.member(&id).current = true;
@@ -154,7 +156,7 @@ impl ConsumerGroup {
         for &partition in member.assigned.iter().chain(&member.revoking) {
             self.holders.insert(partition, id.clone());
         }
-        self.unlogged.all_of(&id);
+        self.unlogged.mark_all(&id);
         self.members.insert(id.clone(), member);
         self.count(&id);
     }
@@ -217,15 +219,15 @@ pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(),
     let wrong = match beat.epoch {
         _ if group.is_empty() => "the group id must not be empty",
         _ if member.is_empty() => "the member id must not be empty",
-        JOINS if beat.rebalance_timeout.is_none() => "a joining member must have a rebalance timeout",
-        JOINS if beat.topics.is_none() && pattern.is_none() => {
+        JOIN_EPOCH if beat.rebalance_timeout.is_none() => "a joining member must have a rebalance timeout",
+        JOIN_EPOCH if beat.topics.is_none() && pattern.is_none() => {
             "a joining member must subscribe to topics or a pattern"
         }
-        JOINS if beat.partitions.as_ref().is_some_and(|owned| !owned.is_empty()) => {
+        JOIN_EPOCH if beat.partitions.as_ref().is_some_and(|owned| !owned.is_empty()) => {
             "a joining member must not own partitions"
         }
-        AWAY if instance.is_none() => "only a member with an instance id can leave temporarily",
-        ..AWAY => "the member epoch is invalid",
+        STATIC_LEAVE_EPOCH if instance.is_none() => "only a member with an instance id can leave temporarily",
+        ..STATIC_LEAVE_EPOCH => "the member epoch is invalid",
         _ => "",
     };
     if !wrong.is_empty() {
@@ -240,7 +242,7 @@ pub(in crate::groups) fn check_heartbeat(beat: &ConsumerHeartbeat) -> Result<(),
 
 /// Returns the memory that a member will use according to its heartbeat, excluding partitions.
 pub(in crate::groups) fn heartbeat_bytes(beat: &ConsumerHeartbeat) -> usize {
-    let mut about = Subscriber::new(beat);
+    let mut about = MemberMetadata::new(beat);
     about.update(beat.clone());
     member_bytes(&beat.group, &beat.member, &about)
 }
@@ -259,12 +261,12 @@ impl Member {
 
 /// What a heartbeat has changed in a member's metadata.
 #[derive(Clone, Copy, Debug, Default)]
-struct Updated {
+struct MetadataChanges {
     is_any: bool,
     is_subscription: bool,
 }
 
-impl Subscriber {
+impl MemberMetadata {
     fn new(beat: &ConsumerHeartbeat) -> Self {
         Self {
             instance: beat.instance.clone(),
@@ -274,7 +276,7 @@ impl Subscriber {
     }
 
     /// Applies the fields of a heartbeat. Absent fields stay unchanged.
-    fn update(&mut self, beat: ConsumerHeartbeat) -> Updated {
+    fn update(&mut self, beat: ConsumerHeartbeat) -> MetadataChanges {
         let ConsumerHeartbeat {
             rack,
             client_id,
@@ -300,7 +302,7 @@ impl Subscriber {
             | set(&mut self.rebalance_timeout, rebalance_timeout)
             | set(&mut self.assignor, assignor.map(Some))
             | set(&mut self.classic, Some(classic));
-        Updated { is_any: is_subscription || is_other_change, is_subscription }
+        MetadataChanges { is_any: is_subscription || is_other_change, is_subscription }
     }
 }
 

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use regex_lite::Regex;
 use ringmain_access::permissions::Caller;
 
-use super::Subscriber;
+use super::MemberMetadata;
 use super::pattern::compile_accepted;
 use crate::groups::allowance::Allowance;
 use crate::groups::{Name, TopicShape, Topics};
 
 /// The existing topics that a subscription matches.
-pub(super) type Reads = BTreeMap<Name, TopicShape>;
+pub(super) type MatchedTopics = BTreeMap<Name, TopicShape>;
 
 /// The number of topic names fetched at a time.
-const NAMES_AT_ONCE: usize = 64;
+const NAMES_PER_CHUNK: usize = 64;
 /// Matching a pattern costs one more step for each this many bytes of it.
 const PATTERN_BYTES_PER_STEP: usize = 32;
 
@@ -40,8 +40,8 @@ pub(super) struct Interests {
     changed: VecDeque<(Name, InterestId)>,
     /// Interests that have not been checked against all topics yet.
     new: BTreeMap<InterestId, Progress>,
-    /// Whether the matched topics have changed since the last `take_difference`.
-    differs: bool,
+    /// Whether the matched topics have changed since the last `take_changed`.
+    has_changed: bool,
     /// The number of matched topics, summed over all interests.
     reads: usize,
     /// The total length of the topic names.
@@ -64,7 +64,7 @@ struct Interest {
     /// The address of the first member with this interest. Other members may have any address.
     address: Option<IpAddr>,
     members: usize,
-    reads: Arc<Reads>,
+    reads: Arc<MatchedTopics>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,7 +85,7 @@ enum Progress {
 
 impl Interests {
     /// Registers a member's subscription and returns the id of its interest.
-    pub(super) fn take(&mut self, about: &Subscriber) -> InterestId {
+    pub(super) fn take(&mut self, about: &MemberMetadata) -> InterestId {
         let user = about.user.clone().filter(|_| about.pattern.is_some());
         let (pattern, topics) = (about.pattern.clone(), about.topics.clone());
         let subscription = Subscription { pattern, user, topics };
@@ -118,7 +118,7 @@ impl Interests {
     }
 
     /// Removes the interests that still have no members.
-    pub(super) fn forget_unused(&mut self) {
+    pub(super) fn remove_unused(&mut self) {
         for id in core::mem::take(&mut self.unused) {
             let Some(interest) = self.known.get(&id).filter(|interest| interest.members == 0) else {
                 continue;
@@ -140,18 +140,18 @@ impl Interests {
     }
 
     /// Schedules a full rescan, because any topic may have changed.
-    pub(super) fn look_at_all(&mut self) {
+    pub(super) fn schedule_rescan(&mut self) {
         self.changed = self.topics.keys().map(|topic| (topic.clone(), InterestId::default())).collect();
         self.new = self.known.keys().map(|&id| (id, Progress::Named(None))).collect();
     }
 
     /// Returns whether all subscriptions are resolved.
-    pub(super) fn is_known(&self) -> bool {
+    pub(super) fn is_resolved(&self) -> bool {
         self.changed.is_empty() && self.new.is_empty()
     }
 
     /// Starts or continues resolving the subscriptions. Returns whether all are resolved.
-    pub(super) fn look(&mut self, topics: &dyn Topics, left: &mut Allowance) -> bool {
+    pub(super) fn resolve(&mut self, topics: &dyn Topics, left: &mut Allowance) -> bool {
         while left.is_left() {
             if let Some((topic, last)) = self.changed.front_mut() {
                 let next = self.known.range((Bound::Excluded(*last), Bound::Unbounded)).next();
@@ -161,25 +161,25 @@ impl Interests {
                 };
                 *last = id;
                 let topic = topic.clone();
-                self.look_at(id, &topic, topics, left);
+                self.update_match(id, &topic, topics, left);
             } else if let Some((id, progress)) = self.new.pop_first() {
-                if let Some(progress) = self.look_on(id, progress, topics, left) {
+                if let Some(progress) = self.continue_scan(id, progress, topics, left) {
                     self.new.insert(id, progress);
                 }
             } else {
                 return true;
             }
         }
-        self.is_known()
+        self.is_resolved()
     }
 
     /// Returns whether the matched topics have changed since the last call.
-    pub(super) fn take_difference(&mut self) -> bool {
-        core::mem::take(&mut self.differs)
+    pub(super) fn take_changed(&mut self) -> bool {
+        core::mem::take(&mut self.has_changed)
     }
 
     /// Checks an interest against the next topics of a full scan. Returns `None` at the end of the scan.
-    fn look_on(
+    fn continue_scan(
         &mut self,
         id: InterestId,
         progress: Progress,
@@ -191,10 +191,10 @@ impl Interests {
             Progress::Named(last) => {
                 let after = last.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
                 let named = interest.subscription.topics.range::<String, _>((after, Bound::Unbounded));
-                named.take(NAMES_AT_ONCE).cloned().collect()
+                named.take(NAMES_PER_CHUNK).cloned().collect()
             }
             Progress::Described(_) if interest.pattern.is_none() => return None,
-            Progress::Described(last) => topics.names(last.as_deref(), NAMES_AT_ONCE),
+            Progress::Described(last) => topics.names(last.as_deref(), NAMES_PER_CHUNK),
         };
         let is_named = matches!(progress, Progress::Named(_));
         if names.is_empty() {
@@ -205,24 +205,24 @@ impl Interests {
             if !left.is_left() {
                 break;
             }
-            self.look_at(id, &name, topics, left);
+            self.update_match(id, &name, topics, left);
             last = Some(name);
         }
         Some(if is_named { Progress::Named(last) } else { Progress::Described(last) })
     }
 
     /// Updates whether an interest matches a topic, which must also exist.
-    fn look_at(&mut self, id: InterestId, topic: &str, topics: &dyn Topics, left: &mut Allowance) {
+    fn update_match(&mut self, id: InterestId, topic: &str, topics: &dyn Topics, left: &mut Allowance) {
         let Some(interest) = self.known.get_mut(&id) else { return };
         left.spend(
             1 + interest.subscription.pattern.as_ref().map_or(0, String::len) / PATTERN_BYTES_PER_STEP,
         );
-        let shape = if interest.means(topic, topics) { topics.find(topic) } else { None };
+        let shape = if interest.matches_topic(topic, topics) { topics.find(topic) } else { None };
         let before = interest.reads.get(topic).copied();
         if shape == before {
             return;
         }
-        self.differs = true;
+        self.has_changed = true;
         let known = self.topics.get_key_value(topic).map(|(topic, _)| topic.clone());
         let topic = known.unwrap_or_else(|| topic.into());
         let reads = Arc::make_mut(&mut interest.reads);
@@ -252,7 +252,7 @@ impl Interests {
     }
 
     /// Returns the topics that an interest matches.
-    pub(super) fn reads(&self, id: InterestId) -> Arc<Reads> {
+    pub(super) fn reads(&self, id: InterestId) -> Arc<MatchedTopics> {
         self.known.get(&id).map(|interest| interest.reads.clone()).unwrap_or_default()
     }
 
@@ -272,12 +272,12 @@ impl Interests {
     }
 
     /// Returns whether any interest matches a topic, even one that has not been checked yet.
-    pub(super) fn mean(&self, topic: &str) -> bool {
-        let means = |interest: &Interest| {
+    pub(super) fn any_matches(&self, topic: &str) -> bool {
+        let matches_topic = |interest: &Interest| {
             interest.subscription.topics.contains(topic)
                 || interest.pattern.as_ref().is_some_and(|pattern| pattern.is_match(topic))
         };
-        self.topics.contains_key(topic) || self.known.values().any(means)
+        self.topics.contains_key(topic) || self.known.values().any(matches_topic)
     }
 
     /// Returns the size of the topics' names and entries, and the remaining memory used.
@@ -287,7 +287,7 @@ impl Interests {
 }
 
 impl Interest {
-    fn means(&self, topic: &str, topics: &dyn Topics) -> bool {
+    fn matches_topic(&self, topic: &str, topics: &dyn Topics) -> bool {
         let is_described = || self.pattern.as_ref().is_some_and(|pattern| pattern.is_match(topic));
         let reader = Caller { user: self.subscription.user.as_deref(), address: self.address };
         self.subscription.topics.contains(topic)
@@ -345,15 +345,16 @@ mod tests {
         let mut there = There((0..500).map(|number| (format!("orders-{number:03}"), shape(1))).collect());
         there.0.insert("bills".into(), shape(2));
         let mut interests = Interests::default();
-        let pattern = Subscriber { pattern: Some("orders-.*".into()), ..Subscriber::default() };
-        let named = Subscriber { topics: ["bills".into(), "gone".into()].into(), ..Subscriber::default() };
+        let pattern = MemberMetadata { pattern: Some("orders-.*".into()), ..MemberMetadata::default() };
+        let named =
+            MemberMetadata { topics: ["bills".into(), "gone".into()].into(), ..MemberMetadata::default() };
         let ids = [&pattern, &named, &pattern].map(|about| interests.take(about));
         assert_eq!(ids[0], ids[2]);
         let mut pieces = 1;
-        while !interests.look(&there, &mut Allowance::new(100)) {
+        while !interests.resolve(&there, &mut Allowance::new(100)) {
             pieces += 1;
         }
-        assert_eq!((pieces, interests.reads(ids[0]).len(), interests.take_difference()), (6, 500, true));
+        assert_eq!((pieces, interests.reads(ids[0]).len(), interests.take_changed()), (6, 500, true));
         assert_eq!(read(&interests, ids[1]), [("bills".to_owned(), 2)]);
 
         for (name, shape) in [("gone", Some(shape(3))), ("orders-007", None), ("bills", Some(shape(4)))] {
@@ -364,31 +365,31 @@ mod tests {
             interests.handle_topic(&name.into());
         }
         // The scan covers three topics for each of two interests, and no others.
-        assert!(interests.look(&there, &mut Allowance::new(7)) && interests.take_difference());
+        assert!(interests.resolve(&there, &mut Allowance::new(7)) && interests.take_changed());
         assert_eq!(read(&interests, ids[1]), [("bills".to_owned(), 4), ("gone".to_owned(), 3)]);
         assert_eq!((interests.reads(ids[0]).len(), interests.topics().count()), (499, 501));
 
         interests.leave(ids[0]);
-        interests.forget_unused();
+        interests.remove_unused();
         assert_eq!(interests.topics().count(), 501, "somebody reads them");
         interests.leave(ids[2]);
-        interests.forget_unused();
+        interests.remove_unused();
         assert_eq!((interests.topics().count(), interests.bytes()), (2, (9 + 2 * 128, 2 * 64)));
-        assert!(!interests.take_difference());
+        assert!(!interests.take_changed());
     }
 
     #[test]
     fn pattern_matches_only_topics_visible_to_its_user() {
         let there = There((0..10).map(|number| (format!("orders-{number:03}"), shape(1))).collect());
         let mut interests = Interests::default();
-        let of = |user: &str| Subscriber {
+        let of = |user: &str| MemberMetadata {
             pattern: Some("orders-.*".into()),
             topics: ["orders-001".into()].into(),
             user: Some(user.into()),
-            ..Subscriber::default()
+            ..MemberMetadata::default()
         };
         let ids = ["ann", "eve"].map(|user| interests.take(&of(user)));
-        assert!(interests.look(&there, &mut Allowance::new(usize::MAX)));
+        assert!(interests.resolve(&there, &mut Allowance::new(usize::MAX)));
         assert_eq!(interests.reads(ids[0]).len(), 10);
         let named = ["orders-001", "orders-007"].map(|name| (name.to_owned(), 1));
         assert_eq!(read(&interests, ids[1]), named, "what is named was permitted before");

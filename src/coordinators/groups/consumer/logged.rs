@@ -8,13 +8,13 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 
 use super::{ConsumerGroup, HeldSince, Member, Partitions, Step};
 use crate::groups::context::Context;
-use crate::groups::journal::Then;
+use crate::groups::journal::AppendAction;
 use crate::groups::record::{ConsumerRecord, Record};
 use crate::groups::{ClassicMember, Name};
 
 /// The metadata that a member reports about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Subscriber {
+pub struct MemberMetadata {
     /// The id that a static member keeps across restarts.
     pub(in crate::groups) instance: Option<String>,
     pub(in crate::groups) rack: Option<String>,
@@ -44,37 +44,37 @@ pub struct Current {
 
 /// The changes that have not been logged yet.
 #[derive(Debug, Default)]
-pub(super) struct Unlogged {
+pub(super) struct UnloggedChanges {
     /// The tombstone of the classic protocol generation. The whole group is logged after it, because it invalidates all earlier records.
     generation: bool,
     pub(super) epoch: bool,
     pub(super) target_epoch: bool,
-    members: BTreeMap<Name, Parts>,
-    gone: BTreeSet<Name>,
+    members: BTreeMap<Name, DirtyRecords>,
+    removed: BTreeSet<Name>,
 }
 
 /// Which of a member's records have to be logged.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Parts {
+pub(super) struct DirtyRecords {
     pub(super) about: bool,
     pub(super) target: bool,
     pub(super) current: bool,
 }
 
-impl Unlogged {
-    pub(super) fn member(&mut self, id: &Name) -> &mut Parts {
+impl UnloggedChanges {
+    pub(super) fn member(&mut self, id: &Name) -> &mut DirtyRecords {
         self.members.entry(id.clone()).or_default()
     }
 
     /// Marks all records of a member that is new under this id.
-    pub(super) fn all_of(&mut self, id: &Name) {
-        self.gone.remove(id);
-        *self.member(id) = Parts { about: true, target: true, current: true };
+    pub(super) fn mark_all(&mut self, id: &Name) {
+        self.removed.remove(id);
+        *self.member(id) = DirtyRecords { about: true, target: true, current: true };
     }
 
-    pub(super) fn gone(&mut self, id: &Name) {
+    pub(super) fn removed(&mut self, id: &Name) {
         self.members.remove(id);
-        self.gone.insert(id.clone());
+        self.removed.insert(id.clone());
     }
 }
 
@@ -93,11 +93,12 @@ impl Member {
 
 impl ConsumerGroup {
     /// Logs all pending changes atomically.
-    pub(super) fn write_down(&mut self, cx: &mut Context<'_>) {
-        let Unlogged { generation, epoch, target_epoch, members, gone } = core::mem::take(&mut self.unlogged);
+    pub(super) fn log_changes(&mut self, cx: &mut Context<'_>) {
+        let UnloggedChanges { generation, epoch, target_epoch, members, removed } =
+            core::mem::take(&mut self.unlogged);
         let mut records = Vec::new();
         // Log departed members first, so that their partitions are free before others get them.
-        records.extend(gone.iter().flat_map(end_of));
+        records.extend(removed.iter().flat_map(member_tombstones));
         if epoch {
             records.push(ConsumerRecord::Epoch(Some(self.epoch)));
         }
@@ -123,7 +124,7 @@ impl ConsumerGroup {
             let group = &self.name;
             let end = generation.then(|| Record::Group { group: group.clone(), generation: None });
             let records = records.into_iter().map(|record| Record::Consumer { group: group.clone(), record });
-            cx.out.journal.push(cx.now.wall, end.into_iter().chain(records).collect(), Then::Nothing);
+            cx.out.journal.push(cx.now.wall, end.into_iter().chain(records).collect(), AppendAction::Nothing);
         }
     }
 
@@ -132,12 +133,12 @@ impl ConsumerGroup {
         self.unlogged.generation = true;
         self.unlogged.epoch = true;
         self.unlogged.target_epoch = true;
-        self.members.keys().for_each(|id| self.unlogged.all_of(id));
+        self.members.keys().for_each(|id| self.unlogged.mark_all(id));
     }
 
     /// Handles a failed append of `record`, which will be written again with its then-current value.
     pub(in crate::groups) fn handle_refused(&mut self, record: &ConsumerRecord) {
-        let (id, part): (_, fn(&mut Parts) -> &mut bool) = match record {
+        let (id, part): (_, fn(&mut DirtyRecords) -> &mut bool) = match record {
             ConsumerRecord::Epoch(_) => return self.unlogged.epoch = true,
             ConsumerRecord::TargetEpoch(_) => return self.unlogged.target_epoch = true,
             ConsumerRecord::Member { member, .. } => (member, |parts| &mut parts.about),
@@ -147,14 +148,14 @@ impl ConsumerGroup {
         if self.members.contains_key(id) {
             *part(self.unlogged.member(id)) = true;
         } else {
-            self.unlogged.gone(id);
+            self.unlogged.removed(id);
         }
     }
 
     /// Returns the tombstones that remove an empty group from the log.
     pub(in crate::groups) fn tombstones(&self) -> impl Iterator<Item = Record> + '_ {
         // The tombstones of the last members may have failed to be appended.
-        let members = self.unlogged.gone.iter().flat_map(end_of);
+        let members = self.unlogged.removed.iter().flat_map(member_tombstones);
         let members = members.map(|record| Record::Consumer { group: self.name.clone(), record });
         members.chain(end_of_group(&self.name))
     }
@@ -167,7 +168,7 @@ pub(in crate::groups) fn end_of_group(name: &Name) -> [Record; 2] {
 }
 
 /// Returns the tombstones of a member.
-fn end_of(id: &Name) -> [ConsumerRecord; 3] {
+fn member_tombstones(id: &Name) -> [ConsumerRecord; 3] {
     [
         ConsumerRecord::Current { member: id.clone(), current: None },
         ConsumerRecord::Target { member: id.clone(), partitions: None },
@@ -180,13 +181,13 @@ fn end_of(id: &Name) -> [ConsumerRecord; 3] {
 pub(in crate::groups) struct ConsumerRecords {
     epoch: Option<i32>,
     target_epoch: i32,
-    members: BTreeMap<Name, Logged>,
+    members: BTreeMap<Name, LoggedMember>,
     read: u64,
 }
 
 #[derive(Debug, Default)]
-struct Logged {
-    about: Option<Subscriber>,
+struct LoggedMember {
+    about: Option<MemberMetadata>,
     target: Partitions,
     current: Current,
     /// The sequence number of the member's latest `Current` record in the log.
@@ -233,14 +234,14 @@ impl ConsumerRecords {
         let epochs = self.members.values().map(|logged| logged.current.epoch).chain([self.target_epoch]);
         group.epoch = epochs.fold(group.epoch, i32::max);
         group.target_epoch = self.target_epoch;
-        let mut members: Vec<(Name, Logged)> = self.members.into_iter().collect();
+        let mut members: Vec<(Name, LoggedMember)> = self.members.into_iter().collect();
         // If two members hold a partition, the later record wins: the earlier member's release was not logged.
         members.sort_by_key(|(_, logged)| core::cmp::Reverse(logged.number));
-        for (id, Logged { about, target, current, .. }) in members {
+        for (id, LoggedMember { about, target, current, .. }) in members {
             let Some(about) = about else { continue };
             if about.instance.as_ref().is_some_and(|instance| group.instances.contains_key(instance)) {
                 // Another member has taken over the instance id, and this member's removal was not logged.
-                group.unlogged.gone(&id);
+                group.unlogged.removed(&id);
                 continue;
             }
             let Current { epoch, epoch_before, step, mut assigned, mut revoking, held_since } = current;
@@ -265,10 +266,10 @@ impl ConsumerRecords {
                 // The member's session timeout starts now.
                 ..Member::default()
             };
-            member.note_held();
+            member.update_held_since();
             group.members.insert(id.clone(), member);
             group.count(&id);
-            group.hear(cx, &id);
+            group.record_heartbeat(cx, &id);
             if step == Step::Revoking {
                 cx.out.timers.set(group.revocation(&id), cx.now.mono + timeout);
             }

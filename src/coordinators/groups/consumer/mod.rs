@@ -38,7 +38,7 @@ use super::{Caller, Cause, GroupError, Leaving, Name, Rebalance};
 
 pub use self::describe::{ConsumerGroupDescription, ConsumerMemberDescription, TopicShare};
 pub(super) use self::heartbeat::{check_heartbeat, heartbeat_bytes};
-pub(super) use self::logged::{ConsumerRecords, Current, Subscriber, end_of_group};
+pub(super) use self::logged::{ConsumerRecords, Current, MemberMetadata, end_of_group};
 pub(super) use self::rounds::{Heard, Next, Waiter};
 
 /// A set of partitions of any topics.
@@ -77,7 +77,7 @@ pub(super) struct ConsumerGroup {
     /// The group's timing overrides as of the last heartbeat.
     own_times: OwnTimes,
     rebalances: VecDeque<Rebalance>,
-    unlogged: logged::Unlogged,
+    unlogged: logged::UnloggedChanges,
     /// The memory used by all members, excluding partitions.
     members_bytes: usize,
     /// The number of partitions in the members' current and target assignments.
@@ -98,9 +98,9 @@ pub(super) enum Step {
 
 #[derive(Clone, Debug, Default)]
 struct Member {
-    about: Subscriber,
+    about: MemberMetadata,
     interest: InterestId,
-    /// The last epoch that the member was given; [`AWAY`] for a static member that will return.
+    /// The last epoch that the member was given; [`STATIC_LEAVE_EPOCH`] for a static member that will return.
     epoch: i32,
     /// The previous epoch, in case the member missed the response.
     epoch_before: i32,
@@ -113,13 +113,13 @@ struct Member {
     target: Arc<Partitions>,
     /// The memory and number of partitions currently accounted to the member.
     counted: (usize, usize),
-    heard: Mono,
-    /// The member is removed if it sends no heartbeat for this long after `heard`.
+    last_heartbeat: Mono,
+    /// The member is removed if it sends no heartbeat for this long after `last_heartbeat`.
     session_timeout: Duration,
 }
 
 /// The epoch of a static member that has left and will return.
-const AWAY: i32 = -2;
+const STATIC_LEAVE_EPOCH: i32 = -2;
 
 impl ConsumerGroup {
     /// Creates an empty group. Its epochs continue after `epoch`, above those that previous members may remember.
@@ -136,7 +136,7 @@ impl ConsumerGroup {
             rounds: Rounds::default(),
             own_times: OwnTimes::default(),
             rebalances: VecDeque::new(),
-            unlogged: logged::Unlogged::default(),
+            unlogged: logged::UnloggedChanges::default(),
             members_bytes: 0,
             partitions: 0,
         }
@@ -171,13 +171,13 @@ impl ConsumerGroup {
     /// Returns the subscribed topics, or `None` while the members' patterns are unresolved.
     pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
         let topics = self.interests.topics().map(|(topic, _)| &**topic);
-        let is_reported = self.interests.is_known() || !self.interests.has_patterns();
+        let is_reported = self.interests.is_resolved() || !self.interests.has_patterns();
         is_reported.then(|| topics.chain(self.interests.named().map(String::as_str)).collect())
     }
 
     /// Returns whether any member subscribes to a topic, or will once the topic has been examined.
     pub(super) fn reads(&self, topic: &str) -> bool {
-        self.interests.mean(topic)
+        self.interests.any_matches(topic)
     }
 
     /// Checks that `from` may access offsets. Members must be in their current epoch; an empty group allows any client.
@@ -230,7 +230,7 @@ impl ConsumerGroup {
             Ok(())
         });
         let results = results.collect();
-        self.write_down(cx);
+        self.log_changes(cx);
         results
     }
 
@@ -238,7 +238,7 @@ impl ConsumerGroup {
     pub(super) fn expire_session(&mut self, cx: &mut Context<'_>, id: &Name) {
         tracing::info!(group = %self.name, member = %id, "session is over");
         self.remove(cx, id, Cause::Silent);
-        self.write_down(cx);
+        self.log_changes(cx);
     }
 
     /// Removes a member that has not released its revoked partitions in time or, in the classic protocol, has not rejoined or synced in
@@ -248,7 +248,7 @@ impl ConsumerGroup {
         if self.members.get(id).is_some_and(is_late) {
             tracing::info!(group = %self.name, member = %id, "partitions were not given back in time");
             self.remove(cx, id, Cause::NeverRevoked);
-            self.write_down(cx);
+            self.log_changes(cx);
         }
     }
 
@@ -267,7 +267,7 @@ impl ConsumerGroup {
     fn remove(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
         if self.take(cx, id).is_some() {
             self.rebalance(cx.now, id, cause);
-            self.interests.forget_unused();
+            self.interests.remove_unused();
             if self.members.is_empty() {
                 self.since = cx.now.wall;
             }
@@ -283,7 +283,7 @@ impl ConsumerGroup {
         if let Some(instance) = &member.about.instance {
             self.instances.remove(instance);
         }
-        self.unlogged.gone(id);
+        self.unlogged.removed(id);
         self.interests.leave(member.interest);
         self.members_bytes -= member.counted.0;
         self.partitions -= member.counted.1;
@@ -311,14 +311,14 @@ impl ConsumerGroup {
         self.rebalances.push_back(rebalance);
     }
 
-    fn hear(&mut self, cx: &mut Context<'_>, id: &Name) {
+    fn record_heartbeat(&mut self, cx: &mut Context<'_>, id: &Name) {
         let session = self.session(id);
         let (_, session_timeout) = cx.settings.consumer_times(self.own_times);
         if let Some(member) = self.members.get_mut(id) {
             // Classic protocol members choose their own session timeout.
             let own = member.about.classic.as_ref().map(|classic| classic.session_timeout);
-            (member.heard, member.session_timeout) = (cx.now.mono, own.unwrap_or(session_timeout));
-            cx.out.timers.set(session, member.heard + member.session_timeout);
+            (member.last_heartbeat, member.session_timeout) = (cx.now.mono, own.unwrap_or(session_timeout));
+            cx.out.timers.set(session, member.last_heartbeat + member.session_timeout);
         }
     }
 
@@ -342,11 +342,11 @@ impl ConsumerGroup {
 }
 
 /// Returns the memory used by a member, excluding partitions. Each of its three records contains its id and the group name.
-fn member_bytes(group: &str, id: &str, about: &Subscriber) -> usize {
+fn member_bytes(group: &str, id: &str, about: &MemberMetadata) -> usize {
     MEMBER_BYTES + 3 * (group.len() + id.len()) + about.bytes()
 }
 
-impl Subscriber {
+impl MemberMetadata {
     /// Returns the memory used by the subscriber. The subscription holds the names a second time.
     fn bytes(&self) -> usize {
         let Self { instance, rack, client_id, client_host, user, topics, pattern, assignor, classic, .. } =

@@ -59,7 +59,7 @@ impl ConsumerGroup {
             member.step = if held.is_empty() { Step::Stable } else { Step::Waiting };
             member.assigned = kept.into_iter().chain(free).collect();
         }
-        member.note_held();
+        member.update_held_since();
         if before == member.current() {
             return;
         }
@@ -70,12 +70,12 @@ impl ConsumerGroup {
             cx.out.timers.set(revocation, cx.now.mono + timeout);
         } else {
             cx.out.timers.clear(revocation);
-            self.note_arrival(cx);
+            self.complete_if_reconciled(cx);
         }
     }
 
     /// Marks the last rebalance as complete once all members have reached their targets.
-    fn note_arrival(&mut self, cx: &Context<'_>) {
+    fn complete_if_reconciled(&mut self, cx: &Context<'_>) {
         let Some(last) = self.rebalances.back_mut().filter(|last| last.ended.is_none()) else { return };
         let target_epoch = self.target_epoch;
         if self.epoch == target_epoch && self.members.values().all(|member| member.is_at(target_epoch)) {
@@ -93,7 +93,7 @@ impl Member {
     }
 
     /// Updates `held_since`: newly held partitions are held since the current epoch.
-    pub(super) fn note_held(&mut self) {
+    pub(super) fn update_held_since(&mut self) {
         let Self { epoch, assigned, revoking, held_since, .. } = self;
         held_since.retain(|partition, _| assigned.contains(partition) || revoking.contains(partition));
         for &partition in assigned.iter().chain(revoking.iter()) {

@@ -27,7 +27,7 @@ impl Assigned {
 
 impl Membership {
     /// Returns whether any partition of the subscribed topics is unassigned, as far as the subscriptions are known.
-    pub(super) fn lacks_reader(&self, topics: &dyn Topics) -> bool {
+    pub(super) fn has_unassigned_partition(&self, topics: &dyn Topics) -> bool {
         let partitions = |name| 0..topics.find(name).map_or(0, |topic| topic.partitions);
         let read = self.topics().zip(self.assigned());
         read.is_some_and(|(read, assigned)| {
@@ -37,7 +37,7 @@ impl Membership {
 
     /// Returns whether the leader may not notice when a topic gains partitions.
     pub(in crate::groups) fn may_miss_growth(&self) -> bool {
-        self.leader_came_back && matches!(self.phase, Phase::Stable { .. })
+        self.leader_rejoined && matches!(self.phase, Phase::Stable { .. })
     }
 
     /// Handles new partitions of a topic: starts a rebalance if the leader may not notice them.

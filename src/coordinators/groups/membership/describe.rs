@@ -143,7 +143,7 @@ impl Membership {
             session_timeout: member.session_timeout,
             rebalance_timeout: member.rebalance_timeout,
             step,
-            silent_for: now.since(member.heard),
+            silent_for: now.since(member.last_seen),
             metadata: self.protocol.as_deref().map(|protocol| member.metadata(protocol)).unwrap_or_default(),
             assignment: member.assignment.clone(),
         }

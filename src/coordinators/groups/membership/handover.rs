@@ -30,7 +30,7 @@ impl Membership {
     pub(in crate::groups) fn dissolve(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().chain(&self.newcomers).cloned().collect();
         for id in ids {
-            self.end_wait(cx, &id, GroupError::Rebalancing);
+            self.fail_wait(cx, &id, GroupError::Rebalancing);
             cx.out.timers.clear(self.session(&id));
         }
         for timer in [Timer::Join { group: self.group.clone() }, Timer::Sync { group: self.group.clone() }] {

@@ -9,7 +9,7 @@ use super::member::{Member, Waiting, join_bytes};
 use super::rebalance::Cause;
 use super::{Membership, Phase};
 use crate::groups::context::Context;
-use crate::groups::journal::{Replaced, Then};
+use crate::groups::journal::{AppendAction, Replaced};
 use crate::groups::timers::Timer;
 use crate::groups::{
     Answer, GROUP_BYTES_MAX, GroupError, JoinGroup, Joined, JoinedMember, Name, Protocol, Ticket, Topics,
@@ -46,21 +46,21 @@ impl Membership {
             return Err(GroupError::InconsistentProtocol);
         }
         if join.member.is_empty() {
-            return self.join_first(cx, topics, ticket, join);
+            return self.join_without_id(cx, topics, ticket, join);
         }
         let id = Name::from(join.member.as_str());
         if join.instance.is_none() && self.newcomers.remove(&id) {
-            self.bytes -= newcomer_bytes(&id);
+            self.bytes -= pending_member_bytes(&id);
             self.admit(cx, ticket, id, join);
             return Ok(());
         }
         self.validate(&id, join.instance.as_deref())?;
-        self.join_again(cx, ticket, &id, join);
+        self.rejoin(cx, ticket, &id, join);
         Ok(())
     }
 
     /// Handles the join of a client without a member id.
-    fn join_first(
+    fn join_without_id(
         &mut self,
         cx: &mut Context<'_>,
         topics: &dyn Topics,
@@ -73,7 +73,7 @@ impl Membership {
             self.replace(cx, topics, ticket, &before, id, join);
         } else if join.instance.is_none() && join.takes_member_id {
             cx.out.timers.set(self.session(&id), cx.now.mono + join.session_timeout);
-            self.bytes += newcomer_bytes(&id);
+            self.bytes += pending_member_bytes(&id);
             self.newcomers.insert(id.clone());
             return Err(GroupError::MemberIdRequired(id));
         } else {
@@ -92,7 +92,7 @@ impl Membership {
         self.insert(id.clone(), Member::new(cx.now.mono, join));
         self.wait(cx, &id, Waiting::Join(ticket));
         cx.out.timers.set(self.session(&id), cx.now.mono + NEW_MEMBER_JOIN_TIMEOUT);
-        if let Phase::Joining { first_until: Some(latest) } = self.phase {
+        if let Phase::Joining { initial_deadline: Some(latest) } = self.phase {
             let quiet_from = cx.now.mono + cx.settings.initial_rebalance_delay;
             cx.out.timers.set(Timer::Join { group: self.group.clone() }, quiet_from.min(latest));
         }
@@ -100,7 +100,7 @@ impl Membership {
     }
 
     /// Handles the rejoin of a known member: it was told to rejoin, its metadata has changed, or it missed the response.
-    fn join_again(&mut self, cx: &mut Context<'_>, ticket: Ticket, id: &Name, join: JoinGroup) {
+    fn rejoin(&mut self, cx: &mut Context<'_>, ticket: Ticket, id: &Name, join: JoinGroup) {
         let has_changed = self.members.get(id).is_some_and(|member| member.protocols != join.protocols);
         let is_leader = self.leader.as_ref() == Some(id);
         let is_current = match self.phase {
@@ -110,7 +110,7 @@ impl Membership {
             Phase::Empty | Phase::Joining { .. } => false,
         };
         if is_current {
-            self.hear(cx, id);
+            self.record_activity(cx, id);
             let joined = self.joined(id, is_leader);
             cx.answer(ticket, Answer::Join(Ok(joined)));
             return;
@@ -134,11 +134,11 @@ impl Membership {
     ) {
         let Some(old) = self.take(cx, before) else { return };
         super::refuse(cx, old.waiting, GroupError::FencedInstance);
-        let leader_before = self.leader.clone();
-        let leads = leader_before.as_ref() == Some(before);
+        let previous_leader = self.leader.clone();
+        let leads = previous_leader.as_ref() == Some(before);
         if leads {
             self.leader = Some(id.clone());
-            self.leader_came_back = true;
+            self.leader_rejoined = true;
         }
         let has_same_subscription = self.has_same_subscription(&old.protocols, &join.protocols);
         let can_skip_assignment = join.can_skip_assignment;
@@ -147,11 +147,11 @@ impl Membership {
         self.insert(id.clone(), member);
         self.wait(cx, &id, Waiting::Join(ticket));
         let is_stable = matches!(self.phase, Phase::Stable { .. });
-        if leads && is_stable && has_same_subscription && self.lacks_reader(topics) {
+        if leads && is_stable && has_same_subscription && self.has_unassigned_partition(topics) {
             self.rebalance(cx, &id, Cause::NewPartitions, reason);
         } else if is_stable && has_same_subscription && self.choose_protocol() == self.protocol {
-            let replaced = Replaced { member: id, leader_before, can_skip_assignment };
-            let then = Then::Replace { group: self.group.clone(), replaced };
+            let replaced = Replaced { member: id, previous_leader, can_skip_assignment };
+            let then = AppendAction::Replace { group: self.group.clone(), replaced };
             let assignment = |member: &Name| self.members[member].assignment.clone();
             let record = self.record(cx.now.wall, assignment);
             cx.out.journal.push(cx.now.wall, vec![record], then);
@@ -167,19 +167,19 @@ impl Membership {
         replaced: Replaced,
         result: Result<(), GroupError>,
     ) {
-        let Replaced { member: id, leader_before, can_skip_assignment } = replaced;
+        let Replaced { member: id, previous_leader, can_skip_assignment } = replaced;
         let waits = self.members.get(&id).is_some_and(Member::waits_for_join);
         if !waits || !matches!(self.phase, Phase::Stable { .. }) {
             // A rebalance has begun in the meantime and includes the member.
             return;
         }
         let Some(Waiting::Join(ticket)) = self.stop_waiting(&id) else { return };
-        self.hear(cx, &id);
+        self.record_activity(cx, &id);
         let joined = result.map(|()| {
             let skip_assignment = can_skip_assignment && self.leader.as_ref() == Some(&id);
             let joined = self.joined(&id, skip_assignment);
             // A client that cannot skip the assignment is not told that it is the leader.
-            let leader = if can_skip_assignment { None } else { leader_before };
+            let leader = if can_skip_assignment { None } else { previous_leader };
             let leader = leader.unwrap_or_else(|| joined.leader.clone());
             Joined { leader, skip_assignment, ..joined }
         });
@@ -278,6 +278,6 @@ impl Membership {
 }
 
 /// Returns the memory cost of a pending member id.
-pub(super) fn newcomer_bytes(id: &str) -> usize {
+pub(super) fn pending_member_bytes(id: &str) -> usize {
     256 + id.len()
 }

@@ -1,6 +1,6 @@
 //! Handles members that leave and members whose session expires.
 
-use super::join::newcomer_bytes;
+use super::join::pending_member_bytes;
 use super::rebalance::Cause;
 use super::{Membership, Phase};
 use crate::groups::context::Context;
@@ -23,7 +23,7 @@ impl Membership {
             }));
         }
         match last {
-            Some(last) => self.continue_without(cx, &last, Cause::Left),
+            Some(last) => self.continue_after_removal(cx, &last, Cause::Left),
             None => self.complete_if_all_joined(cx),
         }
         results
@@ -33,7 +33,7 @@ impl Membership {
     pub(in crate::groups) fn expire_session(&mut self, cx: &mut Context<'_>, id: &Name) {
         tracing::info!(group = %self.group, member = %id, "session is over");
         if self.forget(cx, id) {
-            self.continue_without(cx, id, Cause::Silent);
+            self.continue_after_removal(cx, id, Cause::Silent);
         } else {
             self.complete_if_all_joined(cx);
         }
@@ -55,7 +55,7 @@ impl Membership {
     /// Removes a member or pending member. Returns whether it was a full member.
     fn forget(&mut self, cx: &mut Context<'_>, id: &Name) -> bool {
         if self.newcomers.remove(id) {
-            self.bytes -= newcomer_bytes(id);
+            self.bytes -= pending_member_bytes(id);
             cx.out.timers.clear(self.session(id));
             return false;
         }
@@ -64,7 +64,7 @@ impl Membership {
     }
 
     /// Continues after a member's removal: the others stop waiting for it and take over its partitions.
-    fn continue_without(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
+    fn continue_after_removal(&mut self, cx: &mut Context<'_>, id: &Name, cause: Cause) {
         if !self.members.is_empty() {
             self.rebalance(cx, id, cause, None);
         } else if self.phase != Phase::Empty {

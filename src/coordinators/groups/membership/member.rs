@@ -31,7 +31,7 @@ pub(super) struct Member {
     /// The member has never been told its id, so it cannot send heartbeats.
     pub(super) is_new: bool,
     /// The time of the member's last request.
-    pub(super) heard: Mono,
+    pub(super) last_seen: Mono,
 }
 
 impl Member {
@@ -47,7 +47,7 @@ impl Member {
             assignment: Bytes::new(),
             waiting: None,
             is_new: true,
-            heard: now,
+            last_seen: now,
         }
     }
 
@@ -63,7 +63,7 @@ impl Member {
             assignment: record.assignment,
             waiting: None,
             is_new: false,
-            heard: now,
+            last_seen: now,
         }
     }
 

@@ -41,7 +41,7 @@ enum Phase {
     /// Members are joining.
     Joining {
         /// For a previously empty group: the latest time to which new members can delay the first generation.
-        first_until: Option<Mono>,
+        initial_deadline: Option<Mono>,
     },
     /// The leader's assignment is missing, or not durable yet.
     Syncing {
@@ -68,7 +68,7 @@ pub(super) struct Membership {
     protocol: Option<String>,
     leader: Option<Name>,
     /// The leader is a static member that may have restarted since it computed the assignment.
-    leader_came_back: bool,
+    leader_rejoined: bool,
     members: BTreeMap<Name, Member>,
     /// The static members, by instance id.
     instances: BTreeMap<String, Name>,
@@ -94,7 +94,7 @@ impl Membership {
             protocol_type: None,
             protocol: None,
             leader: None,
-            leader_came_back: false,
+            leader_rejoined: false,
             members: BTreeMap::new(),
             instances: BTreeMap::new(),
             newcomers: BTreeSet::new(),
@@ -117,13 +117,13 @@ impl Membership {
             let id = record.id.clone();
             let member = Member::restored(cx.now.mono, record, &protocol);
             restored.insert(id.clone(), member);
-            restored.hear(cx, &id);
+            restored.record_activity(cx, &id);
         }
         restored.phase = Phase::Stable { missing: BTreeSet::new() };
         restored.protocol = Some(protocol);
         restored.leader = generation.leader;
         let leader = restored.leader.as_ref().and_then(|leader| restored.members.get(leader));
-        restored.leader_came_back = leader.is_some_and(|leader| leader.instance.is_some());
+        restored.leader_rejoined = leader.is_some_and(|leader| leader.instance.is_some());
         let first = restored.members.keys().next().cloned();
         if restored.leader.is_none()
             && let Some(first) = first
@@ -150,7 +150,7 @@ impl Membership {
     pub(super) fn close(&mut self, cx: &mut Context<'_>) {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in ids {
-            self.end_wait(cx, &id, GroupError::NotCoordinator);
+            self.fail_wait(cx, &id, GroupError::NotCoordinator);
         }
     }
 
@@ -213,10 +213,10 @@ impl Membership {
 
     /// Makes a member wait. Its previous waiting request is abandoned but still gets a response.
     fn wait(&mut self, cx: &mut Context<'_>, id: &Name, waiting: Waiting) {
-        self.end_wait(cx, id, GroupError::Rebalancing);
+        self.fail_wait(cx, id, GroupError::Rebalancing);
         let Some(member) = self.members.get_mut(id) else { return };
         member.waiting = Some(waiting);
-        member.heard = cx.now.mono;
+        member.last_seen = cx.now.mono;
         self.joined += usize::from(member.waits_for_join());
         let session = self.session(id);
         cx.out.timers.clear(session);
@@ -230,16 +230,16 @@ impl Membership {
     }
 
     /// Fails a member's waiting request with `error`.
-    fn end_wait(&mut self, cx: &mut Context<'_>, id: &Name, error: GroupError) {
+    fn fail_wait(&mut self, cx: &mut Context<'_>, id: &Name, error: GroupError) {
         let waiting = self.stop_waiting(id);
         refuse(cx, waiting, error);
     }
 
     /// Records activity of a member and restarts its session timer, unless it is waiting for the coordinator.
-    fn hear(&mut self, cx: &mut Context<'_>, id: &Name) {
+    fn record_activity(&mut self, cx: &mut Context<'_>, id: &Name) {
         let session = self.session(id);
         if let Some(member) = self.members.get_mut(id) {
-            member.heard = cx.now.mono;
+            member.last_seen = cx.now.mono;
             if member.waiting.is_none() {
                 cx.out.timers.set(session, cx.now.mono + member.session_timeout);
             }

@@ -8,7 +8,7 @@ use ringmain_wire::ids::TimestampMs;
 use super::member::{Member, Waiting};
 use super::{Membership, Phase};
 use crate::groups::context::Context;
-use crate::groups::journal::Then;
+use crate::groups::journal::AppendAction;
 use crate::groups::record::{Generation, Record};
 use crate::groups::timers::Timer;
 use crate::groups::{Answer, GroupError, Name};
@@ -100,7 +100,7 @@ impl Membership {
 
     /// Completes the join phase if all members have joined. A first generation still waits for its initial delay.
     pub(super) fn complete_if_all_joined(&mut self, cx: &mut Context<'_>) {
-        if self.phase == (Phase::Joining { first_until: None }) && self.have_all_joined() {
+        if self.phase == (Phase::Joining { initial_deadline: None }) && self.have_all_joined() {
             self.complete_join(cx);
         }
     }
@@ -113,7 +113,7 @@ impl Membership {
         let latest = cx.now.mono + self.rebalance_timeout();
         let join = Timer::Join { group: self.group.clone() };
         if self.phase == Phase::Empty {
-            self.enter(cx, Phase::Joining { first_until: Some(latest) });
+            self.enter(cx, Phase::Joining { initial_deadline: Some(latest) });
             let delay = cx.settings.initial_rebalance_delay;
             if delay.is_zero() {
                 self.complete_join(cx);
@@ -121,7 +121,7 @@ impl Membership {
                 cx.out.timers.set(join, latest.min(cx.now.mono + delay));
             }
         } else {
-            self.enter(cx, Phase::Joining { first_until: None });
+            self.enter(cx, Phase::Joining { initial_deadline: None });
             if self.have_all_joined() {
                 self.complete_join(cx);
             } else {
@@ -137,9 +137,13 @@ impl Membership {
         }
         cx.out.timers.clear(Timer::Join { group: self.group.clone() });
         // Static members may return to their assignments for as long as their sessions last.
-        let is_late = |member: &Member| !member.waits_for_join() && member.instance.is_none();
-        let late: Vec<Name> =
-            self.members.iter().filter(|(_, member)| is_late(member)).map(|(id, _)| id.clone()).collect();
+        let has_overdue_timers = |member: &Member| !member.waits_for_join() && member.instance.is_none();
+        let late: Vec<Name> = self
+            .members
+            .iter()
+            .filter(|(_, member)| has_overdue_timers(member))
+            .map(|(id, _)| id.clone())
+            .collect();
         for id in &late {
             tracing::info!(group = %self.group, member = %id, "member did not join the next generation in time");
             self.remove(cx, id);
@@ -164,7 +168,7 @@ impl Membership {
     fn begin_generation(&mut self, cx: &mut Context<'_>) {
         self.generation = self.generation.wrapping_add(1).max(1);
         self.protocol = self.choose_protocol();
-        self.leader_came_back = false;
+        self.leader_rejoined = false;
         let joined = self.members.iter().filter(|(_, member)| member.waits_for_join());
         let joined: BTreeSet<Name> = joined.map(|(id, _)| id.clone()).collect();
         for id in &joined {
@@ -172,7 +176,7 @@ impl Membership {
             if let Some(member) = self.members.get_mut(id) {
                 member.is_new = false;
             }
-            self.hear(cx, id);
+            self.record_activity(cx, id);
             let response = self.joined(id, self.leader.as_ref() == Some(id));
             cx.answer(ticket, Answer::Join(Ok(response)));
         }
@@ -193,11 +197,11 @@ impl Membership {
         self.protocol = None;
         self.leader = None;
         self.enter(cx, Phase::Empty);
-        self.note_ended(cx.now.wall);
+        self.mark_rebalance_ended(cx.now.wall);
         tracing::info!(group = %self.group, generation = self.generation, "group has no members");
         let record = self.record(cx.now.wall, |_| unreachable!("there are no members"));
         // If this append fails, the previous members are restored from the log and their sessions expire again.
-        cx.out.journal.push(cx.now.wall, vec![record], Then::Nothing);
+        cx.out.journal.push(cx.now.wall, vec![record], AppendAction::Nothing);
     }
 
     /// Returns the log record of the generation with these assignments.
@@ -216,7 +220,7 @@ impl Membership {
     }
 
     /// Marks the last rebalance as complete, because every member has an assignment or none is left.
-    pub(super) fn note_ended(&mut self, now: TimestampMs) {
+    pub(super) fn mark_rebalance_ended(&mut self, now: TimestampMs) {
         if let Some(last) = self.rebalances.back_mut() {
             last.ended = Some(now);
         }

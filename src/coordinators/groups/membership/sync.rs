@@ -8,7 +8,7 @@ use super::member::Waiting;
 use super::rebalance::Cause;
 use super::{Membership, Phase};
 use crate::groups::context::Context;
-use crate::groups::journal::Then;
+use crate::groups::journal::AppendAction;
 use crate::groups::timers::Timer;
 use crate::groups::{Answer, GroupError, Name, SyncGroup, Synced, Ticket};
 
@@ -37,7 +37,7 @@ impl Membership {
                 }
             }
             Phase::Stable { .. } => {
-                self.hear(cx, &id);
+                self.record_activity(cx, &id);
                 let synced = self.synced(&id);
                 cx.answer(ticket, Answer::Sync(Ok(synced)));
             }
@@ -56,7 +56,7 @@ impl Membership {
         let assignment = |id: &Name| assignments.get(id).cloned().unwrap_or_default();
         let record = self.record(cx.now.wall, assignment);
         let generation = (self.generation, self.leader.clone());
-        let then = Then::Assign { group: self.group.clone(), generation, assignments };
+        let then = AppendAction::Assign { group: self.group.clone(), generation, assignments };
         cx.out.journal.push(cx.now.wall, vec![record], then);
     }
 
@@ -80,12 +80,12 @@ impl Membership {
         }
         let missing = missing.clone();
         self.enter(cx, Phase::Stable { missing });
-        self.note_ended(cx.now.wall);
+        self.mark_rebalance_ended(cx.now.wall);
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in ids {
             self.assign(&id, assignments.remove(&id).unwrap_or_default());
             if let Some(Waiting::Sync(ticket)) = self.stop_waiting(&id) {
-                self.hear(cx, &id);
+                self.record_activity(cx, &id);
                 let synced = self.synced(&id);
                 cx.answer(ticket, Answer::Sync(Ok(synced)));
             }
@@ -111,8 +111,8 @@ impl Membership {
         let ids: Vec<Name> = self.members.keys().cloned().collect();
         for id in ids {
             if self.members.get(&id).is_some_and(|member| matches!(member.waiting, Some(Waiting::Sync(_)))) {
-                self.end_wait(cx, &id, error.clone());
-                self.hear(cx, &id);
+                self.fail_wait(cx, &id, error.clone());
+                self.record_activity(cx, &id);
             }
         }
     }

@@ -12,7 +12,7 @@ impl Membership {
         from: &Caller,
     ) -> Result<(), GroupError> {
         let id = self.validate_caller(from)?;
-        self.hear(cx, &id);
+        self.record_activity(cx, &id);
         match self.phase {
             Phase::Joining { .. } => Err(GroupError::Rebalancing),
             _ => Ok(()),
@@ -32,7 +32,7 @@ impl Membership {
         if matches!(self.phase, Phase::Syncing { .. }) {
             return Err(GroupError::Rebalancing);
         }
-        self.hear(cx, &id);
+        self.record_activity(cx, &id);
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
 use super::UnreadableRecord;
 use super::fields::{Reader, Writer};
-use crate::groups::consumer::{Current, HeldSince, Partitions, Step, Subscriber};
+use crate::groups::consumer::{Current, HeldSince, MemberMetadata, Partitions, Step};
 use crate::groups::{ClassicMember, Name, Protocol};
 
 /// A part of a group. `None` as the value is a tombstone.
@@ -16,7 +16,7 @@ pub enum ConsumerRecord {
     /// The epoch for which the targets were computed.
     TargetEpoch(Option<i32>),
     /// A member's metadata.
-    Member { member: Name, about: Option<Subscriber> },
+    Member { member: Name, about: Option<MemberMetadata> },
     /// A member's target assignment.
     Target { member: Name, partitions: Option<Partitions> },
     /// A member's current assignment.
@@ -114,7 +114,7 @@ fn encode_epoch(epoch: i32) -> Vec<u8> {
     value.finish()
 }
 
-fn encode_member(about: &Subscriber) -> Vec<u8> {
+fn encode_member(about: &MemberMetadata) -> Vec<u8> {
     let mut value = Writer::flexible(VALUE);
     value.optional_text(about.instance.as_deref());
     value.optional_text(about.rack.as_deref());
@@ -149,10 +149,10 @@ fn classic_field(classic: &ClassicMember) -> Writer {
     field
 }
 
-fn decode_member(value: &[u8]) -> Result<Subscriber, UnreadableRecord> {
+fn decode_member(value: &[u8]) -> Result<MemberMetadata, UnreadableRecord> {
     let mut value = open(value)?;
     let owned = |text: Option<&str>| text.map(str::to_owned);
-    let mut about = Subscriber {
+    let mut about = MemberMetadata {
         instance: owned(value.optional_text()?),
         rack: owned(value.optional_text()?),
         client_id: value.text()?.to_owned(),
@@ -161,7 +161,7 @@ fn decode_member(value: &[u8]) -> Result<Subscriber, UnreadableRecord> {
         pattern: owned(value.optional_text()?),
         rebalance_timeout: value.milliseconds()?,
         assignor: owned(value.optional_text()?),
-        ..Subscriber::default()
+        ..MemberMetadata::default()
     };
     let [classic, user] = value.end_structure_with([CLASSIC_TAG, USER_TAG])?;
     about.classic = classic.map(decode_classic).transpose()?.flatten();
@@ -297,20 +297,20 @@ mod tests {
 
     fn records() -> Vec<ConsumerRecord> {
         let member = || Name::from("m-1");
-        let about = Subscriber {
+        let about = MemberMetadata {
             instance: Some("i".into()),
             client_id: "c".into(),
             client_host: "/127.0.0.1".into(),
             topics: ["a".to_owned(), "b".to_owned()].into(),
             rebalance_timeout: Duration::from_millis(300_000),
             assignor: Some("range".into()),
-            ..Subscriber::default()
+            ..MemberMetadata::default()
         };
         let protocols = vec![Protocol { name: "range".into(), metadata: Bytes::from_static(b"\0\x01") }];
         let session_timeout = Duration::from_millis(6_000);
         let classic =
-            Subscriber { classic: Some(ClassicMember { session_timeout, protocols }), ..about.clone() };
-        let of_user = Subscriber { user: Some("ann".into()), ..classic.clone() };
+            MemberMetadata { classic: Some(ClassicMember { session_timeout, protocols }), ..about.clone() };
+        let of_user = MemberMetadata { user: Some("ann".into()), ..classic.clone() };
         let (assigned, revoking) = (partitions(&[(1, 0), (1, 7), (2, 3)]), partitions(&[(1, 2)]));
         let held_since = assigned.iter().chain(&revoking).copied().zip([3, 5, 4, 2]).collect();
         let current =

@@ -102,7 +102,7 @@ fn offsets_of_a_deleted_topic_are_removed_in_chunks() {
     let mut pieces = 0;
     while world.coordinator.has_work() {
         world.coordinator.work(world.now, &world.topics, &mut Allowance::new(1));
-        let written = world.coordinator.out.journal.unsettled_count();
+        let written = world.coordinator.out.journal.unapplied_count();
         assert!(written <= 2 * OFFSETS as usize, "{written} at once");
         world.poll_log();
         pieces += 1;

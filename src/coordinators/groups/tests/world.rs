@@ -143,7 +143,7 @@ impl World {
     pub(super) fn poll(&mut self) {
         self.coordinator.work(self.now, &self.topics, &mut Allowance::new(self.steps));
         self.poll_log();
-        while self.steps == usize::MAX && self.coordinator.out.journal.is_settling() {
+        while self.steps == usize::MAX && self.coordinator.out.journal.is_partly_applied() {
             self.poll();
         }
     }

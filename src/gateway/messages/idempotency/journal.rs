@@ -14,12 +14,12 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::timeout;
 
-use super::ledger::{Begun, KEPT_FOR, Key, LINE_GONE};
-use crate::broker::RESPOND_WITHIN;
+use super::ledger::{Begun, DELETED_JOURNAL_OFFSET, KEY_TTL, Key};
+use crate::broker::REQUEST_TIMEOUT;
 use crate::clock::now_ms;
 use crate::messages::producers;
 use crate::messages::scan::{Scan, check_topic};
-use crate::messages::selection::Reading;
+use crate::messages::selection::ReadPosition;
 use crate::problem::Problem;
 
 /// A single partition gives the journal a total order.
@@ -37,7 +37,7 @@ pub(super) struct Journal {
     topic: TopicId,
     producer: Producer,
     reader: Mutex<Reader>,
-    look_ups: Semaphore,
+    lookup_permits: Semaphore,
 }
 
 /// The read position in the journal.
@@ -50,7 +50,7 @@ struct Reader {
 
 /// The value of a journal record. The record's key is the topic id, a slash, and the idempotency key. Fields may only be added.
 #[derive(Debug, Serialize, Deserialize)]
-struct Line<P> {
+struct JournalEntry<P> {
     fingerprint: u64,
     at_ms: i64,
     producer: i64,
@@ -65,16 +65,16 @@ impl Journal {
     pub(super) async fn open(client: &Client) -> Result<Self, Problem> {
         // Retention deletes whole segments, so this is the minimum that is kept.
         let retention =
-            ConfigEntry { key: "retention.ms".into(), value: (2 * KEPT_FOR.as_millis()).to_string() };
+            ConfigEntry { key: "retention.ms".into(), value: (2 * KEY_TTL.as_millis()).to_string() };
         let request = CreateTopicRequest { configs: vec![retention], ..CreateTopicRequest::new(TOPIC, 1) };
         match client.create_topic(request).await {
             Err(error) if error.code() != ErrorCode::TopicExists => return Err(error.into()),
             _ => {}
         }
         let topic = client.refreshed_topic(TOPIC).await?.id;
-        let reader = Mutex::new(Reader { next: first_that_counts(client).await?, scan: None });
+        let reader = Mutex::new(Reader { next: first_unexpired_offset(client).await?, scan: None });
         let producer = client.producer(producers::config());
-        Ok(Self { topic, producer, reader, look_ups: Semaphore::new(LOOKUPS_MAX) })
+        Ok(Self { topic, producer, reader, lookup_permits: Semaphore::new(LOOKUPS_MAX) })
     }
 
     /// Returns the id of the journal's topic.
@@ -82,14 +82,14 @@ impl Journal {
         self.topic
     }
 
-    /// Reads all unread lines up to the current end. `learn` gets the offset of each line that has positions.
+    /// Reads all unread lines up to the current end. `apply_entry` gets the offset of each line that has positions.
     pub(super) async fn read_all(
         &self,
         client: &Client,
-        learn: impl FnMut(Key, Begun, Option<Offset>),
+        apply_entry: impl FnMut(Key, Begun, Option<Offset>),
     ) -> Result<(), Problem> {
         let end = client.offset_of(TOPIC, PARTITION, Start::End).await?;
-        self.read_upto(client, end, learn).await
+        self.read_upto(client, end, apply_entry).await
     }
 
     /// Reads the unread lines before `end`, which must exist.
@@ -97,7 +97,7 @@ impl Journal {
         &self,
         client: &Client,
         end: Offset,
-        mut learn: impl FnMut(Key, Begun, Option<Offset>),
+        mut apply_entry: impl FnMut(Key, Begun, Option<Offset>),
     ) -> Result<(), Problem> {
         let mut reader = self.reader.lock().await;
         while reader.next < end {
@@ -109,13 +109,13 @@ impl Journal {
                     if start <= reader.next {
                         return Err(problem);
                     }
-                    reader.next = first_that_counts(client).await?.max(start);
+                    reader.next = first_unexpired_offset(client).await?.max(start);
                     continue;
                 }
             };
             for record in records {
-                match Line::<IgnoredAny>::read(&record) {
-                    Some((key, begun, places)) => learn(key, begun, places.map(|_| record.offset)),
+                match JournalEntry::<IgnoredAny>::read(&record) {
+                    Some((key, begun, places)) => apply_entry(key, begun, places.map(|_| record.offset)),
                     None => tracing::warn!(offset = %record.offset, "{TOPIC} holds a record that is no key"),
                 }
             }
@@ -130,14 +130,14 @@ impl Journal {
         key: &Key,
         line: Offset,
     ) -> Result<Option<Vec<Place>>, Problem> {
-        timeout(RESPOND_WITHIN, self.look_up(client, key, line)).await.map_err(|_| unreadable())?
+        timeout(REQUEST_TIMEOUT, self.look_up(client, key, line)).await.map_err(|_| unreadable())?
     }
 
     async fn look_up(&self, client: &Client, key: &Key, line: Offset) -> Result<Option<Vec<Place>>, Problem> {
-        if line == LINE_GONE {
+        if line == DELETED_JOURNAL_OFFSET {
             return Ok(None);
         }
-        let _turn = self.look_ups.acquire().await;
+        let _turn = self.lookup_permits.acquire().await;
         let records = match fetch(client, self.topic, line).await {
             Ok(records) => records,
             Err(error) => match error.code() {
@@ -145,7 +145,7 @@ impl Journal {
                 _ => return Err(error.into()),
             },
         };
-        let found = records.first().filter(|record| record.offset == line).and_then(Line::read);
+        let found = records.first().filter(|record| record.offset == line).and_then(JournalEntry::read);
         Ok(found.filter(|(found, ..)| found == key).and_then(|(.., places)| places))
     }
 
@@ -157,7 +157,7 @@ impl Journal {
         places: Option<&[Place]>,
     ) -> Result<Option<Offset>, ClientError> {
         let name = format!("{}/{}", key.topic, key.name);
-        let line = Line {
+        let line = JournalEntry {
             fingerprint: begun.fingerprint,
             at_ms: begun.at_ms,
             producer: begun.identity.id.get(),
@@ -183,13 +183,13 @@ impl Reader {
         let mut scan = match self.scan.take() {
             Some(scan) => scan,
             None => {
-                let places = BTreeMap::from([(PARTITION, Reading { next, end })]);
+                let places = BTreeMap::from([(PARTITION, ReadPosition { next, end })]);
                 let scan = Scan::begin(client, TOPIC, places).await?;
                 check_topic(client, TOPIC, topic).await?;
                 scan
             }
         };
-        let records = timeout(RESPOND_WITHIN, scan.next()).await.map_err(|_| unreadable())??;
+        let records = timeout(REQUEST_TIMEOUT, scan.next()).await.map_err(|_| unreadable())??;
         self.next = scan.places().get(&PARTITION).map_or(next, |reading| reading.next);
         self.scan = Some(scan);
         Ok(records)
@@ -209,8 +209,8 @@ async fn fetch(client: &Client, topic: TopicId, line: Offset) -> Result<Vec<Reco
 }
 
 /// Returns the offset of the first line whose key may still be valid. The writer's clock may be behind by as much as a key's lifetime.
-async fn first_that_counts(client: &Client) -> Result<Offset, ClientError> {
-    let since = Start::Time(TimestampMs(now_ms() - 2 * KEPT_FOR.as_millis() as i64));
+async fn first_unexpired_offset(client: &Client) -> Result<Offset, ClientError> {
+    let since = Start::Time(TimestampMs(now_ms() - 2 * KEY_TTL.as_millis() as i64));
     client.offset_of(TOPIC, PARTITION, since).await
 }
 
@@ -218,7 +218,7 @@ fn unreadable() -> Problem {
     Problem::unavailable("keys of requests cannot be read now")
 }
 
-impl<P: DeserializeOwned> Line<P> {
+impl<P: DeserializeOwned> JournalEntry<P> {
     fn read(record: &Record) -> Option<(Key, Begun, Option<P>)> {
         let (topic, name) = str::from_utf8(record.key.as_deref()?).ok()?.split_once('/')?;
         let topic = TopicId(uuid::Uuid::parse_str(topic).ok()?.into_bytes());

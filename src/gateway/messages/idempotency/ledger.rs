@@ -7,13 +7,13 @@ use std::time::Duration;
 use ringmain_client::{Offset, ProducerIdentity, TopicId};
 
 /// The lifetime of a key.
-pub(crate) const KEPT_FOR: Duration = Duration::from_hours(1);
+pub(crate) const KEY_TTL: Duration = Duration::from_hours(1);
 /// Memory budget for keys, across all topics.
 const BYTES_MAX: usize = 192 * 1024 * 1024;
 /// The memory of a key besides its name: two entries in trees whose nodes may be half empty, plus allocator overhead.
 const KEY_BYTES: usize = 2 * (size_of::<(Key, Entry)>() + size_of::<(i64, Key)>()) + 32;
 /// Marks a line of a deleted journal. It sorts after every line of the next journal.
-pub(super) const LINE_GONE: Offset = Offset(i64::MAX);
+pub(super) const DELETED_JOURNAL_OFFSET: Offset = Offset(i64::MAX);
 
 /// An idempotency key, scoped to a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,11 +41,11 @@ pub(super) enum Claim {
     /// The key is unused. The caller owns it until it is [released](Ledger::release).
     New,
     /// The request was begun and its outcome is unknown. The caller owns the key, and must send the records exactly as before.
-    Again(Begun),
+    Retry(Begun),
     /// The request is complete; this journal line has the positions of its records.
     Done(Offset),
     /// The request is in progress.
-    UnderWay,
+    InProgress,
     /// The key was used for a different request.
     Reused,
     /// There are too many keys. Capacity frees up after this time.
@@ -57,7 +57,7 @@ pub(super) enum Claim {
 pub(super) struct Ledger {
     entries: BTreeMap<Key, Entry>,
     /// Keys by start time, oldest first. A key in progress may be missing.
-    ages: BTreeSet<(i64, Key)>,
+    by_start_time: BTreeSet<(i64, Key)>,
     /// Keys that have expired by the clock of the node that began them, which may be behind, ordered by when this node learned of them.
     /// They are kept for an hour from then, while there is capacity.
     late: BTreeSet<(i64, Key)>,
@@ -65,7 +65,7 @@ pub(super) struct Ledger {
     bytes: usize,
     bytes_max: usize,
     /// Until this time an unknown key may be one that another node began and that was dropped for lack of capacity.
-    lacks_until_ms: i64,
+    incomplete_until_ms: i64,
     /// The journal topic that the line offsets refer to.
     journal: Option<TopicId>,
 }
@@ -80,7 +80,7 @@ struct Entry {
     /// The first journal line with the records' positions, once there is one.
     places: Option<Offset>,
     /// Whether a request with this key is in progress on this node.
-    is_under_way: bool,
+    is_in_progress: bool,
 }
 
 impl Default for Ledger {
@@ -94,11 +94,11 @@ impl Ledger {
     fn of(bytes_max: usize) -> Self {
         Self {
             entries: BTreeMap::new(),
-            ages: BTreeSet::new(),
+            by_start_time: BTreeSet::new(),
             late: BTreeSet::new(),
             bytes: 0,
             bytes_max,
-            lacks_until_ms: i64::MIN,
+            incomplete_until_ms: i64::MIN,
             journal: None,
         }
     }
@@ -108,12 +108,12 @@ impl Ledger {
         let previous = self.journal.replace(journal);
         if previous.is_some_and(|previous| previous != journal) {
             let lines = self.entries.values_mut().filter_map(|entry| entry.places.as_mut());
-            lines.for_each(|line| *line = LINE_GONE);
+            lines.for_each(|line| *line = DELETED_JOURNAL_OFFSET);
         }
     }
 
     /// Returns the key in the form in which it was first sent. Some clients quote it, as the draft standard specifies, and others do not.
-    pub(super) fn as_known(&self, key: Key) -> Key {
+    pub(super) fn canonical_key(&self, key: Key) -> Key {
         // The user name may follow the key.
         let (name, user_suffix) = key.name.split_at(key.name.find(' ').unwrap_or(key.name.len()));
         let bare = name.strip_prefix('"').and_then(|name| name.strip_suffix('"'));
@@ -125,38 +125,38 @@ impl Ledger {
 
     /// Claims a key for a request.
     pub(super) fn claim(&mut self, now_ms: i64, key: &Key, fingerprint: u64) -> Claim {
-        self.forget_old(now_ms);
+        self.remove_expired(now_ms);
         match self.entries.get_mut(key) {
             None => {
-                self.make_room(key, self.fullness());
-                if let Some(retry_in) = self.full_for(now_ms, key) {
+                self.ensure_capacity(key, self.local_bytes_max());
+                if let Some(retry_in) = self.time_until_capacity(now_ms, key) {
                     return Claim::Full(retry_in);
                 }
                 let entry =
-                    Entry { fingerprint, begun: None, late_by_ms: 0, places: None, is_under_way: true };
+                    Entry { fingerprint, begun: None, late_by_ms: 0, places: None, is_in_progress: true };
                 self.add(key.clone(), entry);
                 Claim::New
             }
             Some(entry) if entry.fingerprint != fingerprint => Claim::Reused,
             Some(Entry { places: Some(line), .. }) => Claim::Done(*line),
-            Some(Entry { is_under_way: true, .. }) => Claim::UnderWay,
+            Some(Entry { is_in_progress: true, .. }) => Claim::InProgress,
             Some(entry) => {
-                entry.is_under_way = true;
-                entry.begun.map_or(Claim::New, Claim::Again)
+                entry.is_in_progress = true;
+                entry.begun.map_or(Claim::New, Claim::Retry)
             }
         }
     }
 
     /// Applies a journal line: the request was begun, and is complete if the line has `places`. All nodes see lines in the same order, and
     /// the first line that begins a key wins.
-    pub(super) fn learn(&mut self, now_ms: i64, key: Key, begun: Begun, places: Option<Offset>) {
-        self.forget_old(now_ms);
+    pub(super) fn apply_entry(&mut self, now_ms: i64, key: Key, begun: Begun, places: Option<Offset>) {
+        self.remove_expired(now_ms);
         let late_by_ms = u32::try_from(now_ms.saturating_sub(begun.at_ms).max(0)).unwrap_or(u32::MAX);
         if let Some(entry) = self.entries.get_mut(&key) {
-            let first = entry.begun.filter(|first| begun.at_ms < at_ms_plus_kept(first.at_ms));
+            let first = entry.begun.filter(|first| begun.at_ms < expires_at_ms(first.at_ms));
             if let Some(first) = first {
                 if first.identity == begun.identity {
-                    entry.note_places(places);
+                    entry.record_positions(places);
                 }
                 return;
             }
@@ -164,8 +164,8 @@ impl Ledger {
             (entry.fingerprint, entry.places) = (begun.fingerprint, places);
             (entry.begun, entry.late_by_ms) = (Some(begun), late_by_ms);
             self.forget_age(&key, &before);
-        } else if !self.make_room(&key, self.bytes_max) {
-            self.lacks_until_ms = self.lacks_until_ms.max(at_ms_plus_kept(begun.at_ms.min(now_ms)));
+        } else if !self.ensure_capacity(&key, self.bytes_max) {
+            self.incomplete_until_ms = self.incomplete_until_ms.max(expires_at_ms(begun.at_ms.min(now_ms)));
             return;
         } else {
             let entry = Entry {
@@ -173,11 +173,11 @@ impl Ledger {
                 begun: Some(begun),
                 late_by_ms,
                 places,
-                is_under_way: false,
+                is_in_progress: false,
             };
             self.add(key.clone(), entry);
         }
-        self.ages.insert((begun.at_ms, key));
+        self.by_start_time.insert((begun.at_ms, key));
     }
 
     /// Returns the journal's record of a key, and the line with its positions.
@@ -189,33 +189,33 @@ impl Ledger {
     /// Releases a key that was in progress on this node. `places` is the line with its positions, if known.
     pub(super) fn release(&mut self, key: &Key, places: Option<Offset>) {
         let Some(entry) = self.entries.get_mut(key) else { return };
-        entry.is_under_way = false;
-        entry.note_places(places);
+        entry.is_in_progress = false;
+        entry.record_positions(places);
         match entry.begun {
             // The key may have expired meanwhile.
             Some(begun) => {
-                self.ages.insert((begun.at_ms, key.clone()));
+                self.by_start_time.insert((begun.at_ms, key.clone()));
             }
             None => self.remove(key),
         }
     }
 
     /// Returns how long until another key fits, or `None` if it fits now.
-    fn full_for(&self, now_ms: i64, key: &Key) -> Option<Duration> {
-        let is_full = self.bytes + bytes_of(key) > self.fullness();
-        let oldest = self.ages.first().map_or(now_ms, |(at_ms, _)| *at_ms);
-        let free_at = if is_full { at_ms_plus_kept(oldest) } else { now_ms };
-        let left = free_at.max(self.lacks_until_ms).saturating_sub(now_ms);
+    fn time_until_capacity(&self, now_ms: i64, key: &Key) -> Option<Duration> {
+        let is_full = self.bytes + bytes_of(key) > self.local_bytes_max();
+        let oldest = self.by_start_time.first().map_or(now_ms, |(at_ms, _)| *at_ms);
+        let free_at = if is_full { expires_at_ms(oldest) } else { now_ms };
+        let left = free_at.max(self.incomplete_until_ms).saturating_sub(now_ms);
         u64::try_from(left).ok().filter(|&left| left > 0).map(Duration::from_millis)
     }
 
     /// Returns the memory limit for new local keys. The rest is for keys that other nodes begin before they learn that there are too many.
-    fn fullness(&self) -> usize {
+    fn local_bytes_max(&self) -> usize {
         self.bytes_max / 16 * 15
     }
 
     /// Returns whether another key fits in `bytes_max`, after evicting keys that have expired by another node's clock.
-    fn make_room(&mut self, key: &Key, bytes_max: usize) -> bool {
+    fn ensure_capacity(&mut self, key: &Key, bytes_max: usize) -> bool {
         while self.bytes + bytes_of(key) > bytes_max
             && let Some((_, late)) = self.late.pop_first()
         {
@@ -238,32 +238,35 @@ impl Ledger {
 
     fn forget_age(&mut self, key: &Key, entry: &Entry) {
         if let Some(begun) = entry.begun {
-            self.ages.remove(&(begun.at_ms, key.clone()));
-            self.late.remove(&(entry.heard_ms(&begun), key.clone()));
+            self.by_start_time.remove(&(begun.at_ms, key.clone()));
+            self.late.remove(&(entry.learned_at_ms(&begun), key.clone()));
         }
     }
 
     /// Removes a key. A key in progress is removed after its release.
     fn forget(&mut self, key: &Key) {
-        if self.entries.get(key).is_some_and(|entry| !entry.is_under_way) {
+        if self.entries.get(key).is_some_and(|entry| !entry.is_in_progress) {
             self.remove(key);
         }
     }
 
-    fn forget_old(&mut self, now_ms: i64) {
-        while let Some((at_ms, _)) = self.ages.first()
-            && at_ms_plus_kept(*at_ms) <= now_ms
-            && let Some((_, key)) = self.ages.pop_first()
+    fn remove_expired(&mut self, now_ms: i64) {
+        while let Some((at_ms, _)) = self.by_start_time.first()
+            && expires_at_ms(*at_ms) <= now_ms
+            && let Some((_, key)) = self.by_start_time.pop_first()
         {
-            let heard_ms = self.entries.get(&key).and_then(|entry| Some(entry.heard_ms(&entry.begun?)));
-            if let Some(heard_ms) = heard_ms.filter(|&heard_ms| at_ms_plus_kept(heard_ms) > now_ms) {
-                self.late.insert((heard_ms, key));
+            let learned_at_ms =
+                self.entries.get(&key).and_then(|entry| Some(entry.learned_at_ms(&entry.begun?)));
+            if let Some(learned_at_ms) =
+                learned_at_ms.filter(|&learned_at_ms| expires_at_ms(learned_at_ms) > now_ms)
+            {
+                self.late.insert((learned_at_ms, key));
             } else {
                 self.forget(&key);
             }
         }
-        while let Some((heard_ms, _)) = self.late.first()
-            && at_ms_plus_kept(*heard_ms) <= now_ms
+        while let Some((learned_at_ms, _)) = self.late.first()
+            && expires_at_ms(*learned_at_ms) <= now_ms
             && let Some((_, key)) = self.late.pop_first()
         {
             self.forget(&key);
@@ -273,12 +276,12 @@ impl Ledger {
 
 impl Entry {
     /// Returns when this node learned of the request, but no earlier than the time in `begun`.
-    fn heard_ms(&self, begun: &Begun) -> i64 {
+    fn learned_at_ms(&self, begun: &Begun) -> i64 {
         begun.at_ms.saturating_add(self.late_by_ms.into())
     }
 
     /// Records a line with the positions. The first such line wins, so that all nodes respond alike.
-    fn note_places(&mut self, line: Option<Offset>) {
+    fn record_positions(&mut self, line: Option<Offset>) {
         self.places = self.places.into_iter().chain(line).min();
     }
 }
@@ -288,8 +291,8 @@ fn bytes_of(key: &Key) -> usize {
     KEY_BYTES + key.name.len()
 }
 
-fn at_ms_plus_kept(at_ms: i64) -> i64 {
-    at_ms.saturating_add(KEPT_FOR.as_millis() as i64)
+fn expires_at_ms(at_ms: i64) -> i64 {
+    at_ms.saturating_add(KEY_TTL.as_millis() as i64)
 }
 
 #[cfg(test)]
@@ -317,10 +320,10 @@ mod tests {
     fn a_key_is_new_then_under_way_then_done() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.claim(0, &key("a"), 7), Claim::New);
-        assert_eq!(ledger.claim(1, &key("a"), 7), Claim::UnderWay);
+        assert_eq!(ledger.claim(1, &key("a"), 7), Claim::InProgress);
         assert_eq!(ledger.claim(1, &key("a"), 8), Claim::Reused);
-        ledger.learn(1, key("a"), begun(0), None);
-        assert_eq!(ledger.claim(1, &key("a"), 7), Claim::UnderWay);
+        ledger.apply_entry(1, key("a"), begun(0), None);
+        assert_eq!(ledger.claim(1, &key("a"), 7), Claim::InProgress);
         ledger.release(&key("a"), Some(Offset(40)));
         assert_eq!(ledger.claim(HOUR_MS - 1, &key("a"), 7), Claim::Done(Offset(40)));
         assert_eq!(ledger.claim(2, &Key { topic: TopicId([2; 16]), ..key("a") }, 7), Claim::New);
@@ -334,20 +337,20 @@ mod tests {
     #[test]
     fn a_key_in_quotes_is_the_same_as_without() {
         let mut ledger = Ledger::default();
-        assert_eq!(ledger.as_known(key("\"a\"")), key("\"a\""), "older nodes of a cluster know it so");
+        assert_eq!(ledger.canonical_key(key("\"a\"")), key("\"a\""), "older nodes of a cluster know it so");
         ledger.claim(0, &key("\"a\""), 7);
         ledger.claim(0, &key("b"), 7);
-        assert_eq!(ledger.as_known(key("a")), key("\"a\""));
-        assert_eq!(ledger.as_known(key("\"b\"")), key("b"));
-        assert_eq!(ledger.as_known(key("c")), key("c"));
+        assert_eq!(ledger.canonical_key(key("a")), key("\"a\""));
+        assert_eq!(ledger.canonical_key(key("\"b\"")), key("b"));
+        assert_eq!(ledger.canonical_key(key("c")), key("c"));
         ledger.claim(0, &key("\"a\" ann"), 7);
-        assert_eq!(ledger.as_known(key("a ann")), key("\"a\" ann"));
+        assert_eq!(ledger.canonical_key(key("a ann")), key("\"a\" ann"));
     }
 
     #[test]
     fn a_key_is_known_for_an_hour_though_the_clock_of_another_node_is_behind() {
         let (mut ledger, now) = (Ledger::default(), 5 * HOUR_MS);
-        ledger.learn(now, key("a"), begun(now - HOUR_MS), Some(Offset(40)));
+        ledger.apply_entry(now, key("a"), begun(now - HOUR_MS), Some(Offset(40)));
         for later in [1, HOUR_MS - 1] {
             assert_eq!(ledger.claim(now + later, &key("a"), 7), Claim::Done(Offset(40)));
         }
@@ -357,7 +360,7 @@ mod tests {
         let one = bytes_of(&key("000"));
         let mut ledger = Ledger::of(16 * one);
         for number in 0..16 {
-            ledger.learn(now + number, key(&format!("{number:03}")), begun(number), None);
+            ledger.apply_entry(now + number, key(&format!("{number:03}")), begun(number), None);
         }
         assert_eq!(ledger.claim(now + 20, &key("new"), 7), Claim::New);
         assert_eq!((ledger.entries.len(), ledger.late.len(), ledger.bytes), (15, 14, 15 * one));
@@ -366,11 +369,11 @@ mod tests {
     #[test]
     fn started_request_is_resent_unchanged() {
         let mut ledger = Ledger::default();
-        ledger.learn(5, key("a"), begun(5), None);
-        assert_eq!(ledger.claim(6, &key("a"), 7), Claim::Again(begun(5)));
-        assert_eq!(ledger.claim(6, &key("a"), 7), Claim::UnderWay);
+        ledger.apply_entry(5, key("a"), begun(5), None);
+        assert_eq!(ledger.claim(6, &key("a"), 7), Claim::Retry(begun(5)));
+        assert_eq!(ledger.claim(6, &key("a"), 7), Claim::InProgress);
         ledger.release(&key("a"), None);
-        assert_eq!(ledger.claim(7, &key("a"), 7), Claim::Again(begun(5)));
+        assert_eq!(ledger.claim(7, &key("a"), 7), Claim::Retry(begun(5)));
         assert_eq!(ledger.claim(8, &key("b"), 7), Claim::New);
         ledger.release(&key("b"), None);
         assert_eq!(ledger.claim(8, &key("b"), 9), Claim::New, "nothing was begun");
@@ -380,20 +383,20 @@ mod tests {
     fn first_node_in_the_journal_wins_a_contested_key() {
         let mut ledger = Ledger::default();
         assert_eq!(ledger.claim(0, &key("a"), 7), Claim::New);
-        ledger.learn(10, key("a"), begun_by(1, 10), None);
-        ledger.learn(10, key("a"), begun_by(2, 9), None);
+        ledger.apply_entry(10, key("a"), begun_by(1, 10), None);
+        ledger.apply_entry(10, key("a"), begun_by(2, 9), None);
         assert_eq!(ledger.known(&key("a")), Some((begun_by(1, 10), None)));
-        ledger.learn(10, key("a"), begun_by(2, 9), Some(Offset(3)));
-        ledger.learn(10, key("a"), begun_by(1, 10), Some(Offset(4)));
+        ledger.apply_entry(10, key("a"), begun_by(2, 9), Some(Offset(3)));
+        ledger.apply_entry(10, key("a"), begun_by(1, 10), Some(Offset(4)));
         assert_eq!(ledger.known(&key("a")), Some((begun_by(1, 10), Some(Offset(4)))));
-        ledger.learn(10, key("a"), begun_by(1, 10), Some(Offset(5)));
+        ledger.apply_entry(10, key("a"), begun_by(1, 10), Some(Offset(5)));
         assert_eq!(
             ledger.known(&key("a")),
             Some((begun_by(1, 10), Some(Offset(4)))),
             "the first answer stays"
         );
         let another_use = begun_by(3, 10 + HOUR_MS);
-        ledger.learn(10, key("a"), another_use, None);
+        ledger.apply_entry(10, key("a"), another_use, None);
         assert_eq!(ledger.known(&key("a")), Some((another_use, None)));
     }
 
@@ -402,14 +405,18 @@ mod tests {
         let mut ledger = Ledger::default();
         let (previous, next) = (TopicId([8; 16]), TopicId([9; 16]));
         ledger.handle_opened(previous);
-        ledger.learn(0, key("a"), begun(0), Some(Offset(5)));
-        ledger.learn(0, key("b"), begun(0), None);
+        ledger.apply_entry(0, key("a"), begun(0), Some(Offset(5)));
+        ledger.apply_entry(0, key("b"), begun(0), None);
         ledger.handle_opened(previous);
         assert_eq!(ledger.claim(1, &key("a"), 7), Claim::Done(Offset(5)));
         ledger.handle_opened(next);
-        assert_eq!(ledger.claim(1, &key("a"), 7), Claim::Done(LINE_GONE), "something else stands there now");
-        assert_eq!(ledger.claim(1, &key("b"), 7), Claim::Again(begun(0)));
-        ledger.learn(1, key("a"), begun(0), Some(Offset(6)));
+        assert_eq!(
+            ledger.claim(1, &key("a"), 7),
+            Claim::Done(DELETED_JOURNAL_OFFSET),
+            "something else stands there now"
+        );
+        assert_eq!(ledger.claim(1, &key("b"), 7), Claim::Retry(begun(0)));
+        ledger.apply_entry(1, key("a"), begun(0), Some(Offset(6)));
         assert_eq!(ledger.claim(1, &key("a"), 7), Claim::Done(Offset(6)), "another node has written it anew");
     }
 
@@ -420,24 +427,24 @@ mod tests {
         for number in 0..15 {
             let key = key(&format!("{number:03}"));
             assert_eq!(ledger.claim(number, &key, 7), Claim::New);
-            ledger.learn(number, key.clone(), begun(number), None);
+            ledger.apply_entry(number, key.clone(), begun(number), None);
             // This holds for any number of retries.
             (0..9).for_each(|_| ledger.release(&key, None));
         }
-        assert_eq!((ledger.entries.len(), ledger.ages.len(), ledger.bytes), (15, 15, 15 * one));
+        assert_eq!((ledger.entries.len(), ledger.by_start_time.len(), ledger.bytes), (15, 15, 15 * one));
         let retry_in = Duration::from_millis(HOUR_MS as u64 - 20);
         assert_eq!(ledger.claim(20, &key("new"), 7), Claim::Full(retry_in));
-        assert_eq!(ledger.claim(20, &key("003"), 7), Claim::Again(begun(3)), "it is known all the same");
+        assert_eq!(ledger.claim(20, &key("003"), 7), Claim::Retry(begun(3)), "it is known all the same");
 
         // Other nodes started more requests before they learned of this. A key that does not fit must not be treated as new later.
-        ledger.learn(30, key("by"), begun(30), None);
-        ledger.learn(40, key("one"), begun(40), None);
+        ledger.apply_entry(30, key("by"), begun(30), None);
+        ledger.apply_entry(40, key("one"), begun(40), None);
         assert_eq!(ledger.entries.len(), 16);
         assert!(matches!(ledger.claim(HOUR_MS + 39, &key("one"), 7), Claim::Full(_)));
         assert_eq!(ledger.claim(HOUR_MS + 40, &key("one"), 7), Claim::New);
         ledger.release(&key("one"), None);
         ledger.release(&key("003"), None);
         assert_eq!(ledger.claim(HOUR_MS + 41, &key("two"), 7), Claim::New);
-        assert_eq!((ledger.entries.len(), ledger.ages.len(), ledger.bytes), (1, 0, one));
+        assert_eq!((ledger.entries.len(), ledger.by_start_time.len(), ledger.bytes), (1, 0, one));
     }
 }

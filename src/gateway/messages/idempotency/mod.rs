@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The idempotency keys of requests, and their outcomes.
 #[derive(Debug, Default)]
-pub(crate) struct Once {
+pub(crate) struct IdempotencyKeys {
     /// Opened when the first key arrives. Reset to `None` after its topic is deleted.
     journal: tokio::sync::Mutex<Option<Arc<Journal>>>,
     ledger: Mutex<Ledger>,
@@ -54,7 +54,7 @@ pub(super) enum Answered {
     /// The records were sent now.
     Now(Outcomes),
     /// The records were stored earlier, at these positions.
-    Before(Vec<Place>),
+    Replayed(Vec<Place>),
 }
 
 /// The clients for the node's and the caller's identities.
@@ -82,7 +82,7 @@ pub(super) fn check_key(key: &str) -> Result<(), Problem> {
     Err(Problem::invalid(format!("an Idempotency-Key has 1 to {KEY_BYTES_MAX} visible characters")))
 }
 
-impl Once {
+impl IdempotencyKeys {
     /// Produces records, unless a request with this key has already done so.
     pub(super) async fn produce(
         &self,
@@ -98,21 +98,21 @@ impl Once {
         clients.caller.check_write(known.id).await?;
         let open = match self.journal(clients.node).await {
             Ok(open) => open,
-            Err(problem) => return Err(self.reconsider(problem).await),
+            Err(problem) => return Err(self.map_journal_error(problem).await),
         };
         let journal = &*open;
-        let key = self.ledger().as_known(Key { topic: known.id, name: name.into() });
+        let key = self.ledger().canonical_key(Key { topic: known.id, name: name.into() });
         let claim = self.ledger().claim(now_ms(), &key, fingerprint);
         match claim {
             Claim::Done(line) => before(clients.node, journal, &key, Some(line)).await,
-            Claim::UnderWay | Claim::Reused | Claim::Full(_) => Err(refusal(&claim)),
-            Claim::New | Claim::Again(_) => {
+            Claim::InProgress | Claim::Reused | Claim::Full(_) => Err(refusal(&claim)),
+            Claim::New | Claim::Retry(_) => {
                 let is_new = claim == Claim::New;
                 match self.begin(clients.node, journal, &key, &known, (fingerprint, is_new)).await {
                     Ok(state) => self.send(clients, journal, topic, &key, state, records).await,
                     Err(problem) => {
                         self.ledger().release(&key, None);
-                        Err(self.reconsider(problem).await)
+                        Err(self.map_journal_error(problem).await)
                     }
                 }
             }
@@ -153,14 +153,14 @@ impl Once {
             read?;
             return before(node, journal, key, known.and_then(|(_, line)| line)).await;
         }
-        let places: Option<Vec<Place>> = outcomes.iter().map(place_of).collect();
+        let places: Option<Vec<Place>> = outcomes.iter().map(position_of).collect();
         let mut line = None;
         if let Some(places) = places {
             match journal.write(key, &begun, Some(&places)).await {
                 Ok(written) => {
                     line = written;
                     if is_ours {
-                        self.reuse(begun.identity);
+                        self.recycle_identity(begun.identity);
                     }
                 }
                 // A retry recovers the positions by sending under the same producer id, which is therefore not reused.
@@ -188,7 +188,7 @@ impl Once {
 
     /// Maps a journal failure to the error for the client. If the journal's topic was deleted, the next request recreates it; if it was
     /// just created, not all nodes know it yet. Neither is the client's fault.
-    async fn reconsider(&self, problem: Problem) -> Problem {
+    async fn map_journal_error(&self, problem: Problem) -> Problem {
         if !problem.is(ErrorCode::UnknownTopicOrPartition) {
             return problem;
         }
@@ -198,7 +198,9 @@ impl Once {
 
     /// Loads the journal lines that this node has not read yet.
     async fn read_all(&self, client: &Client, journal: &Journal) -> Result<(), Problem> {
-        journal.read_all(client, |key, begun, line| self.ledger().learn(now_ms(), key, begun, line)).await
+        journal
+            .read_all(client, |key, begun, line| self.ledger().apply_entry(now_ms(), key, begun, line))
+            .await
     }
 
     /// Records the producer id for a new key, and checks whether another node claimed the key first. For a key that was begun earlier,
@@ -222,8 +224,9 @@ impl Once {
             ours = Some(identity);
             match journal.write(key, &begun, None).await? {
                 Some(line) => {
-                    let learn = |key, begun, line| self.ledger().learn(now_ms(), key, begun, line);
-                    journal.read_upto(client, line.plus(1), learn).await?;
+                    let apply_entry =
+                        |key, begun, line| self.ledger().apply_entry(now_ms(), key, begun, line);
+                    journal.read_upto(client, line.plus(1), apply_entry).await?;
                 }
                 None => self.read_all(client, journal).await?,
             }
@@ -241,7 +244,7 @@ impl Once {
             return Ok(KeyState::Ours(begun));
         }
         if let Some(unused) = ours {
-            self.reuse(unused);
+            self.recycle_identity(unused);
         }
         if begun.fingerprint != fingerprint {
             return Err(refusal(&Claim::Reused));
@@ -250,7 +253,7 @@ impl Once {
     }
 
     /// Keeps a producer id for another request, with a new epoch that fences any earlier sender.
-    fn reuse(&self, identity: ProducerIdentity) {
+    fn recycle_identity(&self, identity: ProducerIdentity) {
         self.identities.lock().unwrap_or_else(PoisonError::into_inner).extend(identity.next());
     }
 
@@ -265,7 +268,7 @@ fn is_fenced(outcome: &Result<Delivered, ClientError>) -> bool {
 }
 
 /// Returns a record's position, if it was stored.
-fn place_of(outcome: &Result<Delivered, ClientError>) -> Option<Place> {
+fn position_of(outcome: &Result<Delivered, ClientError>) -> Option<Place> {
     let delivered = outcome.as_ref().ok()?;
     Some((delivered.partition.get(), delivered.offset.map(|offset| offset.get())))
 }
@@ -284,7 +287,7 @@ async fn before(
         Some(line) => journal.places(client, key, line).await?,
         None => None,
     };
-    places.map(Answered::Before).ok_or_else(|| {
+    places.map(Answered::Replayed).ok_or_else(|| {
         let detail = "a request with this Idempotency-Key was carried out, all of it or in part, and where its records are is \
                       not known any more: look which of them are in the topic, and send those that are missing with a new key";
         Problem::new(StatusCode::CONFLICT, "places_unknown", detail)
@@ -303,7 +306,7 @@ fn place(records: &mut [NewRecord], begun: &Begun, name: &str) {
 
 fn refusal(claim: &Claim) -> Problem {
     match claim {
-        Claim::UnderWay => {
+        Claim::InProgress => {
             let detail = "a request with this Idempotency-Key is under way; its answer is there in a moment";
             Problem::new(StatusCode::CONFLICT, "under_way", detail).retry_after(RETRY_DELAY)
         }
@@ -351,9 +354,9 @@ mod tests {
             let begun = Begun { fingerprint: 7, at_ms: now_ms(), identity, partitions: 1 };
             there.write(&key, &begun, None).await.unwrap();
             // This node reads that journal entry.
-            let here = Once::default();
+            let here = IdempotencyKeys::default();
             let journal = here.journal(client).await.unwrap();
-            assert_eq!(here.ledger().claim(now_ms(), &key, 7), Claim::Again(begun));
+            assert_eq!(here.ledger().claim(now_ms(), &key, 7), Claim::Retry(begun));
             let state = here.begin(client, &journal, &key, &topic, (7, false)).await.unwrap();
             assert!(matches!(state, KeyState::Begun(_)), "{state:?}");
             // The other node finishes and reuses the producer id.
@@ -365,7 +368,7 @@ mod tests {
             let clients = Clients { node: client, caller: client };
             let answered = here.send(clients, &journal, TOPIC, &key, state, &mut records).await.unwrap();
             assert!(
-                matches!(&answered, Answered::Before(places) if *places == [(0, Some(5))]),
+                matches!(&answered, Answered::Replayed(places) if *places == [(0, Some(5))]),
                 "{answered:?}"
             );
             let end = client.offset_of(TOPIC, PartitionIndex(0), Start::End).await.unwrap();

@@ -21,7 +21,7 @@ use crate::host::mail::Mail;
 use crate::host::requests::Waiting;
 
 /// The message for operators.
-const DISMISSED: &str =
+const DECOMMISSIONED_MESSAGE: &str =
     "this node has been decommissioned, and serves nothing: stop it; its data directory is no longer needed";
 
 /// Prefix of the message with which a shard stops when a cluster claims its node. The claim follows.
@@ -32,13 +32,13 @@ const ESTABLISHED_AFTER: Duration = Duration::from_secs(3_600);
 
 /// An applicant that waits for the controller's decision.
 #[derive(Debug)]
-pub(crate) struct Admitting {
+pub(crate) struct PendingJoin {
     connection: ConnectionId,
     disk: u64,
 }
 
 /// The outcome of a valid join request.
-enum Verdict {
+enum JoinOutcome {
     /// The applicant is this existing member, with the same disk or a new one.
     Member(NodeId),
     /// The controller has to decide.
@@ -74,7 +74,7 @@ impl ShardHost {
     }
 
     /// On shard 0: responds to join requests, or passes them to the controller.
-    pub(super) fn poll_applicants(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    pub(super) fn poll_join_requests(&mut self, now: Now, effects: &mut Effects<Mail>) {
         while let Some(applicant) = self.state.links.as_mut().and_then(|links| links.poll_applicant()) {
             let (connection, disk) = (applicant.connection, copy_of(applicant.application.disk));
             // Nodes on other hosts would interpret a loopback address as their own.
@@ -82,11 +82,11 @@ impl ShardHost {
             if self.state.growth.site.host.is_empty() || is_loopback {
                 self.state.growth.site.host.clone_from(&applicant.reached_at);
             }
-            match self.evaluate_applicant(now.mono, &applicant) {
-                Ok(Verdict::Member(node)) => self.state.admit_node(connection, node, effects),
-                Ok(Verdict::New) => {
+            match self.evaluate_join_request(now.mono, &applicant) {
+                Ok(JoinOutcome::Member(node)) => self.state.admit_node(connection, node, effects),
+                Ok(JoinOutcome::New) => {
                     let (node, site) = (applicant.application.node, applicant.application.site);
-                    let number = self.requests.insert(Waiting::Admission(Admitting { connection, disk }));
+                    let number = self.requests.insert(Waiting::Admission(PendingJoin { connection, disk }));
                     let change = LayoutChange::Admit { node, disk, site, at: now.wall };
                     self.send_command(number, Command::Layout(change), effects);
                 }
@@ -95,7 +95,7 @@ impl ShardHost {
         }
     }
 
-    fn evaluate_applicant(&mut self, now: Mono, applicant: &Applicant) -> Result<Verdict, Refused> {
+    fn evaluate_join_request(&mut self, now: Mono, applicant: &Applicant) -> Result<JoinOutcome, Refused> {
         let (wanted, site) = (applicant.application.node, &applicant.application.site);
         check_site(site).map_err(|problem| (Reason::Stranger, problem))?;
         let in_use = |node| {
@@ -115,8 +115,8 @@ impl ShardHost {
             && self.life.is_serving()
             && self.state.controller.as_ref().is_some_and(Controller::is_idle)
         {
-            self.post_growth_to_others(|| GrowthMail::Found);
-            self.wake_cluster(now);
+            self.broadcast_growth_mail(|| GrowthMail::Found);
+            self.activate_cluster(now);
         }
         if self.state.catalog.cluster().is_none() || !self.life.is_serving() {
             let words =
@@ -126,24 +126,24 @@ impl ShardHost {
         let disk = copy_of(applicant.application.disk);
         let members = self.state.catalog.members();
         if let Some(member) = members.iter().find(|member| member.copy == disk) {
-            return Ok(Verdict::Member(member.node));
+            return Ok(JoinOutcome::Member(member.node));
         }
         // A member's disk was replaced. That needs no controller, and there may be none until the member is back.
         let Some(node) = wanted.filter(|node| self.state.catalog.is_member(*node)) else {
-            return Ok(Verdict::New);
+            return Ok(JoinOutcome::New);
         };
         if self.state.cluster.as_ref().is_some_and(|cluster| cluster.replicas.is_heard(node)) {
             // The node may have been wiped a moment ago.
             return in_use(node).map_err(|(_, words)| (Reason::NotYet, words));
         }
-        Ok(Verdict::Member(node))
+        Ok(JoinOutcome::Member(node))
     }
 
     /// Activates the cluster state on this shard of a previously standalone node.
-    pub(super) fn wake_cluster(&mut self, now: Mono) {
+    pub(super) fn activate_cluster(&mut self, now: Mono) {
         if let Some(cluster) = self.state.growth.dormant.take() {
             self.state.cluster = Some(*cluster);
-            self.begin_in_cluster(now);
+            self.init_replicas(now);
         }
     }
 
@@ -154,13 +154,13 @@ impl ShardHost {
         if !self.state.growth.is_dismissed
             && (is_former || self.state.links.as_ref().is_some_and(|links| links.is_dismissed()))
         {
-            warn!("{DISMISSED}");
-            self.post_growth_to_others(|| GrowthMail::Dismissed);
-            self.end_as_dismissed(effects);
+            warn!("{DECOMMISSIONED_MESSAGE}");
+            self.broadcast_growth_mail(|| GrowthMail::Dismissed);
+            self.stop_as_decommissioned(effects);
         }
     }
 
-    pub(super) fn end_as_dismissed(&mut self, effects: &mut Effects<Mail>) {
+    pub(super) fn stop_as_decommissioned(&mut self, effects: &mut Effects<Mail>) {
         self.state.growth.is_dismissed = true;
         self.abandon_local_replicas();
         self.state.links.iter_mut().for_each(|links| links.close(effects));
@@ -179,11 +179,11 @@ impl ShardState {
     /// Responds to an applicant once the controller's decision has been applied here.
     pub(crate) fn handle_admission(
         &mut self,
-        admitting: &Admitting,
+        admitting: &PendingJoin,
         decision: Decision,
         effects: &mut Effects<Mail>,
     ) {
-        let &Admitting { connection, disk } = admitting;
+        let &PendingJoin { connection, disk } = admitting;
         let member = self.catalog.members().iter().find(|member| member.copy == disk);
         match (member, decision) {
             (Some(member), _) => self.admit_node(connection, member.node, effects),
@@ -222,7 +222,7 @@ impl ShardState {
 
     /// Returns the message for operators if this node has been decommissioned.
     pub(in crate::cluster) fn dismissed_problem(&self) -> Option<String> {
-        self.growth.is_dismissed.then(|| DISMISSED.to_owned())
+        self.growth.is_dismissed.then(|| DECOMMISSIONED_MESSAGE.to_owned())
     }
 }
 

@@ -34,15 +34,15 @@ use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::metadata::messages::MetadataMessage;
 
-pub(crate) use joining::Admitting;
+pub(crate) use joining::PendingJoin;
 pub use joining::{DISK_LOST, claim_parts};
-use progress::Progress;
+use progress::MoveProgress;
 use read_replicas::Lagging;
 use reconciler::Steward;
 use relocation::Relocation;
 
 /// Interval between two checks of the moves. A node in a cluster runs an iteration at least this often anyway.
-const POLLED_EVERY: Duration = Duration::from_millis(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(90);
 /// Interval between two of the more expensive checks.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -63,11 +63,11 @@ pub(crate) struct Growth {
     is_dismissed: bool,
     relocation: Relocation,
     /// Used on shard 0 only.
-    progress: Progress,
+    progress: MoveProgress,
     /// Used on shard 0 only.
     steward: Steward,
     lagging: Lagging,
-    looked_at: Mono,
+    checked_at: Mono,
     counted_at: Mono,
 }
 
@@ -114,33 +114,33 @@ impl ShardHost {
     ) {
         self.poll_claim(now.mono, effects);
         self.state.poll_name();
-        self.poll_applicants(now, effects);
-        if self.state.cluster.as_ref().is_none_or(|cluster| !cluster.has_begun) {
+        self.poll_join_requests(now, effects);
+        if self.state.cluster.as_ref().is_none_or(|cluster| !cluster.has_started) {
             return;
         }
         self.poll_relocation(effects);
-        if now.mono < self.state.growth.looked_at + POLLED_EVERY {
+        if now.mono < self.state.growth.checked_at + POLL_INTERVAL {
             return;
         }
-        self.state.growth.looked_at = now.mono;
+        self.state.growth.checked_at = now.mono;
         let counts = now.mono >= self.state.growth.counted_at + FULL_CHECK_INTERVAL;
         if counts {
             self.state.growth.counted_at = now.mono;
             self.state.apply_move_throttle();
             self.update_lagging_replicas();
         }
-        self.state.growth.relocation.try_again();
+        self.state.growth.relocation.retry_deferred();
         self.report_moves(counts);
         on_check(self, now.mono);
         if self.state.identity.shard == ShardId(0) {
             self.check_decommissioned(effects);
-            self.state.growth.progress.look(now.mono, &self.state.catalog);
-            self.poll_steward(now, counts, effects);
+            self.state.growth.progress.expire_and_sample(now.mono, &self.state.catalog);
+            self.poll_reconciler(now, counts, effects);
         }
     }
 
     /// Acts on a layout change that the catalog has applied, and that affects the `concerned` partitions.
-    pub(crate) fn follow_layout(
+    pub(crate) fn handle_layout_change(
         &mut self,
         change: &LayoutChange,
         concerned: Vec<PartitionId>,
@@ -154,22 +154,22 @@ impl ShardHost {
         if let LayoutChange::Forget(node) = change {
             self.state.forget_node(*node);
         }
-        self.state.follow_members(effects);
+        self.state.update_peer_links(effects);
         self.state.set_desired_replicas(PartitionId::METADATA);
         self.state.apply_move_throttle();
         self.state.log_layout_change(change);
     }
 
-    fn post_growth(&mut self, to: ShardId, message: GrowthMail) {
+    fn send_growth_mail(&mut self, to: ShardId, message: GrowthMail) {
         self.peers.metadata_outbox.push(to, MetadataMessage::Growth(message));
     }
 
-    fn post_growth_to_others(&mut self, line: impl Fn() -> GrowthMail) {
+    fn broadcast_growth_mail(&mut self, line: impl Fn() -> GrowthMail) {
         let here = self.state.identity.shard;
         (0..self.state.identity.shards)
             .map(ShardId)
             .filter(|&to| to != here)
-            .for_each(|to| self.post_growth(to, line()));
+            .for_each(|to| self.send_growth_mail(to, line()));
     }
 
     /// Handles a message from another shard of this node.
@@ -181,9 +181,9 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         match message {
-            GrowthMail::Found => self.wake_cluster(now),
+            GrowthMail::Found => self.activate_cluster(now),
             GrowthMail::Durable(edition) => self.state.growth.relocation.note_durable(edition),
-            GrowthMail::Dismissed => self.end_as_dismissed(effects),
+            GrowthMail::Dismissed => self.stop_as_decommissioned(effects),
             GrowthMail::Moves(reports) => self.state.growth.progress.hear(now, reports),
             GrowthMail::GiveWay(partitions) => self.state.give_way(partitions),
             GrowthMail::Lagging(copies) => self.state.growth.lagging.note(from, copies),
@@ -210,7 +210,7 @@ impl ShardHost {
             } else if leader.shard == self.state.identity.shard {
                 self.state.give_way(partitions);
             } else {
-                self.post_growth(leader.shard, GrowthMail::GiveWay(partitions));
+                self.send_growth_mail(leader.shard, GrowthMail::GiveWay(partitions));
             }
         }
     }
@@ -218,7 +218,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Updates the peer links to the membership in the metadata.
-    pub(crate) fn follow_members(&mut self, effects: &mut Effects<Mail>) {
+    pub(crate) fn update_peer_links(&mut self, effects: &mut Effects<Mail>) {
         let Some(links) = self.links.as_mut().filter(|_| self.catalog.has_layout()) else { return };
         let now = self.cluster.as_ref().map_or(Mono::default(), |cluster| cluster.now);
         let layout = self.catalog.layout();
@@ -262,7 +262,7 @@ impl ShardState {
     }
 
     /// Handles another node's request to hand leadership to the preferred replicas.
-    pub(super) fn handle_give_way(&mut self, frame: &PeerFrame<'_>) {
+    pub(super) fn handle_elect_preferred(&mut self, frame: &PeerFrame<'_>) {
         if let Ok(GiveWay { partitions }) = frame::decode(frame.body) {
             self.give_way(partitions);
         }
@@ -270,6 +270,8 @@ impl ShardState {
 
     fn give_way(&mut self, partitions: Vec<PartitionId>) {
         let Some(cluster) = &mut self.cluster else { return };
-        partitions.into_iter().for_each(|id| cluster.replicas.prefer(cluster.now, id, &mut self.store));
+        partitions
+            .into_iter()
+            .for_each(|id| cluster.replicas.transfer_to_preferred(cluster.now, id, &mut self.store));
     }
 }

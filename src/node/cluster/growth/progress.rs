@@ -19,23 +19,23 @@ use crate::host::components::ShardState;
 /// Maximum number of reports per frame.
 const REPORTS_MAX: usize = 4_096;
 /// A report expires unless a leader repeats it within this time.
-const VALID_FOR: Duration = Duration::from_secs(5);
+const REPORT_TTL: Duration = Duration::from_secs(5);
 /// The window over which the rate of progress is measured.
-const GAIN_WINDOW: Duration = Duration::from_secs(10);
+const RATE_WINDOW: Duration = Duration::from_secs(10);
 /// The minimum time span for a measurement.
-const GAIN_WINDOW_MIN: Duration = Duration::from_secs(2);
+const RATE_WINDOW_MIN: Duration = Duration::from_secs(2);
 
 /// The progress reports that a node has received.
 #[derive(Debug, Default)]
-pub(super) struct Progress {
+pub(super) struct MoveProgress {
     reports: BTreeMap<PartitionId, (Mono, MoveReport)>,
     /// The total decrease in remaining bytes since startup.
-    gained: i64,
-    /// Samples of `gained` since there have been bytes left to move.
+    bytes_progressed: i64,
+    /// Samples of `bytes_progressed` since there have been bytes left to move.
     history: VecDeque<(Mono, i64)>,
 }
 
-impl Progress {
+impl MoveProgress {
     /// Records reports from leaders.
     pub(super) fn hear(&mut self, now: Mono, reports: Vec<MoveReport>) {
         for mut report in reports {
@@ -45,8 +45,9 @@ impl Progress {
             }
             let left = before.and_then(|before| before.bytes_left);
             if let Some((before, left)) = left.zip(report.bytes_left) {
-                self.gained =
-                    self.gained.saturating_add(before.cast_signed().saturating_sub(left.cast_signed()));
+                self.bytes_progressed = self
+                    .bytes_progressed
+                    .saturating_add(before.cast_signed().saturating_sub(left.cast_signed()));
             }
             report.bytes_left = report.bytes_left.or(left);
             self.reports.insert(report.partition, (now, report));
@@ -54,22 +55,22 @@ impl Progress {
     }
 
     /// Drops the reports that have expired or whose moves have ended, and samples the progress.
-    pub(super) fn look(&mut self, now: Mono, catalog: &Catalog) {
+    pub(super) fn expire_and_sample(&mut self, now: Mono, catalog: &Catalog) {
         self.reports.retain(|&id, (heard, report)| {
             let is_of_now = catalog.placed(id).is_some_and(|placed| {
                 placed.serial() <= report.serial && (placed.is_moving() || !report.is_done)
             });
-            is_of_now && now.since(*heard) < VALID_FOR
+            is_of_now && now.since(*heard) < REPORT_TTL
         });
-        self.note_gain(now);
+        self.record_progress(now);
     }
 
-    fn note_gain(&mut self, now: Mono) {
+    fn record_progress(&mut self, now: Mono) {
         if self.bytes_left() == 0 {
             return self.history.clear();
         }
-        self.history.push_back((now, self.gained));
-        while self.history.get(1).is_some_and(|&(at, _)| now.since(at) >= GAIN_WINDOW) {
+        self.history.push_back((now, self.bytes_progressed));
+        while self.history.get(1).is_some_and(|&(at, _)| now.since(at) >= RATE_WINDOW) {
             self.history.pop_front();
         }
     }
@@ -89,10 +90,11 @@ impl Progress {
 
     /// Returns the recent decrease in remaining bytes per second, and whether it was measured over the full window.
     fn judged(&self) -> Option<(i64, bool)> {
-        let (&(from, before), &(until, gained)) = (self.history.front()?, self.history.back()?);
-        let span = Some(until.since(from)).filter(|span| *span >= GAIN_WINDOW_MIN)?;
-        let per_second = (i128::from(gained) - i128::from(before)) * 1_000 / span.as_millis().cast_signed();
-        Some((i64::try_from(per_second).unwrap_or(0), span >= GAIN_WINDOW))
+        let (&(from, before), &(until, bytes_progressed)) = (self.history.front()?, self.history.back()?);
+        let span = Some(until.since(from)).filter(|span| *span >= RATE_WINDOW_MIN)?;
+        let per_second =
+            (i128::from(bytes_progressed) - i128::from(before)) * 1_000 / span.as_millis().cast_signed();
+        Some((i64::try_from(per_second).unwrap_or(0), span >= RATE_WINDOW))
     }
 
     /// Returns the recent decrease in remaining bytes per second.
@@ -101,18 +103,18 @@ impl Progress {
     }
 
     /// Whether new records have arrived faster than they were copied over the full window, although all nodes are available.
-    pub(super) fn never_ends(&self) -> bool {
+    pub(super) fn is_falling_behind(&self) -> bool {
         self.judged().is_some_and(|(gain, is_long)| is_long && gain < 0)
             && self.reports().all(|report| report.waits_for.is_empty())
     }
 }
 
 impl ShardHost {
-    /// Reports the moves that this shard leads: those that need the controller, or all if `of_all`.
-    pub(super) fn report_moves(&mut self, of_all: bool) {
+    /// Reports the moves that this shard leads: those that need the controller, or all if `default_value`.
+    pub(super) fn report_moves(&mut self, default_value: bool) {
         let Some(cluster) = &self.state.cluster else { return };
         let report = |MoveStatus { partition, serial, epoch, stage, waits_for }| {
-            let counted = self.state.store.partition(partition).filter(|_| of_all);
+            let counted = self.state.store.partition(partition).filter(|_| default_value);
             let bytes_left = counted.map(|partition| cluster.replicas.bytes_to_move(partition));
             let (needs_permit, is_done) = (stage == Stage::NeedsPermit, stage == Stage::Done);
             MoveReport { partition, serial, epoch, needs_permit, is_done, bytes_left, waits_for }
@@ -120,14 +122,14 @@ impl ShardHost {
         let reported = cluster
             .replicas
             .moves(&self.state.store)
-            .filter(|status| of_all || status.stage != Stage::Working);
+            .filter(|status| default_value || status.stage != Stage::Working);
         let reports: Vec<MoveReport> = reported.map(report).collect();
         if reports.is_empty() {
             return;
         }
         let (now, controller) = (cluster.now, cluster.leaders.of(PartitionId::METADATA));
         let mut peers = self.state.first_shards();
-        peers.retain(|peer| of_all || Some(peer.node) == controller);
+        peers.retain(|peer| default_value || Some(peer.node) == controller);
         let Some(links) = &mut self.state.links else { return };
         for some in reports.chunks(REPORTS_MAX) {
             let frame = encode(Kind::Moves, &Moves { reports: some.to_vec() }, []);
@@ -139,7 +141,7 @@ impl ShardHost {
         if self.state.identity.shard == ShardId(0) {
             self.state.growth.progress.hear(now, reports);
         } else {
-            self.post_growth(ShardId(0), GrowthMail::Moves(reports));
+            self.send_growth_mail(ShardId(0), GrowthMail::Moves(reports));
         }
     }
 }
@@ -158,12 +160,12 @@ mod tests {
     use super::*;
 
     /// Returns the progress after a leader has reported the remaining amounts `left`, one per second.
-    fn heard(left: impl Iterator<Item = u64>) -> Progress {
-        let mut progress = Progress::default();
+    fn heard(left: impl Iterator<Item = u64>) -> MoveProgress {
+        let mut progress = MoveProgress::default();
         for (second, left) in (1..).zip(left) {
             let now = Mono(0) + Duration::from_secs(second);
             progress.hear(now, vec![MoveReport { bytes_left: Some(left), ..MoveReport::default() }]);
-            progress.note_gain(now);
+            progress.record_progress(now);
         }
         progress
     }
@@ -171,9 +173,13 @@ mod tests {
     #[test]
     fn a_move_that_falls_behind_for_long_never_ends() {
         let gaining = heard((0..20).map(|second| 9_000 - 100 * second));
-        assert_eq!((gaining.gain(), gaining.never_ends()), (Some(100), false));
+        assert_eq!((gaining.gain(), gaining.is_falling_behind()), (Some(100), false));
         let losing = |seconds| heard((0..seconds).map(|second| 9_000 + 30 * second));
-        assert_eq!((losing(2).gain(), losing(5).never_ends()), (None, false), "it is too early to tell");
-        assert_eq!((losing(20).gain(), losing(20).never_ends()), (Some(-30), true));
+        assert_eq!(
+            (losing(2).gain(), losing(5).is_falling_behind()),
+            (None, false),
+            "it is too early to tell"
+        );
+        assert_eq!((losing(20).gain(), losing(20).is_falling_behind()), (Some(-30), true));
     }
 }

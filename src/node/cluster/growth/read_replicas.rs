@@ -26,7 +26,7 @@ impl ShardHost {
         let (here, lagging): (_, BTreeSet<_>) =
             (self.state.identity.shard, cluster.replicas.lagging(&self.state.store).collect());
         if self.state.growth.lagging.0.get(&here) != Some(&lagging) {
-            self.post_growth_to_others(|| GrowthMail::Lagging(lagging.clone()));
+            self.broadcast_growth_mail(|| GrowthMail::Lagging(lagging.clone()));
             self.state.growth.lagging.note(here, lagging);
         }
     }

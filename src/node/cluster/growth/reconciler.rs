@@ -9,7 +9,7 @@ use ringmain_metadata::layout::{LayoutChange, Step, planning};
 use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
-use ringmain_shard::replica::status::WhyBehind;
+use ringmain_shard::replica::status::LagReason;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
@@ -31,7 +31,7 @@ const MOVES_ENDED_PER_RECORD_MAX: usize = 4_096;
 pub(super) struct Steward {
     /// The addresses and racks that other nodes have reported.
     sites: BTreeMap<NodeId, Site>,
-    is_asking: bool,
+    is_request_pending: bool,
     /// Whether this node has continued without lost disks, which the metadata does not record yet.
     pub(super) recovery: Recovery,
 }
@@ -53,21 +53,24 @@ impl Steward {
 
 impl ShardHost {
     /// Submits the next decision, if one is due. If `plans` is set, scans all partitions.
-    pub(super) fn poll_steward(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
-        if self.state.growth.steward.is_asking || !self.life.is_serving() || self.state.may_lack_topics() {
+    pub(super) fn poll_reconciler(&mut self, now: Now, plans: bool, effects: &mut Effects<Mail>) {
+        if self.state.growth.steward.is_request_pending
+            || !self.life.is_serving()
+            || self.state.may_lack_topics()
+        {
             return;
         }
         log_protocol_versions(self);
         // A plan must be based on all earlier decisions.
         let plans = plans && self.state.controller.as_ref().is_some_and(Controller::is_idle);
         let change = self.state.recovery_to_record(now.wall).or_else(|| {
-            let change = || self.state.departure(plans).or_else(|| self.state.next_moves(plans));
+            let change = || self.state.next_node_removal(plans).or_else(|| self.state.next_moves(plans));
             self.state
                 .is_controller()
                 .then(|| self.state.new_sites().or_else(change).or_else(|| self.state.next_steps()))?
         });
         if let Some(change) = change {
-            self.state.growth.steward.is_asking = true;
+            self.state.growth.steward.is_request_pending = true;
             let number = self.requests.insert(Waiting::Steward);
             self.send_command(number, Command::Layout(change), effects);
         }
@@ -98,8 +101,8 @@ impl ShardState {
     }
 
     /// Handles the result of an automatic decision. A rejected one is retried later.
-    pub(crate) fn handle_steward_decided(&mut self, decision: &Decision) {
-        self.growth.steward.is_asking = false;
+    pub(crate) fn handle_automatic_decision(&mut self, decision: &Decision) {
+        self.growth.steward.is_request_pending = false;
         if let Err(refusal) = decision {
             tracing::debug!("a change of the layout is tried again: {}", refusal.message);
         }
@@ -170,7 +173,7 @@ impl ShardState {
         // A node that has just stopped still counts as responsive for a moment.
         let is_connected = |links: &Links| links.connected().iter().any(|peer| peer.node == node);
         self.links.as_ref().is_some_and(is_connected)
-            && cluster.replicas.why_behind(node) == WhyBehind::Copying
+            && cluster.replicas.lag_reason(node) == LagReason::Copying
             && !self.replaced_members().contains(&node)
     }
 
@@ -182,7 +185,7 @@ impl ShardState {
     }
 
     /// Returns the change that removes a leaving node once it has neither replicas nor a vote.
-    fn departure(&self, plans: bool) -> Option<LayoutChange> {
+    fn next_node_removal(&self, plans: bool) -> Option<LayoutChange> {
         let voters = self.store.partition(PartitionId::METADATA).filter(|_| plans)?.voters()?;
         let is_needed = |node: NodeId| {
             voters.0.iter().any(|voter| voter.node == node)

@@ -29,7 +29,7 @@ impl ShardHost {
                 self.state.identity.node
             ));
         }
-        let away = self.state.members_away();
+        let away = self.state.unavailable_members();
         if !away.is_empty() {
             return Err(format!(
                 "nothing is given up while {} may come back with records: start all nodes, those whose disks are lost with empty \
@@ -40,7 +40,7 @@ impl ShardHost {
         if self.state.identity.shard == ShardId(0) {
             self.state.accept_loss_everywhere();
         } else {
-            self.post_growth(ShardId(0), GrowthMail::AcceptLoss);
+            self.send_growth_mail(ShardId(0), GrowthMail::AcceptLoss);
         }
         Ok(())
     }
@@ -50,7 +50,7 @@ impl ShardState {
     /// Describes this shard's leaderless replicas. Shard 0 supplies the remaining fields, and the partitions without a replica on this
     /// node.
     pub(crate) fn describe_loss(&self) -> RecoverResponse {
-        let (emptied, away) = (self.replaced_members(), self.members_away());
+        let (emptied, away) = (self.replaced_members(), self.unavailable_members());
         let is_first = self.identity.shard == ShardId(0);
         let is_orphan = |&id: &PartitionId| {
             let (is_replicated, leader) = (self.catalog.is_replicated(id), self.known_leader(id).0);
@@ -119,7 +119,7 @@ impl ShardState {
         }
     }
 
-    fn members_away(&self) -> Vec<NodeId> {
+    fn unavailable_members(&self) -> Vec<NodeId> {
         let Some(cluster) = &self.cluster else { return Vec::new() };
         let members = self.catalog.members().iter().map(|member| member.node);
         members.filter(|&node| node != self.identity.node && !cluster.replicas.is_heard(node)).collect()

@@ -27,7 +27,7 @@ const PARTITION_STEPS: usize = 4;
 pub(super) struct Relocation {
     due: BTreeSet<PartitionId>,
     /// Partitions that wait for the log, or for the files of an earlier replica to be removed.
-    later: BTreeSet<PartitionId>,
+    deferred: BTreeSet<PartitionId>,
     /// The layout up to this edition survives a restart.
     durable: u64,
     /// On shard 0: the edition that survives a restart once this commit group is durable.
@@ -45,16 +45,16 @@ impl Relocation {
 
     /// Defers these partitions, which the newest edition affects.
     pub(super) fn wait(&mut self, partitions: Vec<PartitionId>) {
-        self.later.extend(partitions);
+        self.deferred.extend(partitions);
     }
 
     pub(super) fn note_durable(&mut self, edition: u64) {
         self.durable = edition;
-        self.try_again();
+        self.retry_deferred();
     }
 
-    pub(super) fn try_again(&mut self) {
-        self.due.append(&mut self.later);
+    pub(super) fn retry_deferred(&mut self) {
+        self.due.append(&mut self.deferred);
     }
 }
 
@@ -96,7 +96,7 @@ impl ShardHost {
             relocation.logged.take_if(|(sequence, _)| *sequence <= self.state.store.durable_upto())
         {
             relocation.note_durable(edition);
-            self.post_growth_to_others(|| GrowthMail::Durable(edition));
+            self.broadcast_growth_mail(|| GrowthMail::Durable(edition));
         }
         let (relocation, edition) =
             (&mut self.state.growth.relocation, self.state.catalog.layout().edition());
@@ -112,7 +112,7 @@ impl ShardHost {
             return;
         }
         if !self.state.may_relocate(id) || self.state.is_obsolete_replica(id) {
-            self.state.growth.relocation.later.insert(id);
+            self.state.growth.relocation.deferred.insert(id);
             return;
         }
         let Some((me, cluster)) = self.state.desired_local_replica(id).zip(self.state.cluster.as_mut())
@@ -122,10 +122,10 @@ impl ShardHost {
         if cluster.replicas.local_replica_id(id).is_none() {
             if self.state.store.partition(id).is_some() {
                 self.state.store.replicate(id);
-            } else if self.state.store.create_arriving(id) {
+            } else if self.state.store.create_incoming_replica(id) {
                 self.state.store.log_committed(id);
             } else {
-                self.state.growth.relocation.later.insert(id);
+                self.state.growth.relocation.deferred.insert(id);
                 return;
             }
             cluster.replicas.add(cluster.now, &self.state.store, id, me, self.state.catalog.first_voters(id));

@@ -53,7 +53,7 @@ impl ShardState {
     }
 
     /// Whether `nodes` is just this node, which runs alone and so has all data.
-    pub(crate) fn is_all_here(&self, nodes: &[NodeId]) -> bool {
+    pub(crate) fn is_standalone_only(&self, nodes: &[NodeId]) -> bool {
         self.cluster.is_none() && nodes == [self.identity.node]
     }
 
@@ -96,7 +96,7 @@ impl ShardState {
                 (agreeing(growing.len(), "topic", "topics"), agreeing(growing.len(), "gets", "get"));
             format!(
                 "{topics} {} {get} three replicas, now that there are as many nodes",
-                deciding::some_of(&growing)
+                deciding::abbreviate_list(&growing)
             )
         });
         let stalled = !planned.is_empty() && layout.moving().is_empty();
@@ -141,7 +141,7 @@ impl ShardState {
         let (count, progress) = (self.catalog.layout().moving().len(), &self.growth.progress);
         let left = progress.bytes_left();
         let time = match progress.gain() {
-            _ if progress.never_ends() => ", which never ends at this rate".to_owned(),
+            _ if progress.is_falling_behind() => ", which never ends at this rate".to_owned(),
             Some(gain @ 1..) => format!(
                 ", about {}",
                 span((left / gain.cast_unsigned()).saturating_add(1).saturating_mul(1_000))
@@ -174,7 +174,7 @@ impl ShardState {
 
     /// On shard 0: describes the problem if new records outpace the moves.
     pub(in crate::cluster) fn endless_moves(&self) -> Option<String> {
-        self.growth.progress.never_ends().then(|| {
+        self.growth.progress.is_falling_behind().then(|| {
             "moving partitions never ends at this rate: new records come faster than they are copied; raise the throttle with \
              `cluster reassign --throttle SIZE`, or give up with `cluster reassign --cancel`"
                 .to_owned()

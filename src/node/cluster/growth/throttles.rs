@@ -36,7 +36,7 @@ fn share(layout: &Layout, node: NodeId, streams: &[Stream]) -> Option<u64> {
 
 impl ShardState {
     /// Returns the number of moving partitions that this shard leads.
-    pub(crate) fn moving_here(&self) -> u64 {
+    pub(crate) fn led_move_count(&self) -> u64 {
         let leads =
             |id: &&PartitionId| self.cluster.as_ref().is_some_and(|cluster| cluster.replicas.leads(**id));
         self.catalog.layout().moving().iter().filter(leads).count() as u64

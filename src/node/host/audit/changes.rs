@@ -161,8 +161,8 @@ impl Entry {
         let items = items.iter().zip(&self.outcomes).filter(|(_, found)| **found == outcome);
         let items: Vec<&str> = items.map(|(item, _)| item.as_str()).collect();
         let line = |items: &[&str]| match items {
-            [""] => on_one_line(subject),
-            _ => on_one_line(&format!("{subject}: {}", items.join(", "))),
+            [""] => escape_control_chars(subject),
+            _ => escape_control_chars(&format!("{subject}: {}", items.join(", "))),
         };
         items.chunks(ITEMS_PER_LINE).map(line).collect()
     }
@@ -180,7 +180,7 @@ impl Drop for Entry {
 }
 
 /// Escapes characters that would let a name forge a log line or control a terminal.
-fn on_one_line(text: &str) -> String {
+fn escape_control_chars(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {

@@ -39,11 +39,11 @@ fn admit(congestion: &mut Congestion, now: Mono, fits: impl FnOnce(Demand) -> bo
     congestion.admit(now, fits).map(number)
 }
 
-fn number(who: Who) -> u32 {
-    match who {
-        Who::Connection(connection) => connection.slot,
-        Who::ForwardedProduce(ForwardedProduce::Peer { request, .. }) => request as u32,
-        Who::ForwardedProduce(sent_on) => panic!("{sent_on:?}"),
+fn number(source: RequestSource) -> u32 {
+    match source {
+        RequestSource::Connection(connection) => connection.slot,
+        RequestSource::ForwardedProduce(ForwardedProduce::Peer { request, .. }) => request as u32,
+        RequestSource::ForwardedProduce(sent_on) => panic!("{sent_on:?}"),
     }
 }
 
@@ -118,15 +118,15 @@ fn waiter_that_needs_no_more_capacity_requeues_with_its_next_request() {
 #[test]
 fn forwarded_batches_wait_in_the_same_queue() {
     let mut congestion = Congestion::default();
-    assert!(!congestion.must_hold(demand(10), |_| true));
-    assert!(congestion.must_hold(demand(10), |_| false));
+    assert!(!congestion.must_queue(demand(10), |_| true));
+    assert!(congestion.must_queue(demand(10), |_| false));
     hold(&mut congestion, 1, 7, 10);
     assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| true), "it has come later");
-    assert!(congestion.must_hold(demand(10), |_| true), "so have these");
+    assert!(congestion.must_queue(demand(10), |_| true), "so have these");
     hold(&mut congestion, 2, 8, 20);
     hold(&mut congestion, 1, 9, FORWARDED_BYTES_MAX - 30);
     congestion.forget_peer(peer(2));
-    assert!(congestion.must_hold(demand(20), |_| false));
+    assert!(congestion.must_queue(demand(20), |_| false));
     assert_eq!(admit(&mut congestion, NOW, |first| first.bytes == 10), Some(7));
     assert_eq!(admit(&mut congestion, NOW, |_| true), Some(0));
     assert_eq!(admit(&mut congestion, NOW, |_| false), None);
@@ -166,7 +166,7 @@ fn forwarding_overflow_offers_the_oldest_batch_to_the_store_first() {
     assert!(congestion.must_wait(NOW, connection(0), demand(10), |_| false));
     for request in 1..=3 {
         assert!(
-            congestion.must_hold(demand(FORWARDED_BYTES_MAX / 2), |_| true),
+            congestion.must_queue(demand(FORWARDED_BYTES_MAX / 2), |_| true),
             "{request} overtakes nobody"
         );
         hold(&mut congestion, 1, request, FORWARDED_BYTES_MAX / 2);
@@ -217,11 +217,11 @@ fn request_waiting_locally_and_for_another_shard_is_queued_once() {
     let received = Event::Received { connection: client, data: Received::Lent(&produce) };
     host.handle(now, received, &mut effects);
     assert_eq!(host.data.congestion.waiting.len(), 2, "it waits here");
-    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_asked(ShardId(1), RequestKind::Produce));
+    (0..PRODUCES_MAX).for_each(|_| host.peers.handle_request_sent(ShardId(1), RequestKind::Produce));
     host.resume_producers(now, &mut effects);
     assert!(host.data.congestion.waiting.is_empty(), "it waits for the other shard");
     assert!(is_busy(host));
-    host.peers.handle_over(ShardId(1), RequestKind::Produce);
+    host.peers.handle_request_completed(ShardId(1), RequestKind::Produce);
     host.resume_connections(now, &mut effects);
     let is_sent_on =
         |effect: &Effect<Mail>| matches!(effect, Effect::Mail { mail: Mail::Produce { .. }, .. });

@@ -36,7 +36,7 @@ impl Connection {
     /// Marks the client as authenticated as `user`.
     pub(crate) fn log_in(&mut self, user: Arc<str>) {
         self.client.user = Some(user);
-        self.let_in();
+        self.start_serving();
     }
 
     /// Marks the connection as this node's gateway, acting for a client at `address` (with its user and session, if any), or for the node
@@ -53,10 +53,10 @@ impl Connection {
             Some(address) => client.on_behalf_of_address(address),
             None => client,
         };
-        self.let_in();
+        self.start_serving();
     }
 
-    fn let_in(&mut self) {
+    fn start_serving(&mut self) {
         self.admission.is_needed = false;
         if self.phase == Phase::LoggingIn {
             self.phase = Phase::Serving;

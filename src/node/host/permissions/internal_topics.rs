@@ -7,7 +7,7 @@ use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_shard::reason::Reason;
 
-use super::{Judge, words};
+use super::{AclEvaluator, words};
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -17,7 +17,7 @@ pub(crate) fn refuse_command(
     from: &Requester,
     command: &Command,
 ) -> Option<Refusal> {
-    if let Some(refusal) = command.refuse_to_clients() {
+    if let Some(refusal) = command.reject_if_internal() {
         return Some(refusal);
     }
     match command {
@@ -40,7 +40,7 @@ pub(crate) fn refuse_command(
 }
 
 /// Whether a client may see one setting of a topic.
-pub(crate) fn shows_setting(judge: Judge<'_>, from: &Requester, topic: &str, key: &str) -> bool {
+pub(crate) fn is_setting_visible(judge: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
     let may_see = |resource| judge.grants(from, Operation::DescribeConfigs, resource);
     may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
 }

@@ -11,7 +11,7 @@ fn creation<'a>(resource_type: i8, resource_name: &'a str, operation: i8) -> Acl
     AclCreation {
         resource_type,
         resource_name,
-        resource_pattern_type: WHOLE,
+        resource_pattern_type: PATTERN_LITERAL,
         principal: "User:ann",
         host: "*",
         operation,
@@ -31,10 +31,10 @@ fn create(client: &mut Client, creations: Vec<AclCreation<'_>>) -> Vec<(KafkaErr
 
 fn any<'a>() -> DeleteAclsFilter<'a> {
     DeleteAclsFilter {
-        resource_type_filter: ANYTHING,
-        pattern_type_filter: ANYTHING,
-        operation: ANYTHING,
-        permission_type: ANYTHING,
+        resource_type_filter: FILTER_ANY,
+        pattern_type_filter: FILTER_ANY,
+        operation: FILTER_ANY,
+        permission_type: FILTER_ANY,
         ..Default::default()
     }
 }
@@ -62,7 +62,7 @@ fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, 
 fn acls_are_created_described_and_deleted_as_in_kafka() {
     let mut client = Client::permitted(2, &[]);
     client.permit(&[], Some(true));
-    let prefix = AclCreation { resource_pattern_type: BEGINNING, ..creation(2, "ord", 4) };
+    let prefix = AclCreation { resource_pattern_type: PATTERN_PREFIXED, ..creation(2, "ord", 4) };
     let wanted = vec![creation(2, "orders", 3), prefix, creation(2, "orders", 8), creation(4, CLUSTER, 2)];
     let done = vec![(KafkaError::None, String::new()); 4];
     assert_eq!(create(&mut client, wanted.clone()), done);
@@ -73,7 +73,7 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
     let matching = || DeleteAclsFilter {
         resource_type_filter: 2,
         resource_name_filter: Some("orders-eu"),
-        pattern_type_filter: MATCHING,
+        pattern_type_filter: PATTERN_MATCH,
         ..any()
     };
     assert_eq!(describe(&mut client, &matching()), all[..1]);
@@ -81,7 +81,7 @@ fn acls_are_created_described_and_deleted_as_in_kafka() {
     let exact = DeleteAclsFilter {
         resource_type_filter: 2,
         resource_name_filter: Some("orders"),
-        pattern_type_filter: WHOLE,
+        pattern_type_filter: PATTERN_LITERAL,
         principal_filter: Some("User:ann"),
         host_filter: Some("*"),
         operation: 3,
@@ -109,7 +109,7 @@ fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
         (creation(2, "", 3), "Invalid empty resource name"),
         (creation(1, "orders", 3), "Invalid resourceType ANY"),
         (creation(2, "orders", 1), "Invalid operation ANY"),
-        (AclCreation { resource_pattern_type: MATCHING, ..good() }, "Invalid patternType MATCH"),
+        (AclCreation { resource_pattern_type: PATTERN_MATCH, ..good() }, "Invalid patternType MATCH"),
         (AclCreation { permission_type: 7, ..good() }, "Invalid permissionType UNKNOWN"),
         (
             AclCreation { principal: "ann", ..good() },
@@ -148,7 +148,7 @@ fn there_are_no_acls_without_authentication() {
     let off = KafkaError::SecurityDisabled;
     let told = create(&mut client, vec![creation(2, "orders", 3)]);
     assert_eq!(told, [(off, "No Authorizer is configured.".to_owned())]);
-    let answer = client.ask(&DescribeAclsRequest { resource_type_filter: ANYTHING, ..Default::default() });
+    let answer = client.ask(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
     let response: DescribeAclsResponse<'_> = answer.read();
     assert_eq!(response.error_code, off);
     assert_eq!(response.error_message.as_deref(), Some("No Authorizer is configured on the broker"));

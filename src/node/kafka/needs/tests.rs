@@ -45,12 +45,12 @@ fn every_api_responds_like_kafka_with_and_without_each_permission() {
 
 #[test]
 fn operations_not_listed_in_a_row_are_denied_to_everyone() {
-    let needs = Needs::GroupsAndTopics(Operation::Read, Operation::Describe);
+    let needs = RequiredAcls::GroupsAndTopics(Operation::Read, Operation::Describe);
     assert_eq!(needs.of(Kind::Group), Some(Operation::Read));
     assert_eq!(needs.of(Kind::Topic), Some(Operation::Describe));
     assert_eq!(needs.of(Kind::Cluster), None);
-    assert_eq!(Needs::Nothing.of(Kind::Topic), None);
-    assert_eq!(Needs::Each(Operation::Alter).of(Kind::TransactionalId), Some(Operation::Alter));
+    assert_eq!(RequiredAcls::Nothing.of(Kind::Topic), None);
+    assert_eq!(RequiredAcls::Each(Operation::Alter).of(Kind::TransactionalId), Some(Operation::Alter));
 }
 
 fn add_topic(client: &mut Client, name: &str, configs: Vec<ConfigEntry>) {

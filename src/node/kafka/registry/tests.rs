@@ -17,11 +17,11 @@ use crate::kafka::testing::{Client, batch};
 
 #[test]
 fn only_what_the_codec_reads_is_served_and_each_once() {
-    assert!(ROWS.is_sorted_by_key(|row| row.api));
-    for Row { api, versions, .. } in ROWS {
+    assert!(APIS.is_sorted_by_key(|row| row.api));
+    for ApiEntry { api, versions, .. } in APIS {
         let known = api.versions();
         assert!(known.contains(versions.start()) && known.contains(versions.end()), "{api}");
-        assert_eq!(ROWS.iter().filter(|row| row.api == *api).count(), 1, "{api}");
+        assert_eq!(APIS.iter().filter(|row| row.api == *api).count(), 1, "{api}");
     }
 }
 
@@ -258,6 +258,6 @@ fn every_audited_api_writes_its_lines_even_if_the_client_disconnects() {
     audited.transactions();
     audited.access();
     audited.layout();
-    let registered = ROWS.iter().filter(|row| row.impact == Audited).map(|row| row.api);
+    let registered = APIS.iter().filter(|row| row.impact == Audited).map(|row| row.api);
     assert_eq!(audited.tried, registered.collect());
 }

@@ -6,14 +6,14 @@ use ringmain_wal::names::{PARTITIONS_DIRECTORY, log_file_name, partition_directo
 use ringmain_wal::replay::{Corruption, Cut, Lost, ReplayError};
 use ringmain_wire::ids::PartitionId;
 
-use super::{Finding, FindingKind, Living, LogReport, Stopped, Verifier};
+use super::{Finding, FindingKind, LivePartitions, LogReport, Stopped, Verifier};
 use crate::boot::damage::describe_entry;
 use crate::boot::logs::CHECKPOINT;
 use crate::boot::{BootError, LogName, SUPERBLOCK};
 
 impl Verifier<'_> {
     /// Reports log damage, torn tails and the partitions that open read-only.
-    pub(super) fn report_logs(&mut self, found: &LogReport, living: &Living) -> Result<(), Stopped> {
+    pub(super) fn report_logs(&mut self, found: &LogReport, living: &LivePartitions) -> Result<(), Stopped> {
         for (log, rot) in &found.report.rot {
             self.report_corruption(*log, rot, living)?;
         }
@@ -26,7 +26,7 @@ impl Verifier<'_> {
             self.tell(finding.at(mended.position))?;
         }
         for (log, cut) in &found.report.cuts {
-            self.report_cut(*log, cut)?;
+            self.report_torn_tail(*log, cut)?;
         }
         if let Err(error) = &found.topics {
             let path = partition_directory(PartitionId::METADATA);
@@ -45,7 +45,12 @@ impl Verifier<'_> {
         Ok(())
     }
 
-    fn report_corruption(&mut self, log: LogName, rot: &Corruption, living: &Living) -> Result<(), Stopped> {
+    fn report_corruption(
+        &mut self,
+        log: LogName,
+        rot: &Corruption,
+        living: &LivePartitions,
+    ) -> Result<(), Stopped> {
         let path = file_name(log, rot.file);
         let Corruption { first, last, position, .. } = rot;
         match &rot.lost {
@@ -76,7 +81,7 @@ impl Verifier<'_> {
         }
     }
 
-    fn report_cut(&mut self, log: LogName, cut: &Cut) -> Result<(), Stopped> {
+    fn report_torn_tail(&mut self, log: LogName, cut: &Cut) -> Result<(), Stopped> {
         let Cut { first, groups_complete, groups_damaged, blocks_unknown, .. } = cut;
         let meaning = format!(
             "the log ends before group {first}: the next start removes what follows, from unfinished writes or an earlier use \
@@ -93,7 +98,7 @@ impl Verifier<'_> {
         let refused = |path: &str| Finding::new(FindingKind::Refused, path, meaning.clone());
         self.tell(match error {
             BootError::Replay { generation, log, error, .. } => {
-                let (file, position) = place_of(*error);
+                let (file, position) = location_of(*error);
                 refused(&log_file_name(*generation, *log, file)).at(position)
             }
             BootError::NewerLog { .. } => refused(SUPERBLOCK).at(0),
@@ -112,7 +117,7 @@ impl Verifier<'_> {
     }
 }
 
-fn place_of(error: ReplayError) -> (u32, u64) {
+fn location_of(error: ReplayError) -> (u32, u64) {
     let (ReplayError::Read { file, position, .. } | ReplayError::Unsupported { file, position, .. }) = error;
     (file, position)
 }
@@ -121,7 +126,7 @@ fn file_name(log: LogName, number: u32) -> String {
     log_file_name(Generation(log.generation), LogId(log.log), number)
 }
 
-fn consequence(id: PartitionId, living: &Living) -> String {
+fn consequence(id: PartitionId, living: &LivePartitions) -> String {
     match living.get(&id) {
         None => "the partition was deleted since, nothing is lost".to_owned(),
         Some(partition) if partition.is_damaged() => {

@@ -120,7 +120,7 @@ fn without_floor(log: LogId, has_vote: bool) -> Memory {
             commit.append_entry(PartitionId::METADATA, vote).unwrap();
         }
         if let Some(file) = floor {
-            commit.append_floor(file).unwrap();
+            commit.append_truncation_point(file).unwrap();
         } else {
             let bytes = batch(offset, 1, b"behind the first file");
             commit.append_batch(partition(1), EPOCH, Offset(offset), 1, &bytes).unwrap();

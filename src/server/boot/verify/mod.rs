@@ -24,7 +24,7 @@ use super::directory::{DirectoryError, LOST_AND_FOUND, ReadDirectory};
 use super::disk::START_RESERVE;
 use super::logs::CHECKPOINT;
 use super::replay::{FoundLogs, Replayed, find_logs, replay_logs};
-use super::segments::{Found, Left, check, find_unreferenced, names};
+use super::segments::{Found, SkippedPath, check, find_unreferenced, names};
 use super::{BootError, SUPERBLOCK, distribute, read_catalog};
 use segments::SegmentReader;
 
@@ -114,11 +114,11 @@ struct Verifier<'a> {
 }
 
 /// The existing partitions by id, including the metadata log.
-type Living = BTreeMap<PartitionId, Partition>;
+type LivePartitions = BTreeMap<PartitionId, Partition>;
 
 impl Verifier<'_> {
     fn run(&mut self) -> Result<(), Stopped> {
-        self.check_top()?;
+        self.check_top_level()?;
         let Some(superblock) = self.read_superblock()? else { return Ok(()) };
         let Some(known) = self.read_checkpoint()? else { return Ok(()) };
         let (found, replayed) = match self.replay(&superblock, &known) {
@@ -128,7 +128,7 @@ impl Verifier<'_> {
         for path in found.unneeded {
             self.tell(unnamed(path, "a log that is no longer needed: the next start removes it"))?;
         }
-        let (living, report) = match self.find_living(superblock.node_id, replayed) {
+        let (living, report) = match self.find_live_partitions(superblock.node_id, replayed) {
             Ok(found) => found,
             Err(error) => return self.report_refusal(&error),
         };
@@ -159,7 +159,7 @@ impl Verifier<'_> {
     }
 
     /// Reports top-level entries that do not belong to the broker.
-    fn check_top(&mut self) -> Result<(), Stopped> {
+    fn check_top_level(&mut self) -> Result<(), Stopped> {
         match self.directory.list("") {
             Ok(names) => {
                 let foreign = names.into_iter().filter(|name| !EXPECTED.contains(&name.as_str()));
@@ -187,7 +187,11 @@ impl Verifier<'_> {
     }
 
     /// Returns the partitions that boot would serve, or all partitions in the logs if the topics are unknown.
-    fn find_living(&mut self, node: NodeId, replayed: Replayed) -> Result<(Living, LogReport), BootError> {
+    fn find_live_partitions(
+        &mut self,
+        node: NodeId,
+        replayed: Replayed,
+    ) -> Result<(LivePartitions, LogReport), BootError> {
         let Replayed { mut recovered, report, .. } = replayed;
         let mut metadata = recovered.take(PartitionId::METADATA, LeaderEpoch(0));
         check(self.directory, core::iter::once(&mut metadata))?;
@@ -211,14 +215,14 @@ impl Verifier<'_> {
     }
 
     /// Reports unreferenced partition files and directories.
-    fn check_unreferenced(&mut self, living: &Living) -> Result<(), Stopped> {
+    fn check_unreferenced(&mut self, living: &LivePartitions) -> Result<(), Stopped> {
         let is_named =
             |id: PartitionId, segment| living.get(&id).is_some_and(|partition| names(partition, segment));
         let Found { unnamed: found, left } = match find_unreferenced(self.directory, &is_named) {
             Ok(found) => found,
             Err(error) => return self.report_refusal(&error),
         };
-        for Left { partition, path, why } in left {
+        for SkippedPath { partition, path, why } in left {
             let finding = unnamed(path, &format!("{why}: a start leaves it alone"));
             self.tell(Finding { partition, ..finding })?;
         }

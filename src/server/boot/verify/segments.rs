@@ -4,7 +4,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_wal::names::{index_file_name, segment_file_name};
 use ringmain_wal::segment::shared::{Part, TABLE_BYTES, Table};
 use ringmain_wal::segment::{INDEX_FILE_BYTES_MAX, Index, Scan, ScanEnd, SegmentDamage};
-use ringmain_wal::state::{SegmentExtent, SharedFile};
+use ringmain_wal::state::{LinkedFile, SegmentExtent};
 use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
 use ringmain_wire::ids::Offset;
 
@@ -52,11 +52,11 @@ struct Cursor {
 #[derive(Clone, Copy, Debug)]
 enum Progress {
     /// Verification continues at this position.
-    GoesOn(Cursor),
+    Continue(Cursor),
     /// All valid data is verified, with this size and CRC-32C.
-    Whole { bytes: u64, crc: u32 },
+    Complete { bytes: u64, crc: u32 },
     /// Verification reached the end after damage, or cannot continue.
-    Over,
+    Aborted,
 }
 
 impl SegmentReader {
@@ -88,15 +88,15 @@ impl Verifier<'_> {
     ) -> Result<(), Stopped> {
         let mut covered = partition.log_start();
         for extent in partition.segments().extents() {
-            self.check_covered(partition, covered, extent.base)?;
+            self.check_no_gap(partition, covered, extent.base)?;
             covered = covered.max(extent.end);
             self.check_segment(partition, extent, reader)?;
         }
-        self.check_covered(partition, covered, partition.flushed_end())
+        self.check_no_gap(partition, covered, partition.flushed_end())
     }
 
     /// Checks that no records are missing between the end of a segment and the start of what follows.
-    fn check_covered(&mut self, partition: &Partition, from: Offset, to: Offset) -> Result<(), Stopped> {
+    fn check_no_gap(&mut self, partition: &Partition, from: Offset, to: Offset) -> Result<(), Stopped> {
         if from >= to || partition.is_damaged() {
             return Ok(());
         }
@@ -143,16 +143,16 @@ impl Verifier<'_> {
                 Err(error) => return self.report_unreadable(&path, &error),
             };
             let chunk = Chunk { bytes, is_last: wanted == left || bytes.len() < wanted };
-            match self.check_piece(&segment, &chunk, cursor)? {
-                Progress::GoesOn(next) => cursor = next,
-                Progress::Whole { bytes, crc } => return self.check_index(&segment, bytes, crc),
-                Progress::Over => return Ok(()),
+            match self.check_chunk(&segment, &chunk, cursor)? {
+                Progress::Continue(next) => cursor = next,
+                Progress::Complete { bytes, crc } => return self.check_index(&segment, bytes, crc),
+                Progress::Aborted => return Ok(()),
             }
         }
     }
 
     /// Returns the location of a linked segment's batches in its file, if either copy of the table is usable.
-    fn check_tables(&mut self, segment: &Segment<'_>, file: SharedFile) -> Result<Option<Part>, Stopped> {
+    fn check_tables(&mut self, segment: &Segment<'_>, file: LinkedFile) -> Result<Option<Part>, Stopped> {
         let Segment { partition, extent, path } = segment;
         let (mut found, mut damaged) = (None, Vec::new());
         for position in [0, TABLE_BYTES as u64].map(|behind| u64::from(file.bytes) + behind) {
@@ -217,7 +217,7 @@ impl Verifier<'_> {
     }
 
     /// Verifies the batches at the start of a chunk, and returns whether and where to continue.
-    fn check_piece(
+    fn check_chunk(
         &mut self,
         segment: &Segment<'_>,
         chunk: &Chunk<'_>,
@@ -229,10 +229,10 @@ impl Verifier<'_> {
         while scan.expected().is_none_or(|expected| expected < segment.extent.end) {
             let Some(batch) = scan.next() else { break };
             if batch.header.base_offset >= segment.extent.end {
-                return Ok(Progress::Over);
+                return Ok(Progress::Aborted);
             }
             let position = cursor.position + batch.range.start as u64;
-            match segment.why_misplaced(&batch.header) {
+            match segment.misplacement_reason(&batch.header) {
                 Some(reason) => {
                     before = None;
                     self.report_batch(segment, position, &batch.header, &reason)?;
@@ -250,13 +250,13 @@ impl Verifier<'_> {
         let rest = &chunk.bytes[scan.consumed_bytes()..];
         let reason = match scan.end() {
             None => {
-                return Ok(crc.map_or(Progress::Over, |crc| Progress::Whole { bytes: position, crc }));
+                return Ok(crc.map_or(Progress::Aborted, |crc| Progress::Complete { bytes: position, crc }));
             }
-            Some(ScanEnd::Done) if !chunk.is_last => return Ok(Progress::GoesOn(next)),
+            Some(ScanEnd::Done) if !chunk.is_last => return Ok(Progress::Continue(next)),
             Some(ScanEnd::Incomplete { needed_bytes })
                 if !chunk.is_last && needed_bytes <= BATCH_BYTES_MAX =>
             {
-                return Ok(Progress::GoesOn(Cursor { needed_bytes, ..next }));
+                return Ok(Progress::Continue(Cursor { needed_bytes, ..next }));
             }
             Some(ScanEnd::Incomplete { needed_bytes }) => {
                 format!("a batch of {needed_bytes} bytes begins where the segment has {} left", rest.len())
@@ -271,7 +271,7 @@ impl Verifier<'_> {
                     let position = position + u64::from(header.length);
                     let next = Cursor { position, expected: None, needed_bytes: HEADER_BYTES, crc: None };
                     let goes_on = position < segment.extent.bytes;
-                    return Ok(if goes_on { Progress::GoesOn(next) } else { Progress::Over });
+                    return Ok(if goes_on { Progress::Continue(next) } else { Progress::Aborted });
                 }
                 reason.to_string()
             }
@@ -280,7 +280,7 @@ impl Verifier<'_> {
         let meaning = format!("{reason}: from here on nothing in it can be served");
         let finding = Finding::new(FindingKind::SegmentDamaged, segment.path, meaning);
         self.tell(finding.at(position).of(segment.partition.id()))?;
-        Ok(Progress::Over)
+        Ok(Progress::Aborted)
     }
 
     fn report_batch(
@@ -300,7 +300,7 @@ impl Verifier<'_> {
 
 impl Segment<'_> {
     /// Returns why an intact batch cannot belong at this position, if so. No checksum covers its offset and epoch.
-    fn why_misplaced(&self, header: &BatchHeader) -> Option<String> {
+    fn misplacement_reason(&self, header: &BatchHeader) -> Option<String> {
         let Self { partition, extent, .. } = self;
         if header.next_offset() > extent.end {
             return Some(format!("the batch goes on after offset {}, where the segment ends", extent.end));

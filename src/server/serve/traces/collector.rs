@@ -18,7 +18,7 @@ use tokio_rustls::TlsConnector;
 use super::TraceSettings;
 
 /// The timeout for a request and its response, including connecting.
-const RESPOND_WITHIN: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The cap on the delay that a collector can request.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
@@ -27,21 +27,21 @@ const RESPONSE_BYTES_MAX: usize = 64 * 1024;
 #[derive(Debug)]
 pub(super) struct Failure {
     /// The message to log. It contains nothing from the path, the headers or the response body, which may hold credentials.
-    pub(super) words: String,
+    pub(super) description: String,
     /// The minimum delay before a retry, or `None` if a retry is pointless.
     pub(super) retry_after: Option<Duration>,
 }
 
 impl Failure {
-    fn passing(error: impl ToString) -> Self {
-        Self { words: error.to_string(), retry_after: Some(Duration::ZERO) }
+    fn transient(error: impl ToString) -> Self {
+        Self { description: error.to_string(), retry_after: Some(Duration::ZERO) }
     }
 }
 
 /// A connection, closed on drop.
 struct Connection {
     requests: SendRequest<Body>,
-    _carrier: JoinSet<hyper::Result<()>>,
+    _connection_task: JoinSet<hyper::Result<()>>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -64,13 +64,13 @@ impl Collector {
 
     /// Sends spans and returns how many of them were rejected.
     pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
-        let silent = || Failure::passing(format!("no answer within {} s", RESPOND_WITHIN.as_secs()));
-        let (connection, response) = tokio::time::timeout(RESPOND_WITHIN, self.exchange(body))
+        let silent = || Failure::transient(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()));
+        let (connection, response) = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(body))
             .await
             .unwrap_or_else(|_| Err(silent()))?;
         // The spans were accepted, even if reading the rest of the response fails.
         let Ok(Ok(response)) =
-            tokio::time::timeout(RESPOND_WITHIN, to_bytes(response, RESPONSE_BYTES_MAX)).await
+            tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(response, RESPONSE_BYTES_MAX)).await
         else {
             return Ok(0);
         };
@@ -91,40 +91,41 @@ impl Collector {
             .body(Body::from(body))
             .expect("path and host are parts of a URL");
         request.headers_mut().extend(self.settings.headers.clone());
-        connection.requests.ready().await.map_err(Failure::passing)?;
+        connection.requests.ready().await.map_err(Failure::transient)?;
         let (head, response) =
-            connection.requests.send_request(request).await.map_err(Failure::passing)?.into_parts();
+            connection.requests.send_request(request).await.map_err(Failure::transient)?.into_parts();
         if !head.status.is_success() {
             let requested_delay =
                 head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-            return Err(refusal(head.status, Duration::from_secs(requested_delay.unwrap_or(0))));
+            return Err(status_failure(head.status, Duration::from_secs(requested_delay.unwrap_or(0))));
         }
         Ok((connection, Body::new(response)))
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
         let host = self.settings.host();
-        let plain = TcpStream::connect((host, self.settings.port())).await.map_err(Failure::passing)?;
-        plain.set_nodelay(true).map_err(Failure::passing)?;
+        let plain = TcpStream::connect((host, self.settings.port())).await.map_err(Failure::transient)?;
+        plain.set_nodelay(true).map_err(Failure::transient)?;
         let stream: Box<dyn Stream> = match &self.settings.tls {
             None => Box::new(plain),
             Some(tls) => {
-                let name = ServerName::try_from(host.to_owned()).map_err(Failure::passing)?;
+                let name = ServerName::try_from(host.to_owned()).map_err(Failure::transient)?;
                 let encrypted = TlsConnector::from(tls.rustls().clone()).connect(name, plain).await;
                 Box::new(
-                    encrypted.map_err(|error| Failure::passing(format!("TLS: {error}; see --traces-ca")))?,
+                    encrypted
+                        .map_err(|error| Failure::transient(format!("TLS: {error}; see --traces-ca")))?,
                 )
             }
         };
-        let (requests, carried) = handshake(TokioIo::new(stream)).await.map_err(Failure::passing)?;
+        let (requests, carried) = handshake(TokioIo::new(stream)).await.map_err(Failure::transient)?;
         let mut carrier = JoinSet::new();
         carrier.spawn(carried);
-        Ok(Connection { requests, _carrier: carrier })
+        Ok(Connection { requests, _connection_task: carrier })
     }
 }
 
 /// Builds the failure for an error status. OTLP defines four statuses as retryable.
-fn refusal(status: StatusCode, requested_delay: Duration) -> Failure {
+fn status_failure(status: StatusCode, requested_delay: Duration) -> Failure {
     let advice = match status.as_u16() {
         401 | 403 => "; --traces-headers-file gives it a login",
         404 | 405 | 415 => "; --traces takes the address for OTLP over HTTP, mostly port 4318",
@@ -132,7 +133,7 @@ fn refusal(status: StatusCode, requested_delay: Duration) -> Failure {
     };
     let is_retryable = matches!(status.as_u16(), 429 | 502 | 503 | 504);
     Failure {
-        words: format!("it answers {status}{advice}"),
+        description: format!("it answers {status}{advice}"),
         retry_after: is_retryable.then(|| requested_delay.min(RETRY_AFTER_MAX)),
     }
 }

@@ -19,7 +19,7 @@ use tracing::{info, warn};
 use self::collector::{Collector, Failure};
 pub use self::settings::TraceSettings;
 use ringmain_traces::otlp::Encoder;
-use ringmain_traces::{ExportCounts, Outlet, Span};
+use ringmain_traces::{ExportCounts, Span, SpanSink};
 
 /// How often the queue is drained.
 const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
@@ -28,29 +28,29 @@ const QUEUED_SECONDS: usize = 4;
 /// Maximum number of spans in one request.
 const SPANS_MAX: usize = 512;
 /// The delays before each retry. After the last retry, the spans are dropped.
-const RETRIES_AFTER: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
+const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 /// How long a stopping node keeps sending.
-const LAST_SPANS_WITHIN: Duration = Duration::from_millis(500);
+const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings about a flapping collector.
 const WARN_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The node's handle to the exporter thread. Dropping it sends the remaining spans, within a short timeout, and stops the thread.
 #[derive(Debug)]
 pub(super) struct Exporter {
-    outlet: Outlet,
+    outlet: SpanSink,
     stopping: watch::Sender<bool>,
     thread: Option<JoinHandle<()>>,
 }
 
 /// The state of the exporter thread.
-struct Export {
+struct ExportWorker {
     queue: Receiver<Span>,
     encoder: Encoder,
     collector: Collector,
     counts: Arc<ExportCounts>,
     stopping: watch::Receiver<bool>,
     /// When a failure was last logged, and whether a recovery has been logged since.
-    told: Option<(Instant, bool)>,
+    last_logged: Option<(Instant, bool)>,
 }
 
 impl Exporter {
@@ -63,21 +63,21 @@ impl Exporter {
     ) -> io::Result<Self> {
         let spans_per_second = settings.spans_per_second;
         let (queue, taken) = sync_channel(QUEUED_SECONDS * spans_per_second as usize * usize::from(shards));
-        let outlet = Outlet { queue, counts: Arc::default(), spans_per_second };
+        let outlet = SpanSink { queue, counts: Arc::default(), spans_per_second };
         let (stopping, mut is_stopping) = watch::channel(false);
-        let export = Export {
+        let export = ExportWorker {
             queue: taken,
             encoder: Encoder::new(&uuid::Uuid::from_bytes(cluster).to_string(), node, seed),
             collector: Collector::new(settings.clone()),
             counts: Arc::clone(&outlet.counts),
             stopping: is_stopping.clone(),
-            told: None,
+            last_logged: None,
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let run = move || {
             let too_late = async {
                 drop(is_stopping.wait_for(|&is_stopping| is_stopping).await);
-                sleep(LAST_SPANS_WITHIN).await;
+                sleep(SHUTDOWN_FLUSH_TIMEOUT).await;
             };
             runtime.block_on(async {
                 tokio::select! {
@@ -93,7 +93,7 @@ impl Exporter {
     }
 
     /// Returns a shard's handle to the queue.
-    pub(super) fn outlet(&self) -> Outlet {
+    pub(super) fn outlet(&self) -> SpanSink {
         self.outlet.clone()
     }
 }
@@ -106,7 +106,7 @@ impl Drop for Exporter {
     }
 }
 
-impl Export {
+impl ExportWorker {
     async fn run(mut self) {
         let mut is_running = true;
         while is_running {
@@ -128,9 +128,10 @@ impl Export {
     }
 
     async fn export(&mut self, spans: &[Span]) {
-        let (body, count) = (Bytes::from(self.encoder.encode(spans, zero_nanos())), spans.len() as u64);
+        let (body, count) =
+            (Bytes::from(self.encoder.encode(spans, clock_origin_nanos())), spans.len() as u64);
         let mut outcome = self.collector.send(body.clone()).await;
-        for wait in RETRIES_AFTER {
+        for wait in RETRY_DELAYS {
             let Err(Failure { retry_after: Some(requested), .. }) = outcome else { break };
             if !self.pause(wait.max(requested)).await {
                 break;
@@ -140,16 +141,16 @@ impl Export {
         let (failed, problem) = match outcome {
             Ok(0) => (0, None),
             Ok(rejected) => (rejected.min(count), Some(format!("it has rejected {rejected} of {count}"))),
-            Err(failure) => (count, Some(failure.words)),
+            Err(failure) => (count, Some(failure.description)),
         };
         self.counts.add(count - failed, failed);
-        self.tell(problem);
+        self.log_outcome(problem);
     }
 
     /// Logs one line when spans begin to be lost, and one on recovery.
-    fn tell(&mut self, problem: Option<String>) {
+    fn log_outcome(&mut self, problem: Option<String>) {
         let collector = self.collector.origin();
-        match (problem, &mut self.told) {
+        match (problem, &mut self.last_logged) {
             (None, Some((_, is_over @ false))) => {
                 *is_over = true;
                 info!("the collector at {collector} takes spans again");
@@ -168,7 +169,7 @@ impl Export {
 }
 
 /// Returns the Unix time at which the shards' clock was 0, according to the current wall clock.
-fn zero_nanos() -> u64 {
+fn clock_origin_nanos() -> u64 {
     let nanos = |clock| {
         let time = clock_gettime(clock);
         i128::from(time.tv_sec) * 1_000_000_000 + i128::from(time.tv_nsec)

@@ -15,7 +15,7 @@ use ringmain_client::Tls;
 const PATH: &str = "/v1/traces";
 const HEADERS_BYTES_MAX: u64 = 16 * 1024;
 /// Headers that the broker sets itself, because they define a request's type and framing.
-const OWN_HEADERS: [&str; 5] =
+const RESERVED_HEADERS: [&str; 5] =
     ["content-type", "content-length", "content-encoding", "transfer-encoding", "connection"];
 
 /// A collector that accepts OTLP over HTTP. Errors and `Debug` omit everything that may hold credentials.
@@ -102,7 +102,7 @@ impl TraceSettings {
     }
 
     /// Returns whether the headers would leave this host unencrypted.
-    pub fn shows_headers(&self) -> bool {
+    pub fn exposes_headers(&self) -> bool {
         let is_here =
             self.host() == "localhost" || self.host().parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
         !self.headers.is_empty() && self.tls.is_none() && !is_here
@@ -137,7 +137,7 @@ fn parse_headers(text: &str) -> Result<HeaderMap, String> {
         });
         let (name, value) =
             header.ok_or_else(|| format!("line {number}: expected a header, as in Name: value"))?;
-        if OWN_HEADERS.contains(&name.as_str()) {
+        if RESERVED_HEADERS.contains(&name.as_str()) {
             return Err(format!("line {number}: the broker decides on {name} itself; leave it out"));
         }
         headers.append(name, value);
@@ -169,7 +169,7 @@ mod tests {
         let headers = parse_headers("# login\r\n\nAuthorization: Bearer hunter2:x \r\n").unwrap();
         assert_eq!(headers["authorization"], "Bearer hunter2:x");
         let settings = TraceSettings { headers, ..TraceSettings::new("http://a/hunter2", None).unwrap() };
-        assert!(settings.shows_headers() && !format!("{settings:?}").contains("hunter2"));
+        assert!(settings.exposes_headers() && !format!("{settings:?}").contains("hunter2"));
         assert_eq!(
             parse_headers("a: b\nBearer hunter2").unwrap_err(),
             "line 2: expected a header, as in Name: value"

@@ -75,8 +75,8 @@ pub(in crate::fuzz) fn written() -> Vec<GroupWrite> {
     commit.append_batch(partition, epoch, Offset(2), 40, &built(Codec::None, 40)).expect(taken);
     write_out(&mut commit, &mut writes);
     commit.append_state(other, Offset(1), &state::seeds()[0]).expect(taken);
-    commit.append_carried(other, LeaderEpoch(2), Offset(1), 3, &built(Codec::Lz4, 3)).expect(taken);
-    commit.append_floor(0).expect(taken);
+    commit.append_relogged(other, LeaderEpoch(2), Offset(1), 3, &built(Codec::Lz4, 3)).expect(taken);
+    commit.append_truncation_point(0).expect(taken);
     write_out(&mut commit, &mut writes);
     commit.append_entry(partition, PartitionChange::LogStart { offset: Offset(2) }).expect(taken);
     commit.append_entry(other, PartitionChange::PartitionDrop).expect(taken);

@@ -1,7 +1,7 @@
 //! Fuzz target for the log entry that describes the flushed part of a partition.
 
 use ringmain_wal::state::{
-    AbortedTransaction, LastMarker, OpenTransaction, PartitionState, ProducerSnapshot, RememberedBatch,
+    AbortedTransaction, LastMarker, OpenTransaction, PartitionState, ProducerSnapshot, RecentBatch,
     SegmentExtent, TransactionsState,
 };
 use ringmain_wire::batch::CoordinatorPosition;
@@ -30,7 +30,7 @@ pub(in crate::fuzz) fn seeds() -> Vec<Vec<u8>> {
         revision: 0,
         shared: None,
     };
-    let batch = |first: i32| RememberedBatch {
+    let batch = |first: i32| RecentBatch {
         first: ProducerSequence(first),
         last: ProducerSequence(first + 9),
         base_offset: Offset(100 + i64::from(first)),

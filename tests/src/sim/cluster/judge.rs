@@ -120,7 +120,7 @@ pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
             .map(|(_, copy)| (copy.high_watermark(), copy.shape().end_position()))
             .collect();
         // Records accepted in an iteration are not readable until they are submitted to the log.
-        let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.is_gathering());
+        let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.has_unsubmitted());
         let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
         let topic = nodes.iter().find_map(|node| node.shards.first()?.host.inner().catalog().by_id(id.topic));
         let copies = topic.map_or(copies, |topic| copies.min(topic.replication_factor.into()));

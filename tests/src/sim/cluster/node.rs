@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_server::boot::{BootOptions, Claim, Entropy, boot, record_start};
-use ringmain_shard::compaction::{Compacted, CompactionEvent, Obstacle};
+use ringmain_shard::compaction::{Compacted, CompactionError, CompactionEvent};
 use ringmain_shard::effect::{Effect, Effects, FileId, StopReason};
 use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
 use ringmain_shard::host::Host;
@@ -560,7 +560,7 @@ impl World {
                 self.wake_shard(node, to.get());
             }
             Effect::Compact { request } => {
-                let news = CompactionEvent::Ended(Err(Obstacle::Unavailable));
+                let news = CompactionEvent::Ended(Err(CompactionError::Unavailable));
                 let compacted = Compacted { partition: request.partition, news };
                 let mut effects = Effects::new();
                 let host = &mut self.nodes[node].shards[shard_index].host;

@@ -120,12 +120,12 @@ fn the_span_of_a_record_ends_with_its_outcome() {
             .unwrap();
     }
     producer.flush().unwrap();
-    let [alone, passed_on] = &ended.try_iter().collect::<Vec<_>>()[..] else { panic!("two are sampled") };
+    let [alone, from_message] = &ended.try_iter().collect::<Vec<_>>()[..] else { panic!("two are sampled") };
     assert_eq!(
-        (alone.parent_span_id, passed_on.span_context.trace_id()),
+        (alone.parent_span_id, from_message.span_context.trace_id()),
         (SpanId::INVALID, TraceId::from(8))
     );
-    assert!(attributes(passed_on).contains(&"messaging.kafka.offset=2".to_owned()), "{passed_on:?}");
+    assert!(attributes(from_message).contains(&"messaging.kafka.offset=2".to_owned()), "{from_message:?}");
     let sent = TraceParent::parse(records(&client, 2)[1].headers[0].1.as_ref().unwrap()).unwrap();
     assert_eq!((sent.trace, sent.flags), (9, 0), "what is not sampled is passed on as such");
 

@@ -78,7 +78,7 @@ impl IndexBuilder {
                 max_timestamp_before: self.max_timestamp,
             });
             if self.index.entries.len() == ENTRIES_MAX {
-                self.thin();
+                self.downsample();
             }
         }
         self.segment_bytes += u64::from(header.length);
@@ -87,7 +87,7 @@ impl IndexBuilder {
     }
 
     /// Drops every second entry, starting with the first, and doubles the interval.
-    fn thin(&mut self) {
+    fn downsample(&mut self) {
         let mut is_kept = true;
         self.index.entries.retain(|_| {
             is_kept = !is_kept;

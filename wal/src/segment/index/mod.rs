@@ -33,12 +33,12 @@ const CRC_FIELD_OFFSET: usize = 12;
 const HEADER_BYTES: usize = 48;
 const ENTRY_BYTES: usize = 24;
 /// Marks an index whose timestamps were taken from the records.
-const TIMES_OF_RECORDS: [u8; 4] = 1_u32.to_le_bytes();
-const TIMES_BYTES: usize = 8;
+const RECORD_TIMESTAMPS_MARKER: [u8; 4] = 1_u32.to_le_bytes();
+const TIMESTAMP_TRAILER_BYTES: usize = 8;
 
 /// The maximum size of an index file, in whole blocks.
 pub const INDEX_FILE_BYTES_MAX: usize =
-    round_up(HEADER_BYTES + builder::ENTRIES_MAX * ENTRY_BYTES + TIMES_BYTES);
+    round_up(HEADER_BYTES + builder::ENTRIES_MAX * ENTRY_BYTES + TIMESTAMP_TRAILER_BYTES);
 
 /// A batch of the segment at which a scan can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +95,8 @@ impl Index {
     #[must_use]
     pub fn encode(&self, footer: IndexFooter) -> Vec<u8> {
         let kept = self.entries.partition_point(|entry| entry.position < footer.segment_bytes);
-        let mut bytes = Vec::with_capacity(round_up(HEADER_BYTES + kept * ENTRY_BYTES + TIMES_BYTES));
+        let mut bytes =
+            Vec::with_capacity(round_up(HEADER_BYTES + kept * ENTRY_BYTES + TIMESTAMP_TRAILER_BYTES));
         bytes.extend_from_slice(&MAGIC);
         bytes.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
         bytes.extend_from_slice(&[0; 4]);
@@ -111,7 +112,7 @@ impl Index {
         }
         let crc = crc(&bytes);
         put(&mut bytes, CRC_FIELD_OFFSET, &crc.to_le_bytes());
-        bytes.extend_from_slice(&times_of_records(crc));
+        bytes.extend_from_slice(&timestamp_trailer(crc));
         bytes.resize(round_up(bytes.len()), 0);
         bytes
     }
@@ -145,16 +146,16 @@ impl Index {
     /// Returns whether the [decodable](Self::decode) index in `bytes` has its timestamps from the records. Otherwise an older version took
     /// them from batch headers, and they may be too small.
     #[must_use]
-    pub fn has_times_of_records(bytes: &[u8]) -> bool {
+    pub fn has_record_timestamps(bytes: &[u8]) -> bool {
         let entries = bytes.get(..HEADER_BYTES).map(|header| u32_at(header, HEADER_BYTES - 4) as usize);
         let end = entries.and_then(|entries| entries.checked_mul(ENTRY_BYTES)?.checked_add(HEADER_BYTES));
-        let found = end.and_then(|end| bytes.get(end..)?.first_chunk::<TIMES_BYTES>());
-        found.is_some_and(|found| *found == times_of_records(u32_at(bytes, CRC_FIELD_OFFSET)))
+        let found = end.and_then(|end| bytes.get(end..)?.first_chunk::<TIMESTAMP_TRAILER_BYTES>());
+        found.is_some_and(|found| *found == timestamp_trailer(u32_at(bytes, CRC_FIELD_OFFSET)))
     }
 
     /// Returns whether timestamp searches may start later than the segment's start.
     #[must_use]
-    pub fn knows_times(&self) -> bool {
+    pub fn has_timestamps(&self) -> bool {
         self.entries.first().is_none_or(|first| first.max_timestamp_before < TimestampMs(i64::MAX))
     }
 
@@ -231,11 +232,11 @@ fn is_in_order(entries: &[IndexEntry], footer: &IndexFooter) -> bool {
 }
 
 /// Returns the trailer that marks the timestamps as taken from the records, for an index with this CRC.
-fn times_of_records(crc: u32) -> [u8; TIMES_BYTES] {
-    let mut bytes = [0; TIMES_BYTES];
-    let (times, times_crc) = bytes.split_at_mut(TIMES_OF_RECORDS.len());
-    times.copy_from_slice(&TIMES_OF_RECORDS);
-    times_crc.copy_from_slice(&crc32c::crc32c_append(crc, &TIMES_OF_RECORDS).to_le_bytes());
+fn timestamp_trailer(crc: u32) -> [u8; TIMESTAMP_TRAILER_BYTES] {
+    let mut bytes = [0; TIMESTAMP_TRAILER_BYTES];
+    let (times, times_crc) = bytes.split_at_mut(RECORD_TIMESTAMPS_MARKER.len());
+    times.copy_from_slice(&RECORD_TIMESTAMPS_MARKER);
+    times_crc.copy_from_slice(&crc32c::crc32c_append(crc, &RECORD_TIMESTAMPS_MARKER).to_le_bytes());
     bytes
 }
 

@@ -95,23 +95,23 @@ fn the_layout_on_disk_is_pinned() {
 fn an_index_says_whether_its_times_are_those_of_the_records() {
     let (batches, index) = sample();
     let mut bytes = index.encode(footer_of(&batches));
-    assert!(Index::has_times_of_records(&bytes));
+    assert!(Index::has_record_timestamps(&bytes));
     let end = HEADER_BYTES + index.entries().len() * ENTRY_BYTES;
-    for place in end..end + TIMES_BYTES {
+    for place in end..end + TIMESTAMP_TRAILER_BYTES {
         let mut other = bytes.clone();
         other[place] ^= 1;
-        assert!(!Index::has_times_of_records(&other), "byte {place}");
+        assert!(!Index::has_record_timestamps(&other), "byte {place}");
         assert!(Index::decode(&other).is_ok(), "it is an index all the same");
     }
     // As written by older versions, which took timestamps from batch headers.
     bytes[end..].fill(0);
-    assert!(!Index::has_times_of_records(&bytes));
+    assert!(!Index::has_record_timestamps(&bytes));
     let decoded = Index::decode(&bytes).unwrap().0.without_times();
     assert_eq!(decoded.position_for_timestamp(TimestampMs(i64::MAX)), 0);
-    assert!(index.knows_times() && !decoded.knows_times());
+    assert!(index.has_timestamps() && !decoded.has_timestamps());
     let base = batches[39].header.base_offset;
     assert_eq!(decoded.position_for(base), index.position_for(base));
-    assert!(!Index::has_times_of_records(&bytes[..HEADER_BYTES - 1]));
+    assert!(!Index::has_record_timestamps(&bytes[..HEADER_BYTES - 1]));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use crate::error::ClientError;
 /// The maximum part of the time to leave that is reserved for the final commit and the leave request.
 const RESERVE_MAX: Duration = Duration::from_secs(1);
 /// Maximum number of partitions named in a message.
-const NAMED_MAX: usize = 8;
+const LISTED_PARTITIONS_MAX: usize = 8;
 
 /// A member did not leave cleanly: records will be processed twice, or its partitions stay unassigned until its session times out.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,43 +26,43 @@ pub struct LeaveError {
 
 /// The state of a member that is leaving.
 #[derive(Debug, Default)]
-pub(super) struct Farewell {
+pub(super) struct LeaveState {
     /// The deadline for records that are being processed.
-    loans_until: Duration,
+    drain_deadline: Duration,
     /// The deadline for commit attempts; if `None`, a few attempts are made.
-    commits_until: Option<Duration>,
+    commit_deadline: Option<Duration>,
     error: Option<ClientError>,
 }
 
 impl Member {
     /// Returns how much of the time to leave is available to records that are being processed.
-    pub(crate) fn time_for_loans(within: Duration) -> Duration {
+    pub(crate) fn drain_timeout(within: Duration) -> Duration {
         within - (within / 2).min(RESERVE_MAX)
     }
 
     /// Starts leaving without waiting for any record.
     pub(crate) fn leave(&mut self) {
-        self.end_work();
-        self.farewell.get_or_insert_default().loans_until = Duration::ZERO;
+        self.mark_idle();
+        self.leave_state.get_or_insert_default().drain_deadline = Duration::ZERO;
     }
 
     /// Starts leaving with a time limit of `within`, of which `for_loans` is spent waiting for records.
     pub(crate) fn leave_within(&mut self, now: Duration, within: Duration, for_loans: Duration) {
-        self.end_work();
-        let commits_until = Some(now.saturating_add(within - within.saturating_sub(for_loans) / 8));
-        self.farewell =
-            Some(Farewell { loans_until: now.saturating_add(for_loans), commits_until, error: None });
+        self.mark_idle();
+        let commit_deadline = Some(now.saturating_add(within - within.saturating_sub(for_loans) / 8));
+        self.leave_state =
+            Some(LeaveState { drain_deadline: now.saturating_add(for_loans), commit_deadline, error: None });
     }
 
     /// Finishes leaving, because the member has left, its time is up, or its client `is_closed`.
     ///
     /// # Errors
     /// Returns an error if finished or started records are not committed, or the group was not notified.
-    pub(crate) fn conclude(&mut self, is_closed: bool) -> Result<(), LeaveError> {
+    pub(crate) fn finish_leaving(&mut self, is_closed: bool) -> Result<(), LeaveError> {
         let waited_for = "the group's coordinator".to_owned();
-        let late = (!self.is_over()).then_some(ClientError::TimedOut { waited_for });
+        let late = (!self.has_ended()).then_some(ClientError::TimedOut { waited_for });
         let late = is_closed.then_some(ClientError::Closed).or(late);
-        let cause = self.farewell.as_mut().and_then(|farewell| farewell.error.take()).or(late);
+        let cause = self.leave_state.as_mut().and_then(|leave_state| leave_state.error.take()).or(late);
         self.places.clear();
         let uncommitted = self.places.take_forfeited();
         let failure = self.failure.clone();
@@ -73,18 +73,19 @@ impl Member {
         Err(LeaveError { group: self.group.clone(), uncommitted, cause: cause.or(failure).map(Box::new) })
     }
 
-    pub(super) fn loans_until(&self) -> Option<Duration> {
-        self.farewell.as_ref().map(|farewell| farewell.loans_until)
+    pub(super) fn drain_deadline(&self) -> Option<Duration> {
+        self.leave_state.as_ref().map(|leave_state| leave_state.drain_deadline)
     }
 
-    pub(super) fn commits_until(&self) -> Option<Duration> {
-        self.farewell.as_ref()?.commits_until
+    pub(super) fn commit_deadline(&self) -> Option<Duration> {
+        self.leave_state.as_ref()?.commit_deadline
     }
 
     /// Records the final outcome of a request made while leaving.
     pub(super) fn note_leave_error(&mut self, error: Option<&ClientError>) {
-        if let Some(farewell) = self.farewell.as_mut().filter(|farewell| farewell.error.is_none()) {
-            farewell.error = error.cloned();
+        if let Some(leave_state) = self.leave_state.as_mut().filter(|leave_state| leave_state.error.is_none())
+        {
+            leave_state.error = error.cloned();
         }
     }
 }
@@ -96,20 +97,22 @@ impl LeaveError {
                 .to_owned();
         }
         let mut named: Vec<String> =
-            self.uncommitted.iter().take(NAMED_MAX).map(ToString::to_string).collect();
-        if self.uncommitted.len() > NAMED_MAX {
-            named.push(format!("and records of {} more", self.uncommitted.len() - NAMED_MAX));
+            self.uncommitted.iter().take(LISTED_PARTITIONS_MAX).map(ToString::to_string).collect();
+        if self.uncommitted.len() > LISTED_PARTITIONS_MAX {
+            named.push(format!("and records of {} more", self.uncommitted.len() - LISTED_PARTITIONS_MAX));
         }
         format!("not committed, so the next members get them again: {}", named.join(", "))
     }
 }
 
 impl fmt::Display for LeaveError {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn fmt(&self, outstanding: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
-            Some(cause) => write!(out, "leaving group {:?}: {cause}; {}", self.group, self.consequence()),
+            Some(cause) => {
+                write!(outstanding, "leaving group {:?}: {cause}; {}", self.group, self.consequence())
+            }
             None => write!(
-                out,
+                outstanding,
                 "leaving group {:?}: some records were not done in time; {}",
                 self.group,
                 self.consequence()

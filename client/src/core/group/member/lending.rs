@@ -9,15 +9,15 @@ use ringmain_wire::ids::Offset;
 
 use super::{Member, Phase};
 use crate::core::Record;
-use crate::core::group::loans::{Loan, Standing};
+use crate::core::group::loans::{Lease, Standing};
 use crate::core::group::positions::Partition;
 
 /// Loan state that persists across generations.
 #[derive(Debug, Default)]
-pub(super) struct Lending {
-    ticket_next: u64,
+pub(super) struct LeaseState {
+    delivery_id_next: u64,
     /// The number of records that the application holds, including those of lost partitions.
-    pub(super) out: usize,
+    pub(super) outstanding: usize,
     /// Whether a record took too long. The member then stays out of its group until all records are back.
     pub(super) is_stuck: bool,
     /// Whether some records may have been returned unfinished.
@@ -27,21 +27,22 @@ pub(super) struct Lending {
 
 impl Member {
     /// Returns whether records of a partition may be delivered, ignoring whether it is paused.
-    pub(crate) fn reads(&self, partition: &Partition) -> bool {
-        self.is_reading() && self.places.has(partition) && !self.handover.gives_back(partition)
+    pub(crate) fn is_deliverable(&self, partition: &Partition) -> bool {
+        self.is_reading() && self.places.has(partition) && !self.handover.is_revoking(partition)
     }
 
     pub(crate) const fn paused(&self) -> &BTreeSet<Partition> {
         &self.lending.paused
     }
 
-    pub(crate) fn standing(&self, loan: &Loan) -> Standing {
-        let is_out = self.places.loans(&loan.partition).is_some_and(|loans| loans.is_out(loan));
+    pub(crate) fn standing(&self, loan: &Lease) -> Standing {
+        let is_in_progress =
+            self.places.loans(&loan.partition).is_some_and(|loans| loans.is_in_progress(loan));
         match self.phase {
-            Phase::Ending { is_lost: true } | Phase::Over => Standing::Void,
-            _ if !is_out => Standing::Void,
-            _ if self.reads(&loan.partition) && !self.is_leaving() => Standing::Held,
-            _ => Standing::Awaited,
+            Phase::Releasing { is_lost: true } | Phase::Ended => Standing::Stale,
+            _ if !is_in_progress => Standing::Stale,
+            _ if self.is_deliverable(&loan.partition) && !self.is_leaving() => Standing::Held,
+            _ => Standing::Revoking,
         }
     }
 
@@ -56,70 +57,70 @@ impl Member {
     }
 
     /// Lends a record for the first time. `next` is the offset after it.
-    pub(crate) fn lend(&mut self, now: Duration, record: &Record, next: Offset) -> Loan {
-        let loan = self.open_loan(record);
+    pub(crate) fn lend(&mut self, now: Duration, record: &Record, next: Offset) -> Lease {
+        let loan = self.open_lease(record);
         self.places.lend(now, &loan, next);
         self.note_delivered_last(&loan.partition);
         loan
     }
 
     /// Sets when a record's processing time starts to count; `None` while it waits for earlier records, whose time counts instead.
-    pub(crate) fn set_begun(&mut self, loan: &Loan, begun: Option<Duration>) {
-        if let Some(loans) = self.places.loans_mut(&loan.partition) {
+    pub(crate) fn set_begun(&mut self, loan: &Lease, begun: Option<Duration>) {
+        if let Some(loans) = self.places.leases_mut(&loan.partition) {
             loans.set_begun(loan, begun);
         }
     }
 
     /// Lends a record that was returned unfinished.
-    pub(crate) fn lend_again(&mut self, now: Duration) -> Option<(Record, Loan)> {
+    pub(crate) fn redeliver(&mut self, now: Duration) -> Option<(Record, Lease)> {
         if !self.lending.has_returned || !self.is_reading() {
             return None;
         }
         let (handover, paused) = (&self.handover, &self.lending.paused);
-        let record = self.places.poll_returned(|it| !handover.gives_back(it) && !paused.contains(it));
+        let record = self.places.poll_returned(|it| !handover.is_revoking(it) && !paused.contains(it));
         self.lending.has_returned = record.is_some();
-        let loan = self.open_loan(record.as_ref()?);
-        self.places.loans_mut(&loan.partition)?.lend(now, &loan);
+        let loan = self.open_lease(record.as_ref()?);
+        self.places.leases_mut(&loan.partition)?.lend(now, &loan);
         Some((record?, loan))
     }
 
     /// Skips offsets that have no records, between lent records.
-    pub(crate) fn skip_among_loans(&mut self, partition: &Partition, offsets: Range<Offset>) {
+    pub(crate) fn skip_between_leases(&mut self, partition: &Partition, offsets: Range<Offset>) {
         self.places.skip(partition, offsets, true);
     }
 
     /// Completes a loan: the record is either finished or returned as `unfinished`. Call once per loan. Returns whether the member may have
     /// been waiting for this.
-    pub(crate) fn settle(&mut self, loan: &Loan, unfinished: Option<Record>) -> bool {
+    pub(crate) fn settle(&mut self, loan: &Lease, unfinished: Option<Record>) -> bool {
         let is_awaited = self.standing(loan) != Standing::Held;
-        self.lending.out -= 1;
-        self.lending.is_stuck &= self.lending.out > 0;
+        self.lending.outstanding -= 1;
+        self.lending.is_stuck &= self.lending.outstanding > 0;
         self.lending.has_returned |= unfinished.is_some();
-        if let Some(loans) = self.places.loans_mut(&loan.partition) {
+        if let Some(loans) = self.places.leases_mut(&loan.partition) {
             loans.settle(loan, unfinished);
         }
         is_awaited
     }
 
     /// Returns whether the application is still busy with records that have taken too long, or still may.
-    pub(super) const fn is_held_up(&self) -> bool {
+    pub(super) const fn is_blocked(&self) -> bool {
         self.busy_since.is_some() || self.lending.is_stuck
     }
 
     /// Returns whether any partition must wait for records that are being processed.
-    pub(super) fn awaits_loans(&self, now: Duration) -> bool {
-        self.places.partitions().iter().any(|partition| self.awaits_loans_of(now, partition))
+    pub(super) fn awaits_leases(&self, now: Duration) -> bool {
+        self.places.partitions().iter().any(|partition| self.awaits_leases_of(now, partition))
     }
 
-    pub(super) fn awaits_loans_of(&self, now: Duration, partition: &Partition) -> bool {
-        self.loans_until().is_none_or(|until| now < until)
-            && self.places.loans(partition).is_some_and(|loans| loans.is_any_out())
+    pub(super) fn awaits_leases_of(&self, now: Duration, partition: &Partition) -> bool {
+        self.drain_deadline().is_none_or(|until| now < until)
+            && self.places.loans(partition).is_some_and(|loans| loans.has_in_progress())
     }
 
-    fn open_loan(&mut self, record: &Record) -> Loan {
-        self.lending.out += 1;
-        self.lending.ticket_next += 1;
+    fn open_lease(&mut self, record: &Record) -> Lease {
+        self.lending.outstanding += 1;
+        self.lending.delivery_id_next += 1;
         let partition = (Arc::clone(&record.topic), record.partition);
-        Loan { partition, offset: record.offset, ticket: self.lending.ticket_next }
+        Lease { partition, offset: record.offset, delivery_id: self.lending.delivery_id_next }
     }
 }

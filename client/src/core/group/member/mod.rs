@@ -24,19 +24,19 @@ use ringmain_wire::native::groups::{
 };
 
 use self::handover::Handover;
-use self::leaving::Farewell;
 pub use self::leaving::LeaveError;
-use self::lending::Lending;
-pub(crate) use self::rebalancing::Aside;
+use self::leaving::LeaveState;
+use self::lending::LeaseState;
+pub(crate) use self::rebalancing::SideTask;
 pub(crate) use self::task::Task;
 use super::assignment::Assignor;
-use super::positions::{Begun, Partition, Places};
+use super::positions::{Partition, PartitionPositions, StartOffset};
 use crate::core::backoff::Jitter;
 use crate::error::ClientError;
 
 /// A member's identity as reported to the broker, and its timing settings.
 #[derive(Clone, Debug)]
-pub(crate) struct Terms {
+pub(crate) struct MemberSettings {
     pub(crate) client: String,
     pub(crate) instance: Option<String>,
     pub(crate) commit_every: Option<Duration>,
@@ -51,73 +51,73 @@ pub(crate) struct Terms {
 enum Phase {
     Joining,
     /// The member is the leader and is counting partitions to assign them.
-    Counting(Vec<JoinedGroupMember>, Assignor),
+    CountingPartitions(Vec<JoinedGroupMember>, Assignor),
     Syncing(Vec<GroupAssignment>),
     Beginning(Vec<Partition>),
     Reading,
     /// All partitions are released once their records are no longer being processed, or immediately if they are lost.
-    Ending {
+    Releasing {
         is_lost: bool,
     },
     /// The final offsets are being committed.
     Committing,
     Leaving,
     /// The application has exceeded the rebalance timeout. The member rejoins when the application returns.
-    Resting,
-    Over,
+    Suspended,
+    Ended,
 }
 
 #[derive(Debug, Default)]
-struct Times {
+struct Timers {
     /// When the member received its assignment.
     synced_at: Duration,
-    heard_at: Duration,
+    last_response_at: Duration,
     heartbeat_at: Duration,
     commit_at: Duration,
     count_at: Duration,
     /// When to look again for partitions that its node did not know.
-    look_at: Duration,
+    lookup_at: Duration,
     retry_at: Duration,
     attempts: u32,
 }
 
 /// The ID and partition count of each topic. A different ID means a different topic, whose partitions are not yet assigned.
-pub(crate) type Counted = BTreeMap<String, (TopicId, u32)>;
+pub(crate) type PartitionCounts = BTreeMap<String, (TopicId, u32)>;
 
 /// A leader's state: the topics of all members, and their partition counts at the time of assignment.
-type Shared = (BTreeSet<String>, Option<Counted>);
+type AssignedTopics = (BTreeSet<String>, Option<PartitionCounts>);
 
 /// A current or prospective member of a group. Owned by one client.
 #[derive(Debug)]
 pub(crate) struct Member {
     group: String,
     topics: Vec<String>,
-    terms: Terms,
+    settings: MemberSettings,
     id: String,
     generation: i32,
     phase: Phase,
-    places: Places,
+    places: PartitionPositions,
     /// Partitions whose next offset is out of range.
-    astray: Vec<Partition>,
-    /// How many of the first entries of `astray` are being looked up.
+    out_of_range: Vec<Partition>,
+    /// How many of the first entries of `out_of_range` are being looked up.
     sought: usize,
     /// Assigned partitions that the member's node does not know. Either it will learn of them, or the leader will notice.
     unknown_partitions: Vec<Partition>,
-    shared: Option<Shared>,
+    assigned_topics: Option<AssignedTopics>,
     /// Whether one of these topics is missing or was replaced since the assignment. A leader then checks for its replacement sooner.
     lacks_topic: bool,
-    times: Times,
+    times: Timers,
     jitter: Jitter,
     /// Since when the application has been processing delivered records.
     busy_since: Option<Duration>,
     /// The partition of the last delivered records, if the member has owned it ever since.
     delivered_last: Option<Partition>,
-    lending: Lending,
+    lending: LeaseState,
     /// The application's last rejected commit, for a partition that this member does not own.
-    refused_last: Option<(Partition, Offset)>,
+    last_rejected_commit: Option<(Partition, Offset)>,
     handover: Handover,
     wants_commit: bool,
-    farewell: Option<Farewell>,
+    leave_state: Option<LeaveState>,
     reason: Option<String>,
     failure: Option<ClientError>,
 }
@@ -129,17 +129,17 @@ impl Member {
         match self.phase {
             Phase::Reading => true,
             Phase::Beginning(_) => !self.places.is_empty(),
-            _ => self.is_keeping(),
+            _ => self.is_retaining(),
         }
     }
 
     /// Returns whether the remainder of the last delivered records may also be delivered.
     pub(crate) fn may_deliver_remainder(&self) -> bool {
-        self.delivered_last.as_ref().is_some_and(|partition| self.reads(partition))
+        self.delivered_last.as_ref().is_some_and(|partition| self.is_deliverable(partition))
     }
 
     /// Returns whether the member has its assignment but has not started reading the new partitions.
-    pub(crate) const fn is_beginning(&self) -> bool {
+    pub(crate) const fn is_starting(&self) -> bool {
         matches!(self.phase, Phase::Beginning(_))
     }
 
@@ -148,19 +148,19 @@ impl Member {
         self.failure.as_ref()
     }
 
-    pub(crate) const fn is_over(&self) -> bool {
-        matches!(self.phase, Phase::Over)
+    pub(crate) const fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended)
     }
 
     /// Returns whether this is a static member that returned as the leader of a group with an existing assignment.
     pub(crate) const fn is_returning_leader(&self) -> bool {
-        matches!((&self.phase, &self.shared), (Phase::Reading, Some((_, None))))
+        matches!((&self.phase, &self.assigned_topics), (Phase::Reading, Some((_, None))))
     }
 
     /// Returns the partitions that the member owns, except those that it is releasing.
     pub(crate) fn partitions(&self) -> Vec<Partition> {
         let mut partitions = self.places.partitions();
-        partitions.retain(|partition| !self.handover.gives_back(partition));
+        partitions.retain(|partition| !self.handover.is_revoking(partition));
         partitions
     }
 
@@ -175,11 +175,12 @@ impl Member {
 
     /// Returns whether the member has partitions whose offsets can be committed.
     pub(crate) fn can_commit(&self) -> bool {
-        matches!(self.phase, Phase::Reading | Phase::Ending { .. } | Phase::Committing) || self.is_reading()
+        matches!(self.phase, Phase::Reading | Phase::Releasing { .. } | Phase::Committing)
+            || self.is_reading()
     }
 
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.farewell.is_some()
+        self.leave_state.is_some()
     }
 
     /// Returns the error for a commit after other members have taken over the partitions.
@@ -190,29 +191,29 @@ impl Member {
 
 // Calls from the application.
 impl Member {
-    pub(crate) fn new(group: &str, topics: Vec<String>, terms: Terms, seed: u64) -> Self {
+    pub(crate) fn new(group: &str, topics: Vec<String>, settings: MemberSettings, seed: u64) -> Self {
         Self {
             group: group.to_owned(),
             topics,
-            terms,
+            settings,
             id: String::new(),
             generation: -1,
             phase: Phase::Joining,
-            places: Places::default(),
-            astray: Vec::new(),
+            places: PartitionPositions::default(),
+            out_of_range: Vec::new(),
             sought: 0,
             unknown_partitions: Vec::new(),
-            shared: None,
+            assigned_topics: None,
             lacks_topic: false,
-            times: Times::default(),
+            times: Timers::default(),
             jitter: Jitter::new(seed),
             busy_since: None,
             delivered_last: None,
-            lending: Lending::default(),
-            refused_last: None,
+            lending: LeaseState::default(),
+            last_rejected_commit: None,
             handover: Handover::default(),
             wants_commit: false,
-            farewell: None,
+            leave_state: None,
             reason: None,
             failure: None,
         }
@@ -221,22 +222,22 @@ impl Member {
     /// Handles the application's request for more records: earlier ones are finished, unless it commits manually. Returns whether the
     /// member was waiting for this.
     pub(crate) fn come_back(&mut self) -> bool {
-        if self.terms.commit_every.is_some() {
+        if self.settings.commit_every.is_some() {
             self.places.finish();
         }
-        self.end_work() || matches!(self.phase, Phase::Ending { .. } | Phase::Resting)
+        self.mark_idle() || matches!(self.phase, Phase::Releasing { .. } | Phase::Suspended)
     }
 
     /// Records that everything before `next` was delivered.
     pub(crate) fn give(&mut self, now: Duration, partition: &Partition, next: Offset) {
         self.places.give(partition, next);
         self.note_delivered_last(partition);
-        self.work_on(now);
+        self.mark_busy(now);
     }
 
     /// Skips offsets that have no records, so that a group that has read everything before them shows no lag.
     pub(crate) fn skip(&mut self, partition: &Partition, offsets: Range<Offset>) {
-        self.places.skip(partition, offsets, self.terms.commit_every.is_some());
+        self.places.skip(partition, offsets, self.settings.commit_every.is_some());
     }
 
     /// Returns the offsets that a transaction must commit for all delivered records.
@@ -244,7 +245,7 @@ impl Member {
     /// # Errors
     /// Returns an error if the member commits automatically, or if other members will reread some of the records.
     pub(crate) fn offsets_for_transaction(&mut self) -> Result<CommitOffsetsRequest, ClientError> {
-        if self.terms.commit_every.is_some() {
+        if self.settings.commit_every.is_some() {
             let message = "a member whose offsets are committed in transactions must not commit automatically; \
                            subscribe with GroupConfig::commit_by_hand";
             return Err(ClientError::Refused {
@@ -257,31 +258,31 @@ impl Member {
     }
 
     /// Marks the application as busy with records, or about to receive the remaining ones. Partitions are not released meanwhile.
-    pub(crate) fn work_on(&mut self, now: Duration) {
+    pub(crate) fn mark_busy(&mut self, now: Duration) {
         self.busy_since.get_or_insert(now);
     }
 
     /// Records that a partition's next offset is out of range: deleted, or not yet written.
     pub(crate) fn mark_out_of_range(&mut self, partition: Partition) {
-        self.astray.push(partition);
+        self.out_of_range.push(partition);
     }
 
     /// Moves the read position of a partition.
     pub(crate) fn seek(&mut self, partition: Partition, offset: Offset) {
         if let Some((_, committed)) = self.places.done(&partition) {
-            self.places.begin(Begun { partition, offset, committed });
+            self.places.begin(StartOffset { partition, offset, committed });
         }
     }
 
     /// Marks all delivered records as finished and requests a commit.
     pub(crate) fn commit(&mut self) {
         self.places.finish();
-        self.end_work();
-        self.commit_done();
+        self.mark_idle();
+        self.commit_finished();
     }
 
     /// Requests a commit of the finished records.
-    pub(crate) fn commit_done(&mut self) {
+    pub(crate) fn commit_finished(&mut self) {
         self.wants_commit = true;
     }
 
@@ -293,7 +294,8 @@ impl Member {
         if !self.places.finish_upto(partition, next) {
             // Make a repeated attempt non-retriable, or an application that retries every retriable error would loop forever.
             let requested = Some((partition.clone(), next));
-            let is_repeated = core::mem::replace(&mut self.refused_last, requested.clone()) == requested;
+            let is_repeated =
+                core::mem::replace(&mut self.last_rejected_commit, requested.clone()) == requested;
             return Err(if is_repeated { self.refusal(GroupErrorCode::UnknownMember) } else { self.lost() });
         }
         self.wants_commit = true;
@@ -304,9 +306,11 @@ impl Member {
     pub(crate) fn fail(&mut self, error: ClientError) {
         self.failure.get_or_insert(error);
         self.phase = match self.phase {
-            Phase::Beginning(_) | Phase::Reading | Phase::Ending { .. } => Phase::Ending { is_lost: true },
-            _ if self.is_keeping() => Phase::Ending { is_lost: true },
-            _ => Phase::Over,
+            Phase::Beginning(_) | Phase::Reading | Phase::Releasing { .. } => {
+                Phase::Releasing { is_lost: true }
+            }
+            _ if self.is_retaining() => Phase::Releasing { is_lost: true },
+            _ => Phase::Ended,
         };
     }
 }
@@ -314,16 +318,16 @@ impl Member {
 impl Member {
     /// Ends the member because it is no longer being driven.
     pub(crate) fn end(&mut self, error: ClientError) {
-        if !self.is_over() {
+        if !self.has_ended() {
             self.failure.get_or_insert(error);
-            self.phase = Phase::Over;
+            self.phase = Phase::Ended;
         }
     }
 
     /// Records that the application holds no records except loans. Returns whether partitions were waiting for this.
-    fn end_work(&mut self) -> bool {
+    fn mark_idle(&mut self) -> bool {
         self.busy_since = None;
-        core::mem::take(&mut self.handover.awaits_program)
+        core::mem::take(&mut self.handover.awaits_application)
     }
 
     fn note_delivered_last(&mut self, partition: &Partition) {

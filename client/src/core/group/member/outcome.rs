@@ -10,36 +10,36 @@ use ringmain_wire::native::groups::{
     SyncGroupResponse,
 };
 
-use super::{Counted, Member, Phase};
+use super::{Member, PartitionCounts, Phase};
 use crate::core::group::assignment::Assignor;
-use crate::core::group::positions::{Begun, Partition};
+use crate::core::group::positions::{Partition, StartOffset};
 use crate::error::{ClientError, Fault};
 
 /// The maximum heartbeat interval.
-const HEARTBEAT_EVERY_MAX: Duration = Duration::from_secs(3);
-/// The heartbeat interval for the first `HEARTBEAT_EVERY_MAX` after a cooperative rebalance: a second one often follows and waits for all
+const HEARTBEAT_INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// The heartbeat interval for the first `HEARTBEAT_INTERVAL_MAX` after a cooperative rebalance: a second one often follows and waits for all
 /// members.
-const HEARTBEAT_SOON: Duration = Duration::from_millis(300);
+const FAST_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(300);
 /// How often the leader checks whether the partitions of topics differ from those that it assigned.
-const COUNTED_EVERY: Duration = Duration::from_secs(5);
+const PARTITION_COUNT_INTERVAL: Duration = Duration::from_secs(5);
 /// The check interval while a topic is known to be gone or this member has unknown partitions. It gives other nodes time to learn of the
 /// change and to drop the committed offsets of a deleted topic.
 const MISSING_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a member waits for all its partitions to have leaders. A new leader is usually elected within a second.
 const LEADER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Maximum attempts at the final commit before partitions are released.
-const LAST_COMMITS_MAX: u32 = 5;
+const FINAL_COMMIT_ATTEMPTS_MAX: u32 = 5;
 
 impl Member {
     pub(crate) fn handle_joined(&mut self, now: Duration, joined: Result<JoinGroupResponse, ClientError>) {
-        self.end_aside();
-        let Some(joined) = self.answered(now, joined) else { return };
+        self.end_side_tasks();
+        let Some(joined) = self.response_or_back_off(now, joined) else { return };
         if joined.error == GroupErrorCode::MemberIdRequired.number() {
             self.id = joined.member;
             return;
         }
         if joined.error != 0 {
-            return self.start_over(now, joined.error);
+            return self.restart_join(now, joined.error);
         }
         let assignor =
             Assignor::ALL.into_iter().find(|assignor| Some(assignor.name()) == joined.protocol.as_deref());
@@ -49,31 +49,35 @@ impl Member {
         self.reason = None;
         self.generation = joined.generation;
         self.handover.is_cooperative = assignor == Assignor::Cooperative;
-        self.times.heard_at = now;
+        self.times.last_response_at = now;
         let leads = joined.leader == joined.member;
         self.id = joined.member;
         let read = |member: &JoinedGroupMember| {
             let topics = decode_subscription(&member.metadata).unwrap_or_default();
             topics.into_iter().map(str::to_owned).collect::<Vec<_>>()
         };
-        self.shared = leads.then(|| (joined.members.iter().flat_map(read).collect(), None));
+        self.assigned_topics = leads.then(|| (joined.members.iter().flat_map(read).collect(), None));
         self.phase = if leads && !joined.skip_assignment {
-            Phase::Counting(joined.members, assignor)
+            Phase::CountingPartitions(joined.members, assignor)
         } else {
             Phase::Syncing(Vec::new())
         };
     }
 
     /// Handles the partition counts of the group's topics, from which unknown topics are omitted.
-    pub(crate) fn handle_counted(&mut self, now: Duration, counted: Result<Counted, ClientError>) {
-        self.count_later(now);
-        let Some(counted) = self.answered(now, counted) else { return };
-        let Some((topics, known)) = &mut self.shared else { return };
+    pub(crate) fn handle_partition_counts(
+        &mut self,
+        now: Duration,
+        counted: Result<PartitionCounts, ClientError>,
+    ) {
+        self.schedule_count(now);
+        let Some(counted) = self.response_or_back_off(now, counted) else { return };
+        let Some((topics, known)) = &mut self.assigned_topics else { return };
         // The responding node may not yet know about the topic that this member has lost.
         let is_lost = self.lacks_topic && matches!(self.phase, Phase::Reading);
         self.lacks_topic = is_lost || topics.iter().any(|topic| !counted.contains_key(topic));
         match &self.phase {
-            Phase::Counting(members, assignor) => {
+            Phase::CountingPartitions(members, assignor) => {
                 let partitions = counted.iter().map(|(topic, &(_, partitions))| (topic.clone(), partitions));
                 let (assignments, withholds) = assignor.assign(members, &partitions.collect());
                 self.phase = Phase::Syncing(assignments);
@@ -83,32 +87,33 @@ impl Member {
             }
             Phase::Reading if known.as_ref().is_some_and(|known| *known != counted) => {
                 self.reason = Some("its topics have other partitions than before".to_owned());
-                self.phase = Phase::Ending { is_lost: false };
+                self.phase = Phase::Releasing { is_lost: false };
             }
             _ => {}
         }
         *known = Some(counted);
-        self.count_later(now);
+        self.schedule_count(now);
     }
 
     /// Handles a partition whose topic was deleted; another topic may now have its name.
-    pub(crate) fn miss_topic(&mut self, now: Duration, partition: &Partition) {
+    pub(crate) fn handle_topic_deleted(&mut self, now: Duration, partition: &Partition) {
         self.places.lose(partition);
         self.schedule_rejoin(now, partition);
         self.lacks_topic = true;
         self.times.count_at = self.times.count_at.min(now + MISSING_CHECK_INTERVAL);
     }
 
-    fn count_later(&mut self, now: Duration) {
-        self.times.count_at = now + if self.lacks_topic { MISSING_CHECK_INTERVAL } else { COUNTED_EVERY };
+    fn schedule_count(&mut self, now: Duration) {
+        self.times.count_at =
+            now + if self.lacks_topic { MISSING_CHECK_INTERVAL } else { PARTITION_COUNT_INTERVAL };
     }
 
     /// Handles a sync response. The caller must immediately stop fetching the partitions that the member [releases](Member::going).
     pub(crate) fn handle_synced(&mut self, now: Duration, synced: Result<SyncGroupResponse, ClientError>) {
-        self.end_aside();
-        let Some(synced) = self.answered(now, synced) else { return };
+        self.end_side_tasks();
+        let Some(synced) = self.response_or_back_off(now, synced) else { return };
         if synced.error != 0 {
-            return self.start_over(now, synced.error);
+            return self.restart_join(now, synced.error);
         }
         let Some(shares) = decode_assignment(&synced.assignment) else {
             let violation = "the group's leader sent an assignment in an unknown format";
@@ -119,13 +124,13 @@ impl Member {
         self.times.synced_at = now;
         self.hear(now);
         if self.places.is_empty() {
-            self.times.commit_at = now.saturating_add(self.terms.commit_every.unwrap_or(Duration::MAX));
+            self.times.commit_at = now.saturating_add(self.settings.commit_every.unwrap_or(Duration::MAX));
         }
         if !self.is_leaving() {
             // The group has moved on, so these no longer matter when this member leaves.
             self.places.take_forfeited();
         }
-        self.phase = Phase::Beginning(self.take_share(now, partitions_of(shares)));
+        self.phase = Phase::Beginning(self.apply_assignment(now, partitions_of(shares)));
     }
 
     /// Returns whether the member still insists on starting all its partitions together. After a while it starts without the leaderless
@@ -135,11 +140,11 @@ impl Member {
     }
 
     /// Handles the result of starting partitions: each is being read or could not be found.
-    pub(crate) fn handle_begun(&mut self, now: Duration, begun: Result<Vec<Begun>, ClientError>) {
+    pub(crate) fn handle_started(&mut self, now: Duration, begun: Result<Vec<StartOffset>, ClientError>) {
         // More partitions may have gone out of range meanwhile. After a failure, all must still be looked up, whatever starts next.
-        let sought = core::mem::take(&mut self.sought).min(self.astray.len());
-        let Some(begun) = self.answered(now, begun) else { return };
-        self.astray.drain(..sought);
+        let sought = core::mem::take(&mut self.sought).min(self.out_of_range.len());
+        let Some(begun) = self.response_or_back_off(now, begun) else { return };
+        self.out_of_range.drain(..sought);
         // Commit the start offset so that the next member starts there too; otherwise it would skip records written until then.
         self.wants_commit |= begun.iter().any(|begun| begun.committed.is_none());
         begun.into_iter().for_each(|begun| self.places.begin(begun));
@@ -149,8 +154,8 @@ impl Member {
         }
         self.unknown_partitions.retain(|partition| self.places.done(partition).is_none());
         // Partitions that have been missing this long are unlikely to appear soon.
-        self.times.look_at =
-            now + if self.waits_for_leaders(now) { MISSING_CHECK_INTERVAL } else { COUNTED_EVERY };
+        self.times.lookup_at =
+            now + if self.waits_for_leaders(now) { MISSING_CHECK_INTERVAL } else { PARTITION_COUNT_INTERVAL };
     }
 
     pub(crate) fn handle_heartbeat(&mut self, now: Duration, response: Result<GroupResponse, ClientError>) {
@@ -165,11 +170,11 @@ impl Member {
                 self.hear(now);
                 self.follow_rebalance(now);
             }
-            Some(code) if is_passing(code) => {
+            Some(code) if is_retriable(code) => {
                 self.times.heartbeat_at = now + self.jitter.delay(self.times.attempts);
                 self.times.attempts += 1;
-                if self.is_unheard(now) {
-                    self.phase = Phase::Ending { is_lost: true };
+                if self.is_session_expired(now) {
+                    self.phase = Phase::Releasing { is_lost: true };
                 }
             }
             Some(code) => self.lose(code),
@@ -194,7 +199,7 @@ impl Member {
                 self.times.attempts = 0;
                 // Offsets of deleted topics were not sent, so results cannot be matched to offsets.
                 if let Some(code) = results.into_iter().find_map(GroupErrorCode::from_number) {
-                    self.drop_yielded(now, true);
+                    self.drop_revoked(now, true);
                     Err(self.refusal(code))
                 } else {
                     request.offsets.iter().for_each(|offset| self.places.note_committed(offset));
@@ -210,9 +215,10 @@ impl Member {
                     self.back_off(now);
                     return None;
                 }
-                let is_enough =
-                    self.commits_until().map_or(self.times.attempts >= LAST_COMMITS_MAX, |end| now >= end);
-                let is_in_vain = is_rebalancing || self.is_unheard(now) || is_enough;
+                let is_enough = self
+                    .commit_deadline()
+                    .map_or(self.times.attempts >= FINAL_COMMIT_ATTEMPTS_MAX, |end| now >= end);
+                let is_in_vain = is_rebalancing || self.is_session_expired(now) || is_enough;
                 if !is_last || !is_in_vain {
                     self.wants_commit = true;
                     self.back_off(now);
@@ -227,14 +233,14 @@ impl Member {
                 {
                     self.lose(*code);
                 }
-                self.drop_yielded(now, true);
+                self.drop_revoked(now, true);
                 Err(error)
             }
         };
         self.note_leave_error(reported.as_ref().err());
         // More records may have been finished since this commit was sent.
-        if is_last && (reported.is_err() || !self.places.is_behind()) {
-            self.go_on();
+        if is_last && (reported.is_err() || !self.places.has_uncommitted()) {
+            self.finish_generation();
         }
         Some(reported.map_err(ClientError::for_member))
     }
@@ -242,21 +248,21 @@ impl Member {
     /// Handles the release of all partitions. `commits` holds the application's final offsets. Returns whether the partitions were lost
     /// along with delivered records.
     pub(crate) fn handle_released(&mut self, commits: &[(Partition, Offset)]) -> bool {
-        let Phase::Ending { is_lost } = self.phase else { return false };
+        let Phase::Releasing { is_lost } = self.phase else { return false };
         if is_lost {
             let has_unfinished = self.places.has_unfinished();
-            self.go_on();
+            self.finish_generation();
             return has_unfinished;
         }
         for (partition, next) in commits {
             self.places.finish_upto(partition, *next);
         }
-        if self.places.is_behind() {
+        if self.places.has_uncommitted() {
             // Earlier heartbeat failures do not count as commit attempts.
             self.times.attempts = 0;
             self.phase = Phase::Committing;
         } else {
-            self.go_on();
+            self.finish_generation();
         }
         // Uncommitted records are read again. If that counted as a loss, an application that accumulates records would fail at every
         // rebalance.
@@ -266,46 +272,47 @@ impl Member {
     /// Handles the result of a leave request, which may be unknown.
     pub(crate) fn handle_left(&mut self, now: Duration, error: Option<ClientError>) {
         let may_pass = error.as_ref().is_some_and(|error| error.fault() == Fault::Retriable);
-        if may_pass && self.commits_until().is_some_and(|end| now < end) {
+        if may_pass && self.commit_deadline().is_some_and(|end| now < end) {
             return self.back_off(now);
         }
         // A group that no longer exists has no members.
         let is_gone = matches!(error, Some(ClientError::Group { code, .. }) if is_end_of_membership(code));
         self.note_leave_error(error.as_ref().filter(|_| !is_gone));
         self.id.clear();
-        self.phase = if self.is_leaving() { Phase::Over } else { Phase::Resting };
+        self.phase = if self.is_leaving() { Phase::Ended } else { Phase::Suspended };
     }
 
     /// Clears the state of the finished generation and selects the next phase.
-    fn go_on(&mut self) {
+    fn finish_generation(&mut self) {
         self.places.clear();
-        self.astray.clear();
+        self.out_of_range.clear();
         self.unknown_partitions.clear();
-        self.shared = None;
+        self.assigned_topics = None;
         self.lacks_topic = false;
         self.delivered_last = None;
         self.handover.clear();
         self.wants_commit = false;
         self.times.attempts = 0;
         self.phase = if self.failure.is_some() {
-            Phase::Over
+            Phase::Ended
         } else if self.is_leaving() {
             self.last_phase()
-        } else if !self.is_held_up() {
+        } else if !self.is_blocked() {
             Phase::Joining
-        } else if self.id.is_empty() || self.terms.instance.is_some() {
-            Phase::Resting
+        } else if self.id.is_empty() || self.settings.instance.is_some() {
+            Phase::Suspended
         } else {
             Phase::Leaving
         };
     }
 
     pub(super) fn hear(&mut self, now: Duration) {
-        self.times.heard_at = now;
+        self.times.last_response_at = now;
         self.times.attempts = 0;
-        let is_unsettled = self.handover.is_cooperative && now < self.times.synced_at + HEARTBEAT_EVERY_MAX;
-        let every = if is_unsettled { HEARTBEAT_SOON } else { HEARTBEAT_EVERY_MAX };
-        self.times.heartbeat_at = now + every.min(self.terms.session_timeout / 3);
+        let is_unsettled =
+            self.handover.is_cooperative && now < self.times.synced_at + HEARTBEAT_INTERVAL_MAX;
+        let every = if is_unsettled { FAST_HEARTBEAT_INTERVAL } else { HEARTBEAT_INTERVAL_MAX };
+        self.times.heartbeat_at = now + every.min(self.settings.session_timeout / 3);
     }
 
     /// Handles an error which means that the group does not know this member or has moved on without it.
@@ -317,24 +324,24 @@ impl Member {
             code,
             GroupErrorCode::UnknownMember | GroupErrorCode::StaleGeneration | GroupErrorCode::UnknownGroup
         ) {
-            self.phase = Phase::Ending { is_lost: true };
+            self.phase = Phase::Releasing { is_lost: true };
         } else {
             self.fail(self.refusal(code));
         }
     }
 
     /// Restarts the join after the group rejected a join or sync request.
-    fn start_over(&mut self, now: Duration, number: u16) {
+    fn restart_join(&mut self, now: Duration, number: u16) {
         self.phase = Phase::Joining;
         match GroupErrorCode::from_number(number) {
             Some(code @ (GroupErrorCode::UnknownMember | GroupErrorCode::StaleGeneration))
-                if self.is_keeping() =>
+                if self.is_retaining() =>
             {
                 return self.lose(code);
             }
             Some(GroupErrorCode::UnknownMember) => self.id.clear(),
             Some(GroupErrorCode::StaleGeneration | GroupErrorCode::Rebalancing) => {}
-            Some(code) if is_passing(code) => {}
+            Some(code) if is_retriable(code) => {}
             Some(code) => return self.fail(self.refusal(code)),
             None => return self.fail(UNKNOWN_ERROR),
         }
@@ -342,7 +349,7 @@ impl Member {
     }
 
     /// Returns the response if there is one; otherwise backs off or fails the member.
-    fn answered<T>(&mut self, now: Duration, response: Result<T, ClientError>) -> Option<T> {
+    fn response_or_back_off<T>(&mut self, now: Duration, response: Result<T, ClientError>) -> Option<T> {
         match response {
             Ok(response) => return Some(response),
             Err(error) if error.fault() == Fault::Retriable => self.back_off(now),
@@ -370,7 +377,7 @@ const UNKNOWN_ERROR: ClientError =
     ClientError::Protocol { violation: "an error about groups that this client does not know" };
 
 /// Returns whether the same request may succeed soon.
-pub(super) const fn is_passing(code: GroupErrorCode) -> bool {
+pub(super) const fn is_retriable(code: GroupErrorCode) -> bool {
     matches!(code, GroupErrorCode::Loading | GroupErrorCode::Unavailable | GroupErrorCode::NotCoordinator)
 }
 

@@ -7,16 +7,16 @@ use ringmain_wire::native::groups::{
 };
 
 use super::Member;
-use super::outcome::is_passing;
+use super::outcome::is_retriable;
 use crate::core::group::positions::Partition;
 use crate::error::{ClientError, Fault};
 
 /// The delay between two attempts.
-const AGAIN_AFTER: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// A task to run on another connection while a join or sync is pending. It is cancelled when the response arrives.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Aside {
+pub(crate) enum SideTask {
     Heartbeat(GroupHeartbeatRequest),
     Commit(CommitOffsetsRequest),
     /// As [`Task::Yield`](super::Task::Yield).
@@ -28,36 +28,36 @@ pub(crate) enum Aside {
 }
 
 impl Member {
-    pub(crate) fn poll_aside(&mut self, now: Duration) -> Aside {
-        if self.is_leaving() && self.is_keeping() {
-            self.turn_to_leave();
+    pub(crate) fn poll_side_task(&mut self, now: Duration) -> SideTask {
+        if self.is_leaving() && self.is_retaining() {
+            self.begin_leaving();
         }
-        if !self.is_between() {
-            return Aside::Stop;
+        if !self.is_between_generations() {
+            return SideTask::Stop;
         }
-        if let Some(partitions) = self.poll_yield(now) {
-            return Aside::Yield(partitions);
+        if let Some(partitions) = self.poll_revoke(now) {
+            return SideTask::Yield(partitions);
         }
-        if !self.is_keeping() {
-            return if self.is_leaving() { Aside::Stop } else { Aside::Wait(None) };
+        if !self.is_retaining() {
+            return if self.is_leaving() { SideTask::Stop } else { SideTask::Wait(None) };
         }
-        if self.is_overdue(now) || self.is_unheard(now) {
-            return Aside::Stop;
+        if self.is_overdue(now) || self.is_session_expired(now) {
+            return SideTask::Stop;
         }
-        if now < self.handover.aside_at {
-            return Aside::Wait(Some(self.handover.aside_at));
+        if now < self.handover.side_task_at {
+            return SideTask::Wait(Some(self.handover.side_task_at));
         }
         if now >= self.times.heartbeat_at {
-            return Aside::Heartbeat(GroupHeartbeatRequest { from: self.caller() });
+            return SideTask::Heartbeat(GroupHeartbeatRequest { from: self.caller() });
         }
         if self.poll_commit(now) {
-            self.handover.commits_aside = true;
-            return Aside::Commit(self.commit_request());
+            self.handover.has_side_commit = true;
+            return SideTask::Commit(self.commit_request());
         }
-        Aside::Wait(self.next_time(now))
+        SideTask::Wait(self.next_deadline(now))
     }
 
-    pub(crate) fn handle_heartbeat_aside(
+    pub(crate) fn handle_side_heartbeat(
         &mut self,
         now: Duration,
         response: Result<GroupResponse, ClientError>,
@@ -65,14 +65,14 @@ impl Member {
         match response.map(|response| (response.error, GroupErrorCode::from_number(response.error))) {
             Ok((0, _)) => self.hear(now),
             Ok((_, Some(code))) if is_rebalance_error(code) => self.hear(now),
-            Ok((_, Some(code))) if !is_passing(code) => self.lose(code),
+            Ok((_, Some(code))) if !is_retriable(code) => self.lose(code),
             // If the error persists, the pending request will get it too.
-            _ => self.handover.aside_at = now + AGAIN_AFTER,
+            _ => self.handover.side_task_at = now + RETRY_DELAY,
         }
     }
 
     /// As [`Member::handle_committed`].
-    pub(crate) fn handle_committed_aside(
+    pub(crate) fn handle_side_commit(
         &mut self,
         now: Duration,
         request: &CommitOffsetsRequest,
@@ -80,21 +80,21 @@ impl Member {
     ) -> Option<Result<(), ClientError>> {
         let may_pass = match &outcome {
             Ok(results) => GroupErrorCode::from_number(results.error)
-                .is_some_and(|it| is_rebalance_error(it) || is_passing(it)),
+                .is_some_and(|it| is_rebalance_error(it) || is_retriable(it)),
             Err(error) => error.fault() == Fault::Retriable,
         };
         if may_pass {
-            self.end_aside();
-            self.handover.aside_at = now + AGAIN_AFTER;
+            self.end_side_tasks();
+            self.handover.side_task_at = now + RETRY_DELAY;
             return None;
         }
-        self.handover.commits_aside = false;
+        self.handover.has_side_commit = false;
         self.handle_committed(now, request, outcome)
     }
 
     /// Requests a commit again if one was in flight.
-    pub(super) fn end_aside(&mut self) {
-        self.wants_commit |= core::mem::take(&mut self.handover.commits_aside);
+    pub(super) fn end_side_tasks(&mut self) {
+        self.wants_commit |= core::mem::take(&mut self.handover.has_side_commit);
     }
 }
 

@@ -42,27 +42,27 @@ pub(crate) enum Task {
 impl Member {
     pub(crate) fn poll_task(&mut self, now: Duration) -> Task {
         if self.is_leaving() {
-            self.turn_to_leave();
+            self.begin_leaving();
         }
-        if self.is_keeping() && self.is_overdue(now) {
+        if self.is_retaining() && self.is_overdue(now) {
             return self.rest();
         }
-        if self.is_keeping() && self.is_unheard(now) {
-            self.phase = Phase::Ending { is_lost: true };
+        if self.is_retaining() && self.is_session_expired(now) {
+            self.phase = Phase::Releasing { is_lost: true };
         }
-        let is_over = matches!(self.phase, Phase::Over);
+        let is_over = matches!(self.phase, Phase::Ended);
         if now < self.times.retry_at && !is_over {
             return Task::Wait(Some(self.times.retry_at));
         }
         let is_in =
-            matches!(self.phase, Phase::Beginning(_) | Phase::Reading | Phase::Ending { is_lost: false });
+            matches!(self.phase, Phase::Beginning(_) | Phase::Reading | Phase::Releasing { is_lost: false });
         if is_in && now >= self.times.heartbeat_at {
             return Task::Heartbeat(GroupHeartbeatRequest { from: self.caller() });
         }
         match &self.phase {
             Phase::Joining => Task::Join(self.join_request()),
-            Phase::Counting(..) => {
-                Task::Count(self.shared.iter().flat_map(|(topics, _)| topics).cloned().collect())
+            Phase::CountingPartitions(..) => {
+                Task::Count(self.assigned_topics.iter().flat_map(|(topics, _)| topics).cloned().collect())
             }
             Phase::Syncing(assignments) => {
                 Task::Sync(SyncGroupRequest { from: self.caller(), assignments: assignments.clone() })
@@ -70,8 +70,8 @@ impl Member {
             Phase::Beginning(partitions) => {
                 Task::Begin(partitions.iter().map(|partition| (partition.clone(), None)).collect())
             }
-            Phase::Reading => self.read_on(now),
-            Phase::Ending { is_lost: false } if self.busy_since.is_some() || self.awaits_loans(now) => {
+            Phase::Reading => self.poll_reading(now),
+            Phase::Releasing { is_lost: false } if self.busy_since.is_some() || self.awaits_leases(now) => {
                 if self.is_overdue(now) {
                     return self.rest();
                 }
@@ -79,40 +79,40 @@ impl Member {
                 if self.poll_commit(now) {
                     return Task::Commit(self.commit_request());
                 }
-                Task::Wait(self.next_time(now))
+                Task::Wait(self.next_deadline(now))
             }
-            Phase::Ending { is_lost } => Task::Release { partitions: self.unyielded(), is_lost: *is_lost },
+            Phase::Releasing { is_lost } => Task::Release { partitions: self.unrevoked(), is_lost: *is_lost },
             Phase::Committing => Task::Commit(self.commit_request()),
             Phase::Leaving => Task::Leave(LeaveGroupRequest {
                 group: self.group.clone(),
                 members: vec![LeavingGroupMember { member: self.id.clone(), instance: None }],
             }),
-            Phase::Resting if self.is_held_up() => Task::Wait(None),
-            Phase::Resting => {
+            Phase::Suspended if self.is_blocked() => Task::Wait(None),
+            Phase::Suspended => {
                 self.phase = Phase::Joining;
                 Task::Join(self.join_request())
             }
-            Phase::Over => Task::End,
+            Phase::Ended => Task::End,
         }
     }
 
-    fn read_on(&mut self, now: Duration) -> Task {
+    fn poll_reading(&mut self, now: Duration) -> Task {
         if self.is_overdue(now) {
             return self.rest();
         }
         if let Some(task) = self.poll_handover(now) {
             return task;
         }
-        if !self.astray.is_empty() {
-            self.sought = self.astray.len();
+        if !self.out_of_range.is_empty() {
+            self.sought = self.out_of_range.len();
             let position = |partition: &Partition| {
                 let done = self.places.done(partition).map(|(done, _)| done);
                 (partition.clone(), done)
             };
-            return Task::Begin(self.astray.iter().map(position).collect());
+            return Task::Begin(self.out_of_range.iter().map(position).collect());
         }
-        let look_at = (!self.unknown_partitions.is_empty()).then_some(self.times.look_at);
-        if look_at.is_some_and(|at| now >= at) {
+        let lookup_at = (!self.unknown_partitions.is_empty()).then_some(self.times.lookup_at);
+        if lookup_at.is_some_and(|at| now >= at) {
             return Task::Begin(
                 self.unknown_partitions.iter().map(|partition| (partition.clone(), None)).collect(),
             );
@@ -120,30 +120,30 @@ impl Member {
         if self.poll_commit(now) {
             return Task::Commit(self.commit_request());
         }
-        let count_at = self.shared.as_ref().map(|_| self.times.count_at);
-        if let Some((topics, _)) = &self.shared
+        let count_at = self.assigned_topics.as_ref().map(|_| self.times.count_at);
+        if let Some((topics, _)) = &self.assigned_topics
             && count_at.is_some_and(|at| now >= at)
         {
             return Task::Count(topics.clone());
         }
         Task::Wait(
-            [self.next_time(now), look_at, count_at, self.handover.join_at].into_iter().flatten().min(),
+            [self.next_deadline(now), lookup_at, count_at, self.handover.join_at].into_iter().flatten().min(),
         )
     }
 
     /// Returns whether to commit now. Commit requests made after this are served by the next commit.
     pub(super) fn poll_commit(&mut self, now: Duration) -> bool {
-        if let Some(every) = self.terms.commit_every.filter(|_| now >= self.times.commit_at) {
+        if let Some(every) = self.settings.commit_every.filter(|_| now >= self.times.commit_at) {
             self.times.commit_at = now.saturating_add(every);
-            self.wants_commit |= self.places.is_behind();
+            self.wants_commit |= self.places.has_uncommitted();
         }
         core::mem::take(&mut self.wants_commit)
     }
 
     /// Returns the next deadline of a member that owns partitions.
-    pub(super) fn next_time(&self, now: Duration) -> Option<Duration> {
-        let commit_at = self.terms.commit_every.map(|_| self.times.commit_at);
-        let times = [commit_at, self.rebalance_deadline(), self.handover.together_until, self.loans_until()];
+    pub(super) fn next_deadline(&self, now: Duration) -> Option<Duration> {
+        let commit_at = self.settings.commit_every.map(|_| self.times.commit_at);
+        let times = [commit_at, self.rebalance_deadline(), self.handover.linger_until, self.drain_deadline()];
         times.into_iter().flatten().filter(|&at| at > now).chain([self.times.heartbeat_at]).min()
     }
 
@@ -153,31 +153,33 @@ impl Member {
             group = self.group,
             "the program took longer for its records than the rebalance timeout: the group gives its partitions to others"
         );
-        self.lending.is_stuck = self.lending.out > 0;
-        self.phase = Phase::Ending { is_lost: true };
-        Task::Release { partitions: self.unyielded(), is_lost: true }
+        self.lending.is_stuck = self.lending.outstanding > 0;
+        self.phase = Phase::Releasing { is_lost: true };
+        Task::Release { partitions: self.unrevoked(), is_lost: true }
     }
 
-    pub(super) fn turn_to_leave(&mut self) {
-        if self.is_keeping() {
+    pub(super) fn begin_leaving(&mut self) {
+        if self.is_retaining() {
             // The group may be in its next generation by now, and accepts commits only from members that know it.
-            return self.give_back(self.partitions());
+            return self.revoke_partitions(self.partitions());
         }
-        self.phase = match core::mem::replace(&mut self.phase, Phase::Over) {
-            Phase::Joining | Phase::Counting(..) | Phase::Syncing(_) | Phase::Resting => self.last_phase(),
-            Phase::Beginning(_) | Phase::Reading => Phase::Ending { is_lost: false },
+        self.phase = match core::mem::replace(&mut self.phase, Phase::Ended) {
+            Phase::Joining | Phase::CountingPartitions(..) | Phase::Syncing(_) | Phase::Suspended => {
+                self.last_phase()
+            }
+            Phase::Beginning(_) | Phase::Reading => Phase::Releasing { is_lost: false },
             other => other,
         };
     }
 
     /// Returns the final phase. Static members do not leave the group, so that their partitions wait for their return.
     pub(super) fn last_phase(&self) -> Phase {
-        if self.id.is_empty() || self.terms.instance.is_some() { Phase::Over } else { Phase::Leaving }
+        if self.id.is_empty() || self.settings.instance.is_some() { Phase::Ended } else { Phase::Leaving }
     }
 
     fn rebalance_deadline(&self) -> Option<Duration> {
-        let since = self.busy_since.into_iter().chain(self.places.lent_since()).min();
-        since.map(|since| since.saturating_add(self.terms.rebalance_timeout))
+        let since = self.busy_since.into_iter().chain(self.places.oldest_lease_start()).min();
+        since.map(|since| since.saturating_add(self.settings.rebalance_timeout))
     }
 
     /// Returns whether the application has spent longer on a record than the rebalance timeout allows.
@@ -186,24 +188,24 @@ impl Member {
     }
 
     /// Returns whether the session may have timed out, in which case the group may have reassigned the member's partitions.
-    pub(super) fn is_unheard(&self, now: Duration) -> bool {
-        now >= self.times.heard_at.saturating_add(self.terms.session_timeout)
+    pub(super) fn is_session_expired(&self, now: Duration) -> bool {
+        now >= self.times.last_response_at.saturating_add(self.settings.session_timeout)
     }
 
     pub(super) fn caller(&self) -> GroupCaller {
         GroupCaller {
             group: self.group.clone(),
             member: self.id.clone(),
-            instance: self.terms.instance.clone(),
+            instance: self.settings.instance.clone(),
             generation: self.generation,
         }
     }
 
     pub(super) fn join_request(&mut self) -> JoinGroupRequest {
         let milliseconds = |span: Duration| u32::try_from(span.as_millis()).unwrap_or(u32::MAX);
-        let metadata = self.claim();
+        let metadata = self.join_metadata();
         let known =
-            Assignor::ALL.into_iter().filter(|&it| it != Assignor::Cooperative || !self.terms.is_eager);
+            Assignor::ALL.into_iter().filter(|&it| it != Assignor::Cooperative || !self.settings.is_eager);
         let protocol = |assignor: Assignor| GroupProtocol {
             name: assignor.name().to_owned(),
             metadata: metadata.clone(),
@@ -211,12 +213,12 @@ impl Member {
         JoinGroupRequest {
             group: self.group.clone(),
             member: self.id.clone(),
-            instance: self.terms.instance.clone(),
-            client: self.terms.client.clone(),
+            instance: self.settings.instance.clone(),
+            client: self.settings.client.clone(),
             protocol_type: PROTOCOL_TYPE.to_owned(),
             protocols: known.map(protocol).collect(),
-            session_timeout_ms: milliseconds(self.terms.session_timeout),
-            rebalance_timeout_ms: milliseconds(self.terms.rebalance_timeout),
+            session_timeout_ms: milliseconds(self.settings.session_timeout),
+            rebalance_timeout_ms: milliseconds(self.settings.rebalance_timeout),
             reason: self.reason.clone(),
         }
     }

@@ -10,9 +10,9 @@ use ringmain_wire::native::groups::{
     SyncGroupResponse,
 };
 
-use super::{Counted, Member, Task, Terms};
+use super::{Member, MemberSettings, PartitionCounts, Task};
 use crate::core::Record;
-use crate::core::group::{Begun, Partition};
+use crate::core::group::{Partition, StartOffset};
 use crate::error::{ClientError, Fault};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -26,12 +26,12 @@ fn partition(index: u32) -> Partition {
     (Arc::from("orders"), PartitionIndex(index))
 }
 
-fn counted(partitions: u32) -> Counted {
+fn counted(partitions: u32) -> PartitionCounts {
     BTreeMap::from([("orders".to_owned(), (TopicId([1; 16]), partitions))])
 }
 
-fn terms() -> Terms {
-    Terms {
+fn settings() -> MemberSettings {
+    MemberSettings {
         client: "app".to_owned(),
         instance: None,
         commit_every: Some(5 * SECOND),
@@ -42,8 +42,8 @@ fn terms() -> Terms {
 }
 
 impl Desk {
-    fn new(terms: Terms) -> Self {
-        Self { member: Member::new("billing", vec!["orders".to_owned()], terms, 7), now: SECOND }
+    fn new(settings: MemberSettings) -> Self {
+        Self { member: Member::new("billing", vec!["orders".to_owned()], settings, 7), now: SECOND }
     }
 
     fn poll(&mut self) -> Task {
@@ -73,7 +73,7 @@ impl Desk {
     }
 
     /// Joins as the sole member and leader, and assigns the partitions in `counted`.
-    fn share_out(&mut self, counted: Counted) {
+    fn share_out(&mut self, counted: PartitionCounts) {
         let Task::Join(request) = self.next() else { panic!("it does not join") };
         let metadata = request.protocols[0].metadata.clone();
         let alone = JoinedGroupMember { member: "app-1".into(), instance: None, metadata };
@@ -88,7 +88,7 @@ impl Desk {
         self.member.handle_joined(self.now, Ok(joined));
         let Task::Count(topics) = self.next() else { panic!("a leader shares out") };
         assert!(topics.iter().eq(["orders"]));
-        self.member.handle_counted(self.now, Ok(counted));
+        self.member.handle_partition_counts(self.now, Ok(counted));
         let Task::Sync(mut request) = self.next() else { panic!("it does not sync") };
         let assignment = request.assignments.remove(0).assignment;
         self.member.handle_synced(self.now, Ok(SyncGroupResponse { error: 0, assignment }));
@@ -96,12 +96,12 @@ impl Desk {
 
     /// Starts reading the given partitions at the committed offset 10.
     fn begin(&mut self, partitions: &[u32]) {
-        let begun = partitions.iter().map(|&index| Begun {
+        let begun = partitions.iter().map(|&index| StartOffset {
             partition: partition(index),
             offset: Offset(10),
             committed: Some(Offset(10)),
         });
-        self.member.handle_begun(self.now, Ok(begun.collect()));
+        self.member.handle_started(self.now, Ok(begun.collect()));
         assert!(self.member.is_reading());
     }
 
@@ -114,7 +114,7 @@ impl Desk {
     fn next_but_count(&mut self) -> Task {
         loop {
             match self.next() {
-                Task::Count(_) => self.member.handle_counted(self.now, Ok(counted(2))),
+                Task::Count(_) => self.member.handle_partition_counts(self.now, Ok(counted(2))),
                 task => return task,
             }
         }
@@ -136,7 +136,7 @@ impl Desk {
 
 #[test]
 fn a_member_joins_with_the_id_that_it_is_given() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     assert!(matches!(desk.poll(), Task::Join(request) if request.member.is_empty()));
     let error = GroupErrorCode::MemberIdRequired.number();
     let told = JoinGroupResponse { error, member: "app-1".into(), ..JoinGroupResponse::default() };
@@ -147,7 +147,7 @@ fn a_member_joins_with_the_id_that_it_is_given() {
 
 #[test]
 fn delivered_records_count_as_done_at_the_next_poll_and_are_committed_periodically() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(1), Offset(15));
     let began = desk.now;
@@ -156,13 +156,13 @@ fn delivered_records_count_as_done_at_the_next_poll_and_are_committed_periodical
             Task::Wait(Some(until)) => desk.now = desk.now.max(until),
             Task::Heartbeat(_) => desk.hear(0),
             Task::Count(_) => {
-                desk.member.handle_counted(desk.now, Ok(counted(2)));
+                desk.member.handle_partition_counts(desk.now, Ok(counted(2)));
             }
             task => panic!("nothing is done yet: {task:?}"),
         }
     }
     assert!(!desk.member.come_back(), "nobody waits for it");
-    desk.member.handle_counted(desk.now, Ok(counted(2)));
+    desk.member.handle_partition_counts(desk.now, Ok(counted(2)));
     let (request, offsets) = desk.commit();
     assert_eq!(offsets, [(1, 15)]);
     assert_eq!(desk.committed(&request, 0), Some(Ok(())));
@@ -171,18 +171,18 @@ fn delivered_records_count_as_done_at_the_next_poll_and_are_committed_periodical
 
 #[test]
 fn initial_position_is_committed_immediately() {
-    let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
+    let mut desk = Desk::new(MemberSettings { commit_every: None, ..settings() });
     desk.read();
     desk.member.mark_out_of_range(partition(0));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(0), Some(Offset(10)))]));
-    let begun = Begun { partition: partition(0), offset: Offset(90), committed: None };
-    desk.member.handle_begun(desk.now, Ok(vec![begun]));
+    let begun = StartOffset { partition: partition(0), offset: Offset(90), committed: None };
+    desk.member.handle_started(desk.now, Ok(vec![begun]));
     assert_eq!(desk.commit().1, [(0, 90)]);
 }
 
 #[test]
 fn partition_unknown_to_its_node_is_looked_up_again() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.join();
     assert_eq!(desk.member.pending(), [partition(0), partition(1)]);
     desk.begin(&[0]);
@@ -199,7 +199,7 @@ fn partition_unknown_to_its_node_is_looked_up_again() {
 
 #[test]
 fn member_waits_for_leaders_and_then_backs_off_its_lookups() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.join();
     let given = desk.now;
     assert!(desk.member.waits_for_leaders(given + 4 * SECOND));
@@ -213,27 +213,27 @@ fn member_waits_for_leaders_and_then_backs_off_its_lookups() {
 
 #[test]
 fn partition_lost_during_another_lookup_is_looked_up_next() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let begun =
-        |index| Begun { partition: partition(index), offset: Offset(90), committed: Some(Offset(90)) };
+        |index| StartOffset { partition: partition(index), offset: Offset(90), committed: Some(Offset(90)) };
     desk.member.mark_out_of_range(partition(0));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(0), Some(Offset(10)))]));
     desk.member.mark_out_of_range(partition(1));
-    desk.member.handle_begun(desk.now, Ok(vec![begun(0)]));
+    desk.member.handle_started(desk.now, Ok(vec![begun(0)]));
     assert_eq!(desk.next(), Task::Begin(vec![(partition(1), Some(Offset(10)))]));
-    desk.member.handle_begun(desk.now, Ok(vec![begun(1)]));
+    desk.member.handle_started(desk.now, Ok(vec![begun(1)]));
     assert!(!matches!(desk.next(), Task::Begin(_)));
 }
 
 #[test]
 fn failed_lookup_is_not_resolved_by_the_next_assignment() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.mark_out_of_range(partition(0));
     let search = Task::Begin(vec![(partition(0), Some(Offset(10)))]);
     assert_eq!(desk.next(), search);
-    desk.member.handle_begun(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
+    desk.member.handle_started(desk.now, Err(ClientError::ConnectionLost { request: "offsets" }));
     // As after a rebalance that assigns nothing new.
     desk.begin(&[]);
     assert_eq!(desk.next(), search);
@@ -241,7 +241,7 @@ fn failed_lookup_is_not_resolved_by_the_next_assignment() {
 
 #[test]
 fn commit_refused_for_a_partition_stays_pending() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     desk.member.commit();
@@ -254,7 +254,7 @@ fn commit_refused_for_a_partition_stays_pending() {
 
 #[test]
 fn a_loop_that_repeats_a_commit_while_it_is_retriable_ends() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let faults =
         [5, 5, 6].map(|next| desk.member.commit_upto(&partition(7), Offset(next)).unwrap_err().fault());
@@ -263,7 +263,7 @@ fn a_loop_that_repeats_a_commit_while_it_is_retriable_ends() {
 
 #[test]
 fn queued_record_does_not_count_as_taking_too_long() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let (topic, partition) = partition(0);
     let record = Record {
@@ -285,7 +285,7 @@ fn queued_record_does_not_count_as_taking_too_long() {
 
 #[test]
 fn a_rebalance_waits_for_the_program_and_commits_what_it_did() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     desk.hear(GroupErrorCode::Rebalancing.number());
@@ -305,7 +305,7 @@ fn a_rebalance_waits_for_the_program_and_commits_what_it_did() {
 
 #[test]
 fn explicit_position_is_committed_without_waiting_for_the_batch() {
-    let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
+    let mut desk = Desk::new(MemberSettings { commit_every: None, ..settings() });
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(15));
     desk.hear(GroupErrorCode::Rebalancing.number());
@@ -322,7 +322,7 @@ fn explicit_position_is_committed_without_waiting_for_the_batch() {
 
 #[test]
 fn application_that_batches_before_committing_survives_a_rebalance() {
-    let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
+    let mut desk = Desk::new(MemberSettings { commit_every: None, ..settings() });
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(15));
     assert_eq!(desk.member.commit_upto(&partition(0), Offset(12)), Ok(()));
@@ -336,7 +336,7 @@ fn application_that_batches_before_committing_survives_a_rebalance() {
 
 #[test]
 fn commit_does_not_rewind_the_progress_of_other_members() {
-    let mut desk = Desk::new(Terms { commit_every: None, ..terms() });
+    let mut desk = Desk::new(MemberSettings { commit_every: None, ..settings() });
     desk.read();
     // A late commit for records from before the partition belonged to other members.
     assert!(desk.member.commit_upto(&partition(0), Offset(7)).is_err());
@@ -347,7 +347,7 @@ fn commit_does_not_rewind_the_progress_of_other_members() {
 
 #[test]
 fn rest_of_a_batch_is_not_delivered_after_its_partition_was_revoked() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     assert!(desk.member.may_deliver_remainder());
@@ -365,7 +365,7 @@ fn rest_of_a_batch_is_not_delivered_after_its_partition_was_revoked() {
 
 #[test]
 fn expelled_member_commits_nothing_and_rejoins_with_a_new_id() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     desk.member.come_back();
@@ -378,7 +378,7 @@ fn expelled_member_commits_nothing_and_rejoins_with_a_new_id() {
 #[test]
 fn late_commit_is_reported_as_a_lost_partition_and_not_retried() {
     for code in [GroupErrorCode::StaleGeneration, GroupErrorCode::UnknownMember] {
-        let mut desk = Desk::new(terms());
+        let mut desk = Desk::new(settings());
         desk.read();
         desk.member.give(desk.now, &partition(0), Offset(12));
         desk.member.commit();
@@ -390,14 +390,14 @@ fn late_commit_is_reported_as_a_lost_partition_and_not_retried() {
 
 #[test]
 fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_back() {
-    let mut desk = Desk::new(Terms { rebalance_timeout: 20 * SECOND, ..terms() });
+    let mut desk = Desk::new(MemberSettings { rebalance_timeout: 20 * SECOND, ..settings() });
     desk.read();
     let began = desk.now;
     desk.member.give(began, &partition(0), Offset(12));
     let task = loop {
         match desk.next() {
             Task::Count(_) => {
-                desk.member.handle_counted(desk.now, Ok(counted(2)));
+                desk.member.handle_partition_counts(desk.now, Ok(counted(2)));
             }
             task => break task,
         }
@@ -414,10 +414,10 @@ fn a_program_that_takes_too_long_leaves_its_partitions_to_others_until_it_is_bac
 
 #[test]
 fn leader_reassigns_when_a_topic_has_grown() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
-    desk.member.handle_counted(desk.now, Ok(counted(3)));
+    desk.member.handle_partition_counts(desk.now, Ok(counted(3)));
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
     desk.member.handle_released(&[]);
     assert!(matches!(desk.next(), Task::Join(request) if request.reason.is_some()));
@@ -425,35 +425,35 @@ fn leader_reassigns_when_a_topic_has_grown() {
 
 #[test]
 fn leader_reassigns_when_a_topic_was_recreated() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
     let anew = BTreeMap::from([("orders".to_owned(), (TopicId([2; 16]), 2))]);
-    desk.member.handle_counted(desk.now, Ok(anew));
+    desk.member.handle_partition_counts(desk.now, Ok(anew));
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
 }
 
 #[test]
 fn a_leader_that_has_lost_a_topic_reads_the_next_one_of_that_name_within_a_second() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let began = desk.now;
-    desk.member.miss_topic(began, &partition(0));
+    desk.member.handle_topic_deleted(began, &partition(0));
     // The queried node learns of the topic's deletion slightly later.
-    for found in [counted(2), Counted::new()] {
+    for found in [counted(2), PartitionCounts::new()] {
         let Task::Count(_) = desk.next() else { panic!("it does not look") };
-        desk.member.handle_counted(desk.now, Ok(found));
+        desk.member.handle_partition_counts(desk.now, Ok(found));
     }
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
     assert!(desk.now - began <= SECOND, "{:?}", desk.now - began);
     desk.member.handle_released(&[]);
 
-    desk.share_out(Counted::new());
+    desk.share_out(PartitionCounts::new());
     assert_eq!(desk.next(), Task::Begin(Vec::new()));
     desk.begin(&[]);
     let created = desk.now;
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
-    desk.member.handle_counted(desk.now, Ok(counted(2)));
+    desk.member.handle_partition_counts(desk.now, Ok(counted(2)));
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
     assert!(desk.now - created <= SECOND, "{:?}", desk.now - created);
     desk.member.handle_released(&[]);
@@ -467,12 +467,12 @@ fn a_leader_that_has_lost_a_topic_reads_the_next_one_of_that_name_within_a_secon
 
 #[test]
 fn nothing_is_committed_of_a_topic_that_is_gone() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     for (index, next) in [(0, 12), (1, 13)] {
         desk.member.give(desk.now, &partition(index), Offset(next));
     }
-    desk.member.miss_topic(desk.now, &partition(0));
+    desk.member.handle_topic_deleted(desk.now, &partition(0));
     desk.member.commit();
     let (request, offsets) = desk.commit();
     assert_eq!(offsets, [(1, 13)], "the next topic of that name would be read from there on");
@@ -485,7 +485,7 @@ fn nothing_is_committed_of_a_topic_that_is_gone() {
 
 #[test]
 fn after_a_session_without_coordinator_contact_others_may_own_the_partitions() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     let began = desk.now;
     let lost = || ClientError::TimedOut { waited_for: "group_heartbeat".to_owned() };
@@ -493,7 +493,7 @@ fn after_a_session_without_coordinator_contact_others_may_own_the_partitions() {
         match desk.poll() {
             Task::Wait(Some(until)) => desk.now = desk.now.max(until),
             Task::Heartbeat(_) => desk.member.handle_heartbeat(desk.now, Err(lost())),
-            Task::Count(_) => desk.member.handle_counted(desk.now, Err(lost())),
+            Task::Count(_) => desk.member.handle_partition_counts(desk.now, Err(lost())),
             task => break task,
         }
     };
@@ -504,7 +504,7 @@ fn after_a_session_without_coordinator_contact_others_may_own_the_partitions() {
 #[test]
 fn leaving_member_commits_first_and_a_static_member_only_stops() {
     for (instance, leaves) in [(None, true), (Some("one".to_owned()), false)] {
-        let mut desk = Desk::new(Terms { instance, ..terms() });
+        let mut desk = Desk::new(MemberSettings { instance, ..settings() });
         desk.read();
         desk.member.give(desk.now, &partition(0), Offset(12));
         desk.member.come_back();
@@ -525,7 +525,7 @@ fn leaving_member_commits_first_and_a_static_member_only_stops() {
 
 #[test]
 fn leaving_member_retries_its_commit_as_usual_while_the_coordinator_is_away() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     desk.member.come_back();
@@ -542,7 +542,7 @@ fn leaving_member_retries_its_commit_as_usual_while_the_coordinator_is_away() {
 
 #[test]
 fn leaving_member_stops_retrying_its_commit_when_its_session_ends() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     desk.read();
     desk.member.give(desk.now, &partition(0), Offset(12));
     desk.member.come_back();
@@ -561,7 +561,7 @@ fn leaving_member_stops_retrying_its_commit_when_its_session_ends() {
 
 #[test]
 fn fatal_error_ends_the_member_with_the_reason() {
-    let mut desk = Desk::new(terms());
+    let mut desk = Desk::new(settings());
     let Task::Join(_) = desk.poll() else { panic!("it does not join") };
     let error = GroupErrorCode::InconsistentProtocol.number();
     desk.member.handle_joined(desk.now, Ok(JoinGroupResponse { error, ..JoinGroupResponse::default() }));

@@ -54,7 +54,7 @@ fn nothing_is_done_twice_or_skipped_while_members_come_and_go() {
         present.iter().for_each(|&worker| world.tell_to_leave(worker));
         world.run(4 * SECOND);
         for worker in &mut world.workers {
-            assert_eq!(worker.member.conclude(false), Ok(()), "seed {seed}");
+            assert_eq!(worker.member.finish_leaving(false), Ok(()), "seed {seed}");
         }
         assert_eq!(world.done_twice(), 0, "seed {seed}");
         let committed: i64 = world.coordinator.committed.values().sum();
@@ -109,7 +109,7 @@ fn member_isolated_while_joining_stops_before_others_take_over() {
     (world.workers[0].is_cut_off, world.workers[0].takes) = (true, false);
     world.start(false);
     world.run(5 * SECOND);
-    assert!(world.workers[1].member.is_keeping());
+    assert!(world.workers[1].member.is_retaining());
     world.workers[1].is_cut_off = true;
     world.run(46 * SECOND);
     world.workers[1].member.poll_task(world.now);
@@ -154,12 +154,12 @@ fn returned_record_is_redelivered_and_no_commit_passes_it() {
 
     let member = &mut world.workers[0].member;
     member.set_paused(partition(0), true);
-    assert_eq!(member.lend_again(world.now), None);
+    assert_eq!(member.redeliver(world.now), None);
     member.set_paused(partition(0), false);
-    let (again, loan) = member.lend_again(world.now).unwrap();
-    assert_eq!((again, member.lend_again(world.now)), (record(0, 1), None));
+    let (again, loan) = member.redeliver(world.now).unwrap();
+    assert_eq!((again, member.redeliver(world.now)), (record(0, 1), None));
     // A transaction marker follows.
-    member.skip_among_loans(&partition(0), Offset(3)..Offset(4));
+    member.skip_between_leases(&partition(0), Offset(3)..Offset(4));
     world.done.insert((0, 3), 1);
     world.workers[0].jobs.push((loan, world.now));
     world.run(10 * SECOND);
@@ -171,7 +171,7 @@ fn a_record_that_takes_too_long_goes_to_others_and_its_member_stays_out_until_it
     let mut world = idle_worker();
     world.workers[0].take(world.now, 0, 400 * SECOND);
     world.run(301 * SECOND);
-    assert_eq!(world.workers[0].member.standing(&world.workers[0].jobs[0].0), Standing::Void);
+    assert_eq!(world.workers[0].member.standing(&world.workers[0].jobs[0].0), Standing::Stale);
     world.run(90 * SECOND);
     assert_eq!(world.shares(), [0]);
     world.run(20 * SECOND);

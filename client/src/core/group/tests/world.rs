@@ -9,7 +9,9 @@ use ringmain_wire::native::groups::{GroupResponse, SyncGroupRequest};
 use super::coordinator::Coordinator;
 use crate::core::Record;
 use crate::core::backoff::Jitter;
-use crate::core::group::{Aside, Begun, LeaveError, Loan, Member, Partition, Standing, Task, Terms};
+use crate::core::group::{
+    Lease, LeaveError, Member, MemberSettings, Partition, SideTask, Standing, StartOffset, Task,
+};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const PARTITIONS: u32 = 6;
@@ -38,7 +40,7 @@ pub(super) struct Worker {
     /// The next offset of each partition that the worker fetches.
     positions: BTreeMap<u32, i64>,
     /// The records in progress, with their completion times.
-    pub(super) jobs: Vec<(Loan, Duration)>,
+    pub(super) jobs: Vec<(Lease, Duration)>,
     /// Whether the worker takes records automatically.
     pub(super) takes: bool,
     /// Whether the worker's requests get no response.
@@ -63,7 +65,7 @@ impl World {
     }
 
     pub(super) fn start(&mut self, is_eager: bool) -> usize {
-        let terms = Terms {
+        let terms = MemberSettings {
             client: "app".to_owned(),
             instance: None,
             commit_every: Some(5 * SECOND),
@@ -108,12 +110,12 @@ impl World {
     pub(super) fn leave(&mut self, worker: usize) -> Result<(), LeaveError> {
         self.tell_to_leave(worker);
         self.run(4 * SECOND);
-        self.workers[worker].member.conclude(false)
+        self.workers[worker].member.finish_leaving(false)
     }
 
     /// Returns the partition counts of the running members, in ascending order.
     pub(super) fn shares(&self) -> Vec<usize> {
-        let members = self.workers.iter().map(|worker| &worker.member).filter(|member| !member.is_over());
+        let members = self.workers.iter().map(|worker| &worker.member).filter(|member| !member.has_ended());
         let mut shares: Vec<usize> = members.map(|member| member.partitions().len()).collect();
         shares.sort_unstable();
         shares
@@ -172,20 +174,22 @@ impl Worker {
             Task::Join(request) => self.parked = Some(Parked::Join(coordinator.join(now, request))),
             Task::Sync(request) => self.parked = Some(Parked::Sync(request)),
             Task::Count(_) => {
-                member
-                    .handle_counted(now, Ok([("orders".to_owned(), (TopicId([1; 16]), PARTITIONS))].into()));
+                member.handle_partition_counts(
+                    now,
+                    Ok([("orders".to_owned(), (TopicId([1; 16]), PARTITIONS))].into()),
+                );
             }
             Task::Begin(partitions) => {
                 let begun = partitions.into_iter().map(|(partition, _)| {
                     let committed = coordinator.committed.get(&partition.1.get()).copied();
                     assert_eq!(self.positions.insert(partition.1.get(), committed.unwrap_or(0)), None);
-                    Begun {
+                    StartOffset {
                         partition,
                         offset: Offset(committed.unwrap_or(0)),
                         committed: committed.map(Offset),
                     }
                 });
-                member.handle_begun(now, Ok(begun.collect()));
+                member.handle_started(now, Ok(begun.collect()));
             }
             Task::Heartbeat(request) => {
                 member.handle_heartbeat(
@@ -222,19 +226,21 @@ impl Worker {
             Parked::Sync(request) => {
                 if let Some(synced) = coordinator.sync(now, request) {
                     member.handle_synced(now, Ok(synced));
-                    return self.positions.retain(|&index, _| member.going().all(|it| it.1.get() != index));
+                    return self
+                        .positions
+                        .retain(|&index, _| member.revoking().all(|it| it.1.get() != index));
                 }
             }
         }
-        match member.poll_aside(now) {
-            Aside::Stop => return,
-            Aside::Yield(partitions) => self.give_back(partitions),
-            Aside::Heartbeat(request) if !self.is_cut_off => {
+        match member.poll_side_task(now) {
+            SideTask::Stop => return,
+            SideTask::Yield(partitions) => self.give_back(partitions),
+            SideTask::Heartbeat(request) if !self.is_cut_off => {
                 let error = coordinator.heartbeat(now, &request.from);
-                member.handle_heartbeat_aside(now, Ok(GroupResponse { error }));
+                member.handle_side_heartbeat(now, Ok(GroupResponse { error }));
             }
-            Aside::Commit(request) if !self.is_cut_off => {
-                member.handle_committed_aside(now, &request, Ok(coordinator.commit(now, &request)));
+            SideTask::Commit(request) if !self.is_cut_off => {
+                member.handle_side_commit(now, &request, Ok(coordinator.commit(now, &request)));
             }
             _ => {}
         }
@@ -243,6 +249,6 @@ impl Worker {
 
     fn give_back(&mut self, partitions: Vec<Partition>) {
         self.given_back.extend(partitions.iter().map(|(_, index)| index.get()));
-        self.member.handle_yielded(partitions, &[]);
+        self.member.handle_revoked(partitions, &[]);
     }
 }

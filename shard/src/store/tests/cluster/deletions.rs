@@ -70,19 +70,19 @@ fn no_more_tombstones_are_removed_once_a_replica_is_reset() {
             cluster.settle();
         }
     };
-    let held_by_all = |cluster: &Cluster| {
-        let mut residents = cluster.members[0].store.residents.iter().flatten();
-        residents.find(|here| here.partition.id() == ID).unwrap().held_by_all
+    let fully_replicated_upto = |cluster: &Cluster| {
+        let mut partition_entries = cluster.members[0].store.partition_entries.iter().flatten();
+        partition_entries.find(|here| here.partition.id() == ID).unwrap().fully_replicated_upto
     };
     pass(&mut cluster);
     assert!(cluster.members[0].replicas.leads(ID));
-    cluster.members[0].store.note_held_by_all(ID, Offset(3));
+    cluster.members[0].store.note_fully_replicated(ID, Offset(3));
     pass(&mut cluster);
-    assert_eq!(held_by_all(&cluster), Offset(3), "all have it");
+    assert_eq!(fully_replicated_upto(&cluster), Offset(3), "all have it");
     let truncations = |cluster: &Cluster| cluster.members[1].store.partition(ID).unwrap().truncations();
     let before = truncations(&cluster);
     cluster.members[1].replicas.handle_damage(ID);
     pass(&mut cluster);
     assert!(truncations(&cluster) > before, "it has begun anew");
-    assert_eq!(held_by_all(&cluster), Offset::ZERO, "until it is asked again who has what");
+    assert_eq!(fully_replicated_upto(&cluster), Offset::ZERO, "until it is asked again who has what");
 }

@@ -1,7 +1,7 @@
 //! Tests of when the health report says that another node can safely be stopped.
 
 use super::*;
-use crate::replica::status::{NodeBehind, WhyBehind};
+use crate::replica::status::{LagReason, NodeBehind};
 
 /// Returns the partition counts reported by the first node (the leader) and the third (a follower).
 fn reported(cluster: &Cluster) -> [u64; 2] {
@@ -102,13 +102,13 @@ fn node_with_a_lagging_replica_is_named_with_its_last_report() {
         let behind = NodeBehind { node: NodeId(2), partitions: 1, why };
         assert_eq!(leader.replicas.behind(&leader.store), [behind]);
     };
-    is_reported(leader, WhyBehind::Gone);
-    leader.replicas.handle_heard(now, peer(2));
-    is_reported(leader, WhyBehind::Copying);
+    is_reported(leader, LagReason::Gone);
+    leader.replicas.handle_peer_activity(now, peer(2));
+    is_reported(leader, LagReason::Copying);
     leader.replicas.handle_disk_full(now, peer(2));
-    is_reported(leader, WhyBehind::DiskFull);
-    leader.replicas.handle_given_up(now, peer(2));
-    is_reported(leader, WhyBehind::GivenUp);
+    is_reported(leader, LagReason::DiskFull);
+    leader.replicas.handle_abandoned(now, peer(2));
+    is_reported(leader, LagReason::GivenUp);
 }
 
 #[test]

@@ -21,7 +21,7 @@ fn give_up_others(cluster: &mut Cluster, last: usize) {
     let others = (0..NODES).filter(|&node| node != last);
     let lost = others.map(|node| ReplicaId { node: NodeId(node as u32), copy: 1 }).collect();
     let (now, last) = (cluster.now.mono, &mut cluster.members[last]);
-    last.replicas.forgo(now, lost, &mut last.store);
+    last.replicas.remove_lost_voters(now, lost, &mut last.store);
 }
 
 /// Notifies `node` that the current replicas of all nodes are the only ones left. Returns whether it accepts that.

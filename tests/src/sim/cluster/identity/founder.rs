@@ -81,7 +81,7 @@ impl World {
                 let what = "node 1 serves alone again after its cluster has claimed it".to_owned();
                 return Err(Violation { invariant: "one cluster", what });
             }
-            claim => return Ok(Some(claim == Claim::Stops)),
+            claim => return Ok(Some(claim == Claim::Fatal)),
         }
         if lost.refusals < REFUSALS {
             self.after(RESTART_AFTER, SimEvent::Boot { node });
