@@ -91,11 +91,11 @@ mod tests {
         latencies.record(Duration::ZERO, 1);
         latencies.record(Duration::from_micros(201), 1);
         latencies.record(Duration::from_secs(10_000), 1);
-        let told: Vec<_> = latencies.buckets().collect();
-        assert_eq!(told.iter().map(|&(_, count)| count).collect::<Vec<_>>(), [1, 4, 1]);
+        let reported: Vec<_> = latencies.buckets().collect();
+        assert_eq!(reported.iter().map(|&(_, count)| count).collect::<Vec<_>>(), [1, 4, 1]);
         assert!(
-            told[1].0 >= Duration::from_micros(201) && told[1].0 < Duration::from_micros(230),
-            "{told:?}"
+            reported[1].0 >= Duration::from_micros(201) && reported[1].0 < Duration::from_micros(230),
+            "{reported:?}"
         );
         assert_eq!(latencies.longest(), Duration::from_secs(10_000));
     }

@@ -205,8 +205,8 @@ impl Recovery {
     }
 
     /// Handles corrupt durable commit groups that follow the entries applied so far.
-    pub fn handle_log_corruption(&mut self, rot: &Corruption, place: CorruptedLog) {
-        match &rot.lost {
+    pub fn handle_log_corruption(&mut self, corruption: &Corruption, place: CorruptedLog) {
+        match &corruption.lost {
             Lost::Entries(heads) => {
                 for head in heads {
                     if self.note_seen(head.partition) {
@@ -224,7 +224,7 @@ impl Recovery {
                 if place.log == LogId::METADATA {
                     // If the oldest files are gone and the start of the remainder is also lost, any group may be the first lost one.
                     let is_beginning = self.seen_since_recycle.as_ref().is_some_and(BTreeSet::is_empty);
-                    let first = if is_beginning { Sequence::ZERO.next() } else { rot.first };
+                    let first = if is_beginning { Sequence::ZERO.next() } else { corruption.first };
                     self.metadata_suspect_from.get_or_insert(first);
                 }
             }

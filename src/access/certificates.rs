@@ -115,8 +115,8 @@ mod tests {
             ("RULE:^CN=(.*?)$/$1/L/U", "rule 1: a comma was expected before \"/U\""),
             ("RULE:^CN=(.*?)$/L", "rule 1: "),
         ] {
-            let told = UserRules::parse(rules).unwrap_err();
-            assert!(told.starts_with(words), "{rules}: {told}");
+            let reported = UserRules::parse(rules).unwrap_err();
+            assert!(reported.starts_with(words), "{rules}: {reported}");
         }
     }
 }

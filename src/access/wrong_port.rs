@@ -92,8 +92,8 @@ impl WrongPorts {
 
     /// Returns the line to log for such a client, if one is due.
     fn handle(&mut self, now: Duration, served: ClientProtocol, spoken: ClientProtocol) -> Option<String> {
-        let told = self.told.get(&(served, spoken));
-        if served == spoken || told.is_some_and(|&told| now.saturating_sub(told) < REPEAT_EVERY) {
+        let reported = self.told.get(&(served, spoken));
+        if served == spoken || reported.is_some_and(|&reported| now.saturating_sub(reported) < REPEAT_EVERY) {
             return None;
         }
         self.told.insert((served, spoken), now);

@@ -110,23 +110,23 @@ mod tests {
             error_statuses: &[404],
             by: || unreachable!("nobody asks for it"),
         };
-        let told = operation(&route);
-        let parameters = told["parameters"].as_array().unwrap().iter();
+        let reported = operation(&route);
+        let parameters = reported["parameters"].as_array().unwrap().iter();
         let places = parameters
             .map(|parameter| (parameter["name"].as_str().unwrap(), parameter["in"].as_str().unwrap()))
             .collect::<Vec<_>>();
         assert_eq!(places, [("shelf", "path"), ("book", "path"), ("days", "query"), ("days", "header")]);
-        let mut statuses: Vec<&String> = told["responses"].as_object().unwrap().keys().collect();
+        let mut statuses: Vec<&String> = reported["responses"].as_object().unwrap().keys().collect();
         statuses.sort_unstable();
         assert_eq!(
             statuses,
             ["200", "201", "400", "401", "403", "404", "408", "413", "415", "429", "500", "503"]
         );
-        let content = &told["requestBody"]["content"];
+        let content = &reported["requestBody"]["content"];
         assert_eq!(content[JSON]["schema"], String::schema());
         assert_eq!(content["text/plain"]["schema"], u32::schema());
         assert!(
-            told["responses"]["200"]["content"][EVENT_STREAM].is_null(),
+            reported["responses"]["200"]["content"][EVENT_STREAM].is_null(),
             "only what is read can be followed"
         );
     }

@@ -137,11 +137,11 @@ mod tests {
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let (_closing, is_closing) = watch::channel(false);
-        let told = async |Extension(sender): Extension<Sender>| {
+        let reported = async |Extension(sender): Extension<Sender>| {
             let Sender { user, is_encrypted, lacks_certificate, .. } = sender;
             format!("user {user:?}, encrypted {is_encrypted}, lacking {lacks_certificate}")
         };
-        let router = Router::new().route("/", get(told));
+        let router = Router::new().route("/", get(reported));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             tokio::select! {
@@ -159,11 +159,12 @@ mod tests {
 
     /// Reads a response up to the text `end`.
     async fn read_until(client: &mut (impl AsyncRead + Unpin), end: &str) -> String {
-        let mut answer = String::new();
-        while !answer.ends_with(end) {
-            answer.push(client.read_u8().await.unwrap_or_else(|error| panic!("{error}: {answer}")).into());
+        let mut response = String::new();
+        while !response.ends_with(end) {
+            response
+                .push(client.read_u8().await.unwrap_or_else(|error| panic!("{error}: {response}")).into());
         }
-        answer
+        response
     }
 
     #[test]
@@ -216,11 +217,11 @@ mod tests {
         converse(&settings, async |address| {
             let mut client = TcpStream::connect(address).await.unwrap();
             client.write_all(ASKED).await.unwrap();
-            let mut answer = String::new();
-            client.read_to_string(&mut answer).await.unwrap();
-            let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-            assert!(head.starts_with("HTTP/1.1 400 ") && body.contains("https://"), "{answer}");
-            assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{answer}");
+            let mut response = String::new();
+            client.read_to_string(&mut response).await.unwrap();
+            let (head, body) = response.split_once("\r\n\r\n").unwrap();
+            assert!(head.starts_with("HTTP/1.1 400 ") && body.contains("https://"), "{response}");
+            assert!(head.contains(&format!("content-length: {}\r\n", body.len())), "{response}");
             let mut client = connect(address, desk.client(None)).await;
             client.write_all(ASKED).await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
@@ -234,14 +235,14 @@ mod tests {
         settings.client_authorities = Some(desk.path("ca.pem"));
         converse(&settings, async |address| {
             let issued = desk.issue(&someone());
-            for (issued, told, user) in [
+            for (issued, reported, user) in [
                 (None, "lacking true", "user None"),
                 (Some(&issued), "lacking false", "user Some(\"CN=orders"),
             ] {
                 let mut client = connect(address, desk.client(issued)).await;
                 client.write_all(ASKED).await.unwrap();
-                let answer = read_until(&mut client, told).await;
-                assert!(answer.contains(user), "{answer}");
+                let response = read_until(&mut client, reported).await;
+                assert!(response.contains(user), "{response}");
             }
         });
     }

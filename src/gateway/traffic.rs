@@ -83,8 +83,8 @@ mod tests {
         traffic.count(kind(200), Duration::from_nanos((1 << 18) + 1));
         traffic.count(kind(200), Duration::from_secs(100));
         traffic.count(kind(503), Duration::ZERO);
-        let told = traffic.tell();
-        assert_eq!((told[&kind(200)].count, told[&kind(503)].count), (3, 1));
-        assert_eq!(told[&kind(200)].buckets[..3], [1, 1, 0]);
+        let reported = traffic.tell();
+        assert_eq!((reported[&kind(200)].count, reported[&kind(503)].count), (3, 1));
+        assert_eq!(reported[&kind(200)].buckets[..3], [1, 1, 0]);
     }
 }

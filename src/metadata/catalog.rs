@@ -384,9 +384,12 @@ mod tests {
             catalog.by_name("payments").unwrap().in_sync_problem()
         };
         assert_eq!(problem("3"), None);
-        let told = problem("4").unwrap();
-        assert!(told.contains("min.insync.replicas is 4, and it has 3 replicas; "), "{told}");
-        assert!(told.ends_with("`ringmain topic alter payments --set min.insync.replicas=2`"), "{told}");
+        let reported = problem("4").unwrap();
+        assert!(reported.contains("min.insync.replicas is 4, and it has 3 replicas; "), "{reported}");
+        assert!(
+            reported.ends_with("`ringmain topic alter payments --set min.insync.replicas=2`"),
+            "{reported}"
+        );
     }
 
     #[test]

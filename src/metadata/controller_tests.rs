@@ -48,9 +48,9 @@ fn when_the_log_stays_full_all_requests_get_a_response_and_the_pending_change_ap
     controller.handle_command(ORIGIN, create("orders", 2));
     controller.handle_command(behind, create("orders", 2));
     let Some(Step::Log(change)) = controller.poll(&catalog) else { panic!("nothing to log") };
-    let answers = controller.give_up_waiting();
+    let responses = controller.give_up_waiting();
     let codes: Vec<_> =
-        answers.into_iter().map(|(origin, decision)| (origin, decision.unwrap_err().reason)).collect();
+        responses.into_iter().map(|(origin, decision)| (origin, decision.unwrap_err().reason)).collect();
     assert_eq!(codes, [(ORIGIN, Reason::TimedOut), (behind, Reason::DiskFull)]);
     assert!(controller.give_up_waiting().is_empty(), "each is answered once");
     controller.handle_command(behind, create("orders", 2));

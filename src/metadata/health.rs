@@ -119,9 +119,9 @@ mod tests {
     #[test]
     fn each_node_is_named_with_what_keeps_it_back() {
         let behind = |node, why| NodeBehind { node: NodeId(node), partitions: 1, why };
-        let told = describe_lag(&[behind(1, LagReason::GivenUp), behind(2, LagReason::DiskFull)]);
+        let reported = describe_lag(&[behind(1, LagReason::GivenUp), behind(2, LagReason::DiskFull)]);
         assert_eq!(
-            told,
+            reported,
             "node 1 was started on a data directory that is out of date, the disk of node 2 is full"
         );
         assert_eq!(describe_lag(&[behind(3, LagReason::Gone)]), "node 3 is gone");

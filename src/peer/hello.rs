@@ -31,8 +31,8 @@ impl Links {
             self.close_connection(connection, effects);
             return self.lose(now, to, Loss::Closed);
         };
-        let answer = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes));
-        let validated = match answer.map(|answer| frame::split(answer, HANDSHAKE_BYTES_MAX)) {
+        let response = self.links.get_mut(&to).and_then(|link| link.handle_response(bytes));
+        let validated = match response.map(|response| frame::split(response, HANDSHAKE_BYTES_MAX)) {
             None | Some(Ok(None)) => Ok(None),
             Some(Ok(Some((frame, _)))) => read_response(&self.this, to, &frame).map(Some),
             Some(Err(error)) => Err(not_a_node_refusal(&error)),

@@ -174,9 +174,9 @@ impl Link {
     /// this connection.
     pub(super) fn handle_response(&mut self, bytes: &[u8]) -> Option<&[u8]> {
         match &mut self.state {
-            State::Greeting { answer, .. } => {
-                answer.extend_from_slice(bytes);
-                Some(answer)
+            State::Greeting { answer: response, .. } => {
+                response.extend_from_slice(bytes);
+                Some(response)
             }
             _ => None,
         }

@@ -377,16 +377,16 @@ fn incompatible_peer_is_refused_with_a_reason_known_to_both_sides() {
     let mut net = three();
     // Node 2 of another cluster takes over the port of this cluster's node 2.
     net.kill(20);
-    let stranger = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
-    net.place(stranger, 20);
+    let unauthenticated = Introduction { cluster: Some([9; 16]), ..introduction(2, 0, 1, &[20]) };
+    net.place(unauthenticated, 20);
     net.run_until(net.now + Duration::from_secs(1));
     for (port, node) in [(10, 2), (20, 1)] {
         let problem = net.problem(port, node).unwrap_or_default();
         assert!(problem.contains("belongs to cluster") && problem.contains("wrong --data-dir"), "{problem}");
     }
     assert_eq!(net.reached(20), 0);
-    let stranger = net.places[net.at(10)].links.stranger(net.now).unwrap_or_default();
-    assert!(stranger.contains("node 2 belongs to cluster"), "{stranger}");
+    let unauthenticated = net.places[net.at(10)].links.stranger(net.now).unwrap_or_default();
+    assert!(unauthenticated.contains("node 2 belongs to cluster"), "{unauthenticated}");
 
     // A second node 3 starts while the first is still running.
     net.send(30, peer(1, 0), b"alive").unwrap();

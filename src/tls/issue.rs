@@ -181,7 +181,8 @@ impl Host {
         }
         let name = text.trim_end_matches('.').to_lowercase();
         let is_label = |label: &str| {
-            let is_letter = |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_');
+            let is_letter =
+                |envelope: char| envelope.is_ascii_alphanumeric() || matches!(envelope, '-' | '_');
             (1..=63).contains(&label.len())
                 && label.chars().all(is_letter)
                 && !label.starts_with('-')

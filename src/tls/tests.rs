@@ -65,11 +65,11 @@ fn an_authority_is_used_again_with_its_own_key() {
     let tls = load(&desk.put_pair("second", &issued)).unwrap();
     assert!(meet(tls.server(), desk.client(None), "localhost").is_ok());
     let other = Desk::new();
-    let told = Authority::read(&read("ca.pem"), &fs::read(other.path("ca.key")).unwrap()).err().unwrap();
-    assert!(told.contains("another certificate"), "{told}");
+    let reported = Authority::read(&read("ca.pem"), &fs::read(other.path("ca.key")).unwrap()).err().unwrap();
+    assert!(reported.contains("another certificate"), "{reported}");
     assert!(
         Authority::read(&read("second.pem"), &read("second.key"))
-            .is_err_and(|told| told.contains("not a CA certificate"))
+            .is_err_and(|reported| reported.contains("not a CA certificate"))
     );
 }
 
@@ -84,12 +84,12 @@ fn clients_present_a_certificate_when_required() {
     assert!(meet(tls.server(), desk.client(Some(&client)), "localhost").is_ok());
     assert!(meet(tls.server(), desk.client(None), "localhost").is_err());
     assert!(meet(tls.http(), desk.client(None), "localhost").is_ok(), "it looks itself");
-    let stranger = Desk::new().issue(&someone());
-    assert!(meet(tls.http(), desk.client(Some(&stranger)), "localhost").is_err());
+    let unauthenticated = Desk::new().issue(&someone());
+    assert!(meet(tls.http(), desk.client(Some(&unauthenticated)), "localhost").is_err());
     let or_logins = || tls.server_with_logins();
     assert!(meet(or_logins(), desk.client(None), "localhost").is_ok(), "it may log in instead");
     assert!(meet(or_logins(), desk.client(Some(&client)), "localhost").is_ok());
-    assert!(meet(or_logins(), desk.client(Some(&stranger)), "localhost").is_err());
+    assert!(meet(or_logins(), desk.client(Some(&unauthenticated)), "localhost").is_err());
     assert!(meet(tls.server(), tls.itself(), "localhost").is_ok(), "HTTP asks the shards");
 }
 
@@ -246,8 +246,8 @@ fn unusable_files_are_reported_with_a_remedy() {
         ("ec.p12", None, Some("other"), "the password is wrong; "),
         ("ec.p12", Some("ec.sec1.pem"), Some(PASSWORD), "; leave --tls-key out"),
     ] {
-        let told = of_fixtures(&desk, certificate, key, password).unwrap_err();
-        assert!(told.contains(words), "{certificate} {key:?}: {told}");
+        let reported = of_fixtures(&desk, certificate, key, password).unwrap_err();
+        assert!(reported.contains(words), "{certificate} {key:?}: {reported}");
     }
 }
 
@@ -260,8 +260,8 @@ fn a_certificate_is_refused_before_and_after_its_time() {
         loaded.map(|tls| tls.standing().days_left()).map_err(|error| error.to_string())
     };
     assert_eq!(at(80), Ok(10));
-    assert!(at(91).is_err_and(|told| told.contains("the certificate has expired on ")));
-    assert!(at(-1).is_err_and(|told| told.contains("the certificate is valid from ")));
+    assert!(at(91).is_err_and(|reported| reported.contains("the certificate has expired on ")));
+    assert!(at(-1).is_err_and(|reported| reported.contains("the certificate is valid from ")));
 }
 
 #[test]
@@ -283,8 +283,8 @@ fn only_authorities_are_trusted() {
         [("node.pem", "is not a CA certificate"), ("node.key", "it holds a key and no certificate")]
     {
         settings.client_authorities = Some(desk.path(file));
-        let told = load(&settings).unwrap_err().to_string();
-        assert!(told.contains(words), "{told}");
+        let reported = load(&settings).unwrap_err().to_string();
+        assert!(reported.contains(words), "{reported}");
     }
 }
 

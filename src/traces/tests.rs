@@ -201,11 +201,11 @@ fn retained_trace_data_is_bounded() {
 
 #[test]
 fn a_collector_may_reject_some_spans() {
-    let answers = [
+    let responses = [
         r#"{"partialSuccess":{"rejectedSpans":"3"}}"#,
         r#"{"partialSuccess":{"rejectedSpans":4}}"#,
         "{}",
         "",
     ];
-    assert_eq!(answers.map(|answer| otlp::rejected(answer.as_bytes())), [3, 4, 0, 0]);
+    assert_eq!(responses.map(|response| otlp::rejected(response.as_bytes())), [3, 4, 0, 0]);
 }

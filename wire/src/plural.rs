@@ -47,8 +47,8 @@ mod tests {
 
     #[test]
     fn only_one_thing_is_told_in_the_singular() {
-        let told = [0_u64, 1, 2].map(|count| counted(count, "partition"));
-        assert_eq!(told, ["0 partitions", "1 partition", "2 partitions"]);
+        let reported = [0_u64, 1, 2].map(|count| counted(count, "partition"));
+        assert_eq!(reported, ["0 partitions", "1 partition", "2 partitions"]);
         assert_eq!([0, 1, 2].map(|count: usize| agreeing(count, "is", "are")), ["are", "is", "are"]);
     }
 }

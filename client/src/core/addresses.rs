@@ -50,7 +50,9 @@ impl Endpoint {
             Some(digits) => digits.parse().map_err(|_| invalid())?,
             None => port,
         };
-        if host.is_empty() || host.contains(|letter: char| letter.is_whitespace() || "[]".contains(letter)) {
+        if host.is_empty()
+            || host.contains(|envelope: char| envelope.is_whitespace() || "[]".contains(envelope))
+        {
             return Err(invalid());
         }
         Ok(Self { host: host.to_owned(), port })

@@ -156,8 +156,8 @@ impl Connection {
             Phase::AwaitingHello(greeting) => Some(greeting.deadline),
             Phase::LoggingIn(login) => Some(login.deadline),
             Phase::Ready(ready) => {
-                let answer = ready.waiting.front().map(|waiting| waiting.deadline);
-                answer.into_iter().chain((!self.unwritten.is_empty()).then_some(self.write_deadline)).min()
+                let response = ready.waiting.front().map(|waiting| waiting.deadline);
+                response.into_iter().chain((!self.unwritten.is_empty()).then_some(self.write_deadline)).min()
             }
         }
     }

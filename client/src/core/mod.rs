@@ -315,9 +315,9 @@ impl ClientCore {
                 Ok(None) => return completed,
                 Ok(Some(Inbound::Asked)) => Ok(()),
                 Ok(Some(Inbound::HandshakeDone(hello))) => self.handle_handshake(lane, &hello),
-                Ok(Some(Inbound::Answer(answer))) => {
+                Ok(Some(Inbound::Answer(response))) => {
                     self.links.reset_backoff(lane);
-                    self.handle_response(now, lane, answer)
+                    self.handle_response(now, lane, response)
                 }
                 Err(error) => Err(error),
             };

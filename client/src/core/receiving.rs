@@ -55,9 +55,9 @@ impl ClientCore {
         &mut self,
         now: Duration,
         lane: Lane,
-        answer: connection::Answer,
+        response: connection::Answer,
     ) -> Result<(), ClientError> {
-        let connection::Answer { purpose, body, payload } = answer;
+        let connection::Answer { purpose, body, payload } = response;
         match purpose {
             Purpose::Metadata { includes_leaders } => self.handle_metadata(now, includes_leaders, body),
             // Only the arrival of the response matters.
@@ -114,11 +114,11 @@ impl ClientCore {
                 let Some(producer) = self.producers.get_mut(&producer) else { return Ok(()) };
                 let moved = match body {
                     Ok(body) => match frame::decode::<ProduceResponse>(&body) {
-                        Ok(mut answer) => {
-                            for part in &mut answer.parts {
+                        Ok(mut response) => {
+                            for part in &mut response.parts {
                                 part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                             }
-                            producer.handle_response(now, &batches, &answer)?
+                            producer.handle_response(now, &batches, &response)?
                         }
                         Err(error) => {
                             producer.handle_lost(&batches);
@@ -146,11 +146,11 @@ impl ClientCore {
                 self.metrics.batch_bytes_fetched += payload.len() as u64;
                 let moved = match body {
                     Ok(body) => match frame::decode::<FetchResponse>(&body) {
-                        Ok(mut answer) => {
-                            for part in &mut answer.parts {
+                        Ok(mut response) => {
+                            for part in &mut response.parts {
                                 part.error = unknown_as_not_leader(&self.cluster, lane.way(), part.error);
                             }
-                            consumer.handle_response(now, shard, &parts, &answer, payload)?
+                            consumer.handle_response(now, shard, &parts, &response, payload)?
                         }
                         Err(error) => {
                             consumer.handle_lost(now, &parts);

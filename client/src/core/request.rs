@@ -373,7 +373,7 @@ impl ClientCore {
 
 /// Decodes the outcome from a response body. The outer error means that the body does not match the request.
 fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>, ClientError> {
-    let answer = match request {
+    let response = match request {
         Request::Metadata(_) => Answer::Metadata(frame::decode(body)?),
         Request::ListTopics(_) => Answer::Topics(frame::decode(body)?),
         Request::Stats(_) => Answer::Stats(frame::decode(body)?),
@@ -401,7 +401,7 @@ fn decode(request: &Request, body: &[u8]) -> Result<Result<Answer, ClientError>,
             Answer::Offset(found)
         }
     };
-    Ok(Ok(answer))
+    Ok(Ok(response))
 }
 
 #[cfg(test)]
@@ -413,12 +413,12 @@ mod tests {
         let (topic, partition) = ("orders".to_owned(), PartitionIndex(3));
         let request = Request::ListOffsets { topic, partition, timestamp: TimestampMs(0) };
         let part = ListedOffset { error: ErrorCode::NotLeader.number(), ..ListedOffset::default() };
-        let answer = ListOffsetsResponse { parts: vec![part] };
-        let frame = frame::encode(Api::ListOffsets.number(), true, 0, 0, &answer, 0);
-        let told = decode(&request, &frame[frame::HEADER_BYTES..]).unwrap().unwrap_err().to_string();
+        let response = ListOffsetsResponse { parts: vec![part] };
+        let frame = frame::encode(Api::ListOffsets.number(), true, 0, 0, &response, 0);
+        let reported = decode(&request, &frame[frame::HEADER_BYTES..]).unwrap().unwrap_err().to_string();
         assert!(
-            told.starts_with("offsets of orders/3: no leader can be reached; `ringmain cluster health`"),
-            "{told}"
+            reported.starts_with("offsets of orders/3: no leader can be reached; `ringmain cluster health`"),
+            "{reported}"
         );
     }
 }

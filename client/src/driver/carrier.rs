@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_runtime_ends_while_a_name_is_looked_up() {
-        let (answer, answered) = std::sync::mpsc::channel();
+        let (response, answered) = std::sync::mpsc::channel();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let hanging = resolve_on_thread(move || answered.recv().map_err(io::Error::other));
         runtime.block_on(async {
@@ -263,6 +263,6 @@ mod tests {
         });
         // Dropping the runtime would block if the lookup ran on it.
         drop(runtime);
-        answer.send(()).unwrap();
+        response.send(()).unwrap();
     }
 }

@@ -31,12 +31,12 @@ pub fn unescape(text: &str) -> Option<String> {
     let mut parts = text.split('=');
     let mut name = parts.next()?.to_owned();
     for part in parts {
-        let (letter, rest) = if let Some(rest) = part.strip_prefix("2C") {
+        let (envelope, rest) = if let Some(rest) = part.strip_prefix("2C") {
             (',', rest)
         } else {
             ('=', part.strip_prefix("3D")?)
         };
-        name.push(letter);
+        name.push(envelope);
         name.push_str(rest);
     }
     Some(name)

@@ -25,9 +25,9 @@ fn the_example_of_the_standard_is_followed_to_the_letter() {
     ] {
         let first = login(mechanism, "pencil");
         assert_eq!(first.message(), "n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
-        let (last, answer) = first.handle_challenge(CHALLENGE.as_bytes()).unwrap();
+        let (last, response) = first.handle_challenge(CHALLENGE.as_bytes()).unwrap();
         let expected = format!("c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p={proof}");
-        assert_eq!(answer, expected);
+        assert_eq!(response, expected);
         assert_eq!(last.handle_outcome(format!("v={signature}").as_bytes()), Ok(()));
         let forged = format!("v={}", encode(&vec![0; mechanism.key_bytes()]));
         assert_eq!(last.handle_outcome(forged.as_bytes()), Err(ScramError::Impostor));

@@ -63,7 +63,7 @@ fn lines(bytes: &[u8]) -> Vec<u8> {
 pub fn text_of(file: &[u8]) -> Cow<'_, str> {
     let wide = |from_bytes: fn([u8; 2]) -> u16| {
         let units = file[2..].as_chunks().0.iter().map(|&unit| from_bytes(unit));
-        char::decode_utf16(units).map(|letter| letter.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+        char::decode_utf16(units).map(|envelope| envelope.unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
     };
     match file {
         [0xff, 0xfe, ..] => Cow::Owned(wide(u16::from_le_bytes)),

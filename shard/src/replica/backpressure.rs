@@ -32,7 +32,7 @@ impl Replicas {
         append: &Append,
         store: &mut Store,
     ) -> bool {
-        if let Some(Role::Follower(following)) = self.local_replicas.get(&id).map(|copy| &copy.role) {
+        if let Some(Role::Follower(following)) = self.local_replicas.get(&id).map(|replica| &replica.role) {
             apply_leader_offsets(id, append, following.proven, store);
         }
         store.partition(id).is_some_and(|partition| partition.end() < append.log_start)
@@ -41,7 +41,8 @@ impl Replicas {
     /// Responds once per round while waiting for capacity. The leader may need to confirm that it is followed, and the later report of free
     /// capacity only counts in the newest round.
     pub(super) fn acknowledge_new_round(&mut self, id: PartitionId, round: u32, store: &Store) {
-        if let Some(Role::Follower(following)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+        if let Some(Role::Follower(following)) =
+            self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
             && round > following.round
         {
             following.round = round;
@@ -61,12 +62,13 @@ impl Replicas {
             let Some(partition) = store.partition(id).filter(|partition| !partition.is_damaged()) else {
                 continue;
             };
-            let Some(copy) = self.local_replicas.get(&id) else { continue };
-            let Role::Follower(following) = &copy.role else { continue };
+            let Some(replica) = self.local_replicas.get(&id) else { continue };
+            let Role::Follower(following) = &replica.role else { continue };
             let Some(leader) = following.leader else { continue };
-            let answer = Answer::Lacks(partition.shape().end_position());
-            let body = Body::Appended { round: following.round, answer };
-            self.outbox.send(leader.node, Message { partition: id, epoch: copy.epoch, from: copy.me, body });
+            let response = Answer::Lacks(partition.shape().end_position());
+            let body = Body::Appended { round: following.round, answer: response };
+            self.outbox
+                .send(leader.node, Message { partition: id, epoch: replica.epoch, from: replica.me, body });
         }
     }
 }
@@ -80,7 +82,7 @@ mod tests {
     use super::*;
     use crate::replica::message::Entry;
     use crate::replica::position::Position;
-    use crate::replica::replica_state::{Copy, FollowerState};
+    use crate::replica::replica_state::{FollowerState, LocalReplica};
     use crate::replica::testing::{ID, copy_on, follower, store};
     use crate::time::Mono;
 
@@ -113,28 +115,32 @@ mod tests {
 
     /// Creates a replica on node 1 that has 9 records from node 2 and no capacity for the next.
     fn awaiting_capacity() -> (Store, Replicas) {
-        let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
-        assert_eq!(copy.1.poll_message(&copy.0), None, "nothing is durable");
-        copy.1.note_capacity(ID, Some(TOO_MANY_BYTES));
-        copy
+        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
+        assert_eq!(replica.1.poll_message(&replica.0), None, "nothing is durable");
+        replica.1.note_capacity(ID, Some(TOO_MANY_BYTES));
+        replica
     }
 
     #[test]
     fn full_replica_accepts_messages_that_may_free_capacity() {
-        let mut copy = awaiting_capacity();
-        assert_eq!(hear(&mut copy, (2, 1), append(at(20), Vec::new(), [20, 5])), None, "there is still none");
-        let partition = copy.0.partition(ID).unwrap();
+        let mut replica = awaiting_capacity();
+        assert_eq!(
+            hear(&mut replica, (2, 1), append(at(20), Vec::new(), [20, 5])),
+            None,
+            "there is still none"
+        );
+        let partition = replica.0.partition(ID).unwrap();
         assert_eq!((partition.high_watermark(), partition.log_start_logged()), (Offset(9), Offset(5)));
         let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };
-        let answer = hear(&mut copy, (2, 1), append(at(40), Vec::new(), [40, 30]));
-        assert_eq!(answer, Some(lacks), "what it needs next is gone");
+        let response = hear(&mut replica, (2, 1), append(at(40), Vec::new(), [40, 30]));
+        assert_eq!(response, Some(lacks), "what it needs next is gone");
     }
 
     #[test]
     fn full_replica_responds_once_per_round() {
-        let mut copy = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
-        copy.1.note_capacity(ID, Some(TOO_MANY_BYTES));
-        let Role::Follower(following) = &mut copy.1.local_replicas.get_mut(&ID).unwrap().role else {
+        let mut replica = follower(Mono(1), &Voters([1, 2, 3].map(copy_on).to_vec()), 9);
+        replica.1.note_capacity(ID, Some(TOO_MANY_BYTES));
+        let Role::Follower(following) = &mut replica.1.local_replicas.get_mut(&ID).unwrap().role else {
             panic!("it follows")
         };
         // Ensures that no write to the disk is pending.
@@ -142,17 +148,17 @@ mod tests {
         let Body::Append(asked) = append(at(20), Vec::new(), [0, 0]) else { unreachable!() };
         let asked = Body::Append(Append { round: 1, ..asked });
         let has = Body::Appended { round: 1, answer: Answer::Durable(Position::default()) };
-        assert_eq!([(); 2].map(|()| hear(&mut copy, (2, 1), asked.clone())), [Some(has), None]);
+        assert_eq!([(); 2].map(|()| hear(&mut replica, (2, 1), asked.clone())), [Some(has), None]);
     }
 
     #[test]
     fn new_leader_learns_what_a_full_replica_has() {
-        let mut copy = awaiting_capacity();
+        let mut replica = awaiting_capacity();
         let vote = Body::RequestVote { position: at(20), is_real: true };
-        assert_eq!(hear(&mut copy, (3, 2), vote), None, "it is not durable");
-        assert_eq!(copy.1.epoch(ID), Some(LeaderEpoch(2)), "it has voted");
+        assert_eq!(hear(&mut replica, (3, 2), vote), None, "it is not durable");
+        assert_eq!(replica.1.epoch(ID), Some(LeaderEpoch(2)), "it has voted");
         let lacks = Body::Appended { round: 0, answer: Answer::Lacks(at(9)) };
-        assert_eq!(hear(&mut copy, (3, 2), append(at(20), Vec::new(), [0, 0])), Some(lacks));
+        assert_eq!(hear(&mut replica, (3, 2), append(at(20), Vec::new(), [0, 0])), Some(lacks));
     }
 
     #[test]
@@ -161,10 +167,10 @@ mod tests {
         let [me, other] = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 });
         let id = PartitionId::default();
         store.create_replica(id);
-        let mut copy = Copy::new(me, Voters(vec![me, other]), LeaderEpoch(1));
+        let mut replica = LocalReplica::new(me, Voters(vec![me, other]), LeaderEpoch(1));
         let leader = Some(Peer { node: other.node, shard: ShardId(0) });
-        copy.role = Role::Follower(FollowerState { leader, round: 7, ..FollowerState::default() });
-        replicas.local_replicas.insert(id, copy);
+        replica.role = Role::Follower(FollowerState { leader, round: 7, ..FollowerState::default() });
+        replicas.local_replicas.insert(id, replica);
 
         replicas.note_capacity(id, Some(TOO_MANY_BYTES));
         replicas.handle_store(Mono(1), &mut store);

@@ -26,7 +26,7 @@ const TRANSFERS_MAX: usize = 128;
 impl Replicas {
     /// Records whether this leader should hand over to another replica.
     pub(super) fn note_leading(&mut self, id: PartitionId) {
-        let first = self.local_replicas.get(&id).and_then(|copy| copy.wanted.0.first());
+        let first = self.local_replicas.get(&id).and_then(|replica| replica.wanted.0.first());
         // It does not matter which node is the controller.
         let is_first = first.is_none_or(|first| first.node == self.node);
         if id != PartitionId::METADATA
@@ -54,15 +54,15 @@ impl Replicas {
 
     /// Transfers leadership to the preferred replica now, if it is caught up.
     pub fn transfer_to_preferred(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let (Role::Leader(leading), Some(&first)) = (&copy.role, copy.wanted.0.first()) else { return };
+        let (Role::Leader(leading), Some(&first)) = (&replica.role, replica.wanted.0.first()) else { return };
         if leading.is_confirmed
             && !self.transfers.contains_key(&id)
             && self.successors(id, store).contains(&first)
             && leading.keeps_up(first, now, partition.end(), TRANSFER_LAG_MAX)
-            && !copy.knows_damaged(now, first)
+            && !replica.knows_damaged(now, first)
             && !self.has_full_disk(now, first.node)
         {
             self.hand_over(now, id, first, store);
@@ -71,7 +71,8 @@ impl Replicas {
 
     /// Transfers leadership to `next`.
     pub(super) fn hand_over(&mut self, now: Mono, id: PartitionId, next: ReplicaId, store: &mut Store) {
-        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role) {
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
+        {
             // If the transfer fails, it is retried after the same waiting time.
             leading.since = now;
         }
@@ -81,9 +82,9 @@ impl Replicas {
     /// Returns the preferred replica if it is ready to lead. If the local replica is damaged, returns any that is caught up, because no
     /// replica can be refilled from this one.
     fn preferred_if_ready(&self, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
-        let copy = self.local_replicas.get(&id)?;
-        let Role::Leader(leading) = &copy.role else { return None };
-        let (first, is_damaged) = (copy.wanted.0.first(), self.damaged_replicas.contains(&id));
+        let replica = self.local_replicas.get(&id)?;
+        let Role::Leader(leading) = &replica.role else { return None };
+        let (first, is_damaged) = (replica.wanted.0.first(), self.damaged_replicas.contains(&id));
         let is_due = match first {
             _ if is_damaged => now >= leading.since + LEADER_WARM_UP,
             Some(first) => {
@@ -101,7 +102,7 @@ impl Replicas {
         let can_lead = |next: &ReplicaId| {
             (is_damaged || Some(next) == first)
                 && leading.keeps_up(*next, now, end, TRANSFER_LAG_MAX)
-                && !copy.knows_damaged(now, *next)
+                && !replica.knows_damaged(now, *next)
         };
         self.successors(id, store).into_iter().find(can_lead)
     }

@@ -219,8 +219,8 @@ impl Replicas {
         if self.catching_up.turn != Some(id) || !self.catching_up.is_free(now, is_urgent) {
             let lacks = |partition: &Partition| {
                 let next = from.map_or(partition.log_start(), |from| from.offset);
-                let is_move_target = self.local_replicas.get(&id).is_some_and(|copy| {
-                    copy.is_move_target(follower, &partition.voters().unwrap_or(&copy.initial).0)
+                let is_move_target = self.local_replicas.get(&id).is_some_and(|replica| {
+                    replica.is_move_target(follower, &partition.voters().unwrap_or(&replica.initial).0)
                 });
                 let records = (partition.end().get() - next.get()).max(1).cast_unsigned();
                 if is_move_target { MOVE_LAG_PENALTY + records } else { records }
@@ -250,13 +250,13 @@ impl Replicas {
 
     /// Returns whether there is no in-sync majority without this follower, so that nothing commits until it has caught up.
     fn blocks_commit(&self, now: Mono, id: PartitionId, follower: ReplicaId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
-        let Role::Leader(leading) = &copy.role else { return false };
+        let Role::Leader(leading) = &replica.role else { return false };
         let Voters(voters) = self.voters(id, store);
         let keeps_up = |voter: &&ReplicaId| {
-            **voter == copy.me
+            **voter == replica.me
                 || self.is_heard(voter.node)
                     && leading.keeps_up(**voter, now, partition.end(), IN_SYNC_LAG_MAX)
         };
@@ -282,12 +282,13 @@ impl Replicas {
         }
         self.due.insert(id);
         let Some(partition) = store.partition(id) else { return };
-        let (Ok(Found::Batches(bytes)), Some(copy)) = (read.result, self.local_replicas.get_mut(&id)) else {
+        let (Ok(Found::Batches(bytes)), Some(replica)) = (read.result, self.local_replicas.get_mut(&id))
+        else {
             return;
         };
-        let (me, epoch) = (copy.me, copy.epoch);
-        let is_move_target = copy.is_move_target(to, &partition.voters().unwrap_or(&copy.initial).0);
-        let Role::Leader(leading) = &mut copy.role else { return };
+        let (me, epoch) = (replica.me, replica.epoch);
+        let is_move_target = replica.is_move_target(to, &partition.voters().unwrap_or(&replica.initial).0);
+        let Role::Leader(leading) = &mut replica.role else { return };
         let follower =
             leading.followers.iter_mut().find(|follower| follower.id == to && follower.round == round);
         let Some(follower) = follower else { return };
@@ -322,7 +323,7 @@ impl Replicas {
 
     /// Sets the follower's lag state, unless it was reset since the read began and therefore needs different data.
     fn set_lag(&mut self, SegmentRead { id, follower: of, round, .. }: SegmentRead, lag: Option<Lag>) {
-        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
             && let Some(follower) =
                 leading.followers.iter_mut().find(|follower| follower.id == of && follower.round == round)
         {
@@ -338,7 +339,7 @@ mod tests {
     use super::*;
     use crate::replica::leading::LeaderState;
     use crate::replica::moves::VoterChangePolicy;
-    use crate::replica::replica_state::Copy;
+    use crate::replica::replica_state::LocalReplica;
     use crate::replica::testing::{ID, copy_on, follower};
 
     #[test]
@@ -347,10 +348,10 @@ mod tests {
         let id = PartitionId::METADATA;
         let mut leading = LeaderState::new([other].into_iter(), Position::default(), Mono(0));
         leading.replace(other);
-        let mut copy = Copy::new(me, Voters(vec![me, other]), LeaderEpoch(1));
-        copy.role = Role::Leader(leading);
+        let mut replica = LocalReplica::new(me, Voters(vec![me, other]), LeaderEpoch(1));
+        replica.role = Role::Leader(leading);
         let mut replicas = Replicas::new(me.node, 1);
-        replicas.local_replicas.insert(id, copy);
+        replicas.local_replicas.insert(id, replica);
         let lag = |replicas: &Replicas| match &replicas.local_replicas[&id].role {
             Role::Leader(leading) => leading.followers[0].lags,
             role => panic!("{role:?}"),
@@ -416,9 +417,9 @@ mod tests {
     fn a_replaced_disk_is_read_for_before_a_move_that_lacks_less() {
         let [me, replaced, leaving, arriving] = [1, 2, 3, 4].map(copy_on);
         let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![me, leaving]), 9);
-        let copy = replicas.local_replicas.get_mut(&ID).unwrap();
-        copy.wanted = Voters(vec![me, replaced, arriving]);
-        copy.mandate = VoterChangePolicy::Permit {
+        let replica = replicas.local_replicas.get_mut(&ID).unwrap();
+        replica.wanted = Voters(vec![me, replaced, arriving]);
+        replica.mandate = VoterChangePolicy::Permit {
             serial: 1,
             moving_from: Some(vec![me, replaced, leaving]),
             epoch: None,

@@ -26,19 +26,19 @@ impl Replicas {
         forgotten_upto: Offset,
         store: &mut Store,
     ) -> bool {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id)) else {
             return false;
         };
         let (end, known_upto) = (partition.end(), partition.forgotten_upto());
         // A replica without records has no deleted ones, but it may be waiting for a marker, which is removed like a tombstone.
         let has_nothing = end == partition.log_start() && partition.transactions().open().next().is_none();
         let may_continue =
-            has_nothing || copy.tombstone_source.is_some_and(|(_, heard_in)| heard_in == epoch);
+            has_nothing || replica.tombstone_source.is_some_and(|(_, heard_in)| heard_in == epoch);
         let receives_all = end >= forgotten_upto
             || may_continue
                 && (forgotten_upto <= known_upto || store.note_forgotten(id, forgotten_upto).is_ok());
         if receives_all {
-            copy.tombstone_source = copy.leader().map(|leader| (leader.node, epoch));
+            replica.tombstone_source = replica.leader().map(|leader| (leader.node, epoch));
         }
         receives_all
     }

@@ -42,14 +42,14 @@ impl Replicas {
             self.note_change(id, None);
         }
         let (can_lead, voters) = (self.can_lead(id, store), self.voters(id, store));
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        let (me, epoch) = (copy.me, next(copy.epoch));
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        let (me, epoch) = (replica.me, next(replica.epoch));
         let pre_votes = BTreeSet::from([me]);
-        let is_enough = can_lead && is_election_quorum(copy.heirs.as_ref(), &voters, &pre_votes);
+        let is_enough = can_lead && is_election_quorum(replica.heirs.as_ref(), &voters, &pre_votes);
         if can_lead {
-            copy.role = Role::PreCandidate { pre_votes };
+            replica.role = Role::PreCandidate { pre_votes };
         }
-        copy.pre_votes_started += 1;
+        replica.pre_votes_started += 1;
         // An election without a reachable majority takes no slot.
         let is_reachable = |voter: &&ReplicaId| voter.node == me.node || self.is_heard(voter.node);
         if voters.0.iter().filter(is_reachable).count() * 2 > voters.0.len() {
@@ -74,19 +74,19 @@ impl Replicas {
     /// Returns whether this replica can lead, which also requires that it is a voter and its log is intact. A sole voter may lead with
     /// missing files, because no replica has more and the rest can be read. It then accepts no records.
     pub(super) fn can_lead(&self, id: PartitionId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
         let Voters(voters) = self.voters(id, store);
         let is_only_one = voters.len() == 1 && has_vote(partition);
         self.may_lead()
-            && voters.contains(&copy.me)
+            && voters.contains(&replica.me)
             && (is_healthy(partition) || is_only_one)
             && self.may_stand_after(id, store)
     }
 
     fn is_follower(&self, id: PartitionId) -> bool {
-        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Follower(_)))
+        matches!(self.local_replicas.get(&id).map(|replica| &replica.role), Some(Role::Follower(_)))
     }
 
     /// Handles a vote or pre-vote request from another replica.
@@ -100,14 +100,14 @@ impl Replicas {
         store: &mut Store,
     ) {
         let (id, epoch, candidate) = head;
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let (me, known) = (copy.me, copy.epoch);
+        let (me, known) = (replica.me, replica.epoch);
         let (own, vote, is_healthy) =
             (partition.shape().end_position(), partition.vote(), is_healthy(partition));
-        let is_its_leader = copy.leader().is_some_and(|leader| leader.node == peer.node);
-        let has_leader = match &copy.role {
+        let is_its_leader = replica.leader().is_some_and(|leader| leader.node == peer.node);
+        let has_leader = match &replica.role {
             Role::Leader(_) => true,
             Role::Follower(FollowerState { leader: Some(leader), .. }) => {
                 !is_its_leader && self.liveness.contains_key(leader)
@@ -117,7 +117,7 @@ impl Replicas {
         let is_behind = position < own;
         let was_given = vote == Vote { epoch, candidate: Some(candidate.node) };
         // An epoch that already has a leader needs no other.
-        let lacks_leader = epoch > known || epoch == known && copy.leader().is_none();
+        let lacks_leader = epoch > known || epoch == known && replica.leader().is_none();
         let granted = match is_real {
             false => !has_leader && epoch > known && !is_behind && is_healthy,
             true => was_given || lacks_leader && vote.epoch < epoch && !is_behind && is_healthy,
@@ -127,7 +127,8 @@ impl Replicas {
         let is_left_alone = is_its_leader && !is_real && epoch > known;
         // If votes are slow to become durable, a replica with less data retries before this one's vote is. Let the current election
         // continue.
-        let is_standing = !is_real && matches!(copy.role, Role::Candidate { .. }) && self.elections.has(id);
+        let is_standing =
+            !is_real && matches!(replica.role, Role::Candidate { .. }) && self.elections.has(id);
         // This replica has the newer log. If it could not lead, it would only send a request back and get another.
         let is_better = is_behind && !has_leader && !is_standing && self.can_lead(id, store);
         if self.is_leader(id) {
@@ -156,7 +157,8 @@ impl Replicas {
             // receives from all.
             self.observe_epoch(now, id, epoch, store);
         }
-        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role) {
+        if let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
+        {
             leading.schedule_follower_probe(candidate.node);
             self.due.insert(id);
         }
@@ -165,9 +167,9 @@ impl Replicas {
     /// Prompts `leader` to resend messages that the local replica ignored and now accepts. A leader that gets a vote request immediately
     /// probes what is missing here. Otherwise it does so only after a delay.
     pub fn prompt_leader_resend(&mut self, id: PartitionId, leader: NodeId) {
-        let Some(copy) = self.local_replicas.get(&id) else { return };
+        let Some(replica) = self.local_replicas.get(&id) else { return };
         let body = Body::RequestVote { position: Position::default(), is_real: false };
-        let message = Message { partition: id, epoch: next(copy.epoch), from: copy.me, body };
+        let message = Message { partition: id, epoch: next(replica.epoch), from: replica.me, body };
         self.outbox.send(leader, message);
     }
 
@@ -202,7 +204,7 @@ impl Replicas {
             self.forget_leader(id);
             self.arm_for_retry(now, id);
         }
-        let Some(me) = self.local_replicas.get(&id).map(|copy| copy.me) else { return };
+        let Some(me) = self.local_replicas.get(&id).map(|replica| replica.me) else { return };
         let body = Body::Voted { granted: true, is_real: true };
         let message = Message { partition: id, epoch, from: me, body };
         self.outbox.send_after(store.logged_upto(), candidate.node, message);
@@ -218,9 +220,9 @@ impl Replicas {
         store: &mut Store,
     ) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         if !granted {
-            if epoch > copy.epoch {
+            if epoch > replica.epoch {
                 self.observe_epoch(now, id, epoch, store);
             }
             if is_real {
@@ -228,16 +230,16 @@ impl Replicas {
             }
             return;
         }
-        match &mut copy.role {
-            Role::PreCandidate { pre_votes } if !is_real && epoch == next(copy.epoch) => {
+        match &mut replica.role {
+            Role::PreCandidate { pre_votes } if !is_real && epoch == next(replica.epoch) => {
                 pre_votes.insert(voter);
-                if is_election_quorum(copy.heirs.as_ref(), &voters, pre_votes) {
+                if is_election_quorum(replica.heirs.as_ref(), &voters, pre_votes) {
                     self.start_election(now, id, None, store);
                 }
             }
-            Role::Candidate { votes, voters: wanted } if is_real && epoch == copy.epoch => {
+            Role::Candidate { votes, voters: wanted } if is_real && epoch == replica.epoch => {
                 votes.insert(voter);
-                if is_election_quorum(copy.heirs.as_ref(), &voters, votes) {
+                if is_election_quorum(replica.heirs.as_ref(), &voters, votes) {
                     let voters = wanted.take().unwrap_or(voters);
                     self.become_leader(now, id, voters, store);
                 }
@@ -254,10 +256,10 @@ impl Replicas {
         epoch: LeaderEpoch,
         store: &mut Store,
     ) {
-        if let Some(copy) = self.local_replicas.get_mut(&id)
-            && epoch > copy.epoch
+        if let Some(replica) = self.local_replicas.get_mut(&id)
+            && epoch > replica.epoch
         {
-            copy.epoch = epoch;
+            replica.epoch = epoch;
             self.step_down(now, id, store);
         }
     }
@@ -281,9 +283,9 @@ impl Replicas {
 
     /// Becomes a follower without a leader.
     pub(super) fn forget_leader(&mut self, id: PartitionId) {
-        if let Some(copy) = self.local_replicas.get_mut(&id) {
-            let was_known = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
-            copy.role = Role::Follower(FollowerState::default());
+        if let Some(replica) = self.local_replicas.get_mut(&id) {
+            let was_known = replica.leader().is_some() || matches!(replica.role, Role::Leader(_));
+            replica.role = Role::Follower(FollowerState::default());
             self.elections.end(id);
             if was_known {
                 self.note_change(id, None);
@@ -304,15 +306,15 @@ impl Replicas {
         let Some(partition) = store.partition(id) else { return };
         let position = partition.shape().end_position();
         let before = self.epoch_before(id, store);
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        let (me, epoch) = (copy.me, next(before));
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        let (me, epoch) = (replica.me, next(before));
         if store.vote(id, Vote { epoch, candidate: Some(me.node) }).is_err() {
             return;
         }
-        copy.epoch = epoch;
-        copy.elections_started += 1;
-        copy.note_in_sync(now, position.offset);
-        copy.role = Role::Candidate { votes: BTreeSet::new(), voters: wanted };
+        replica.epoch = epoch;
+        replica.elections_started += 1;
+        replica.note_in_sync(now, position.offset);
+        replica.role = Role::Candidate { votes: BTreeSet::new(), voters: wanted };
         self.elections.begin(now, id);
         self.arm_for_retry(now, id);
         let sequence = store.logged_upto();
@@ -328,23 +330,23 @@ impl Replicas {
     fn become_leader(&mut self, now: Mono, id: PartitionId, mut voters: Voters, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
         let before = partition.shape().end_position();
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        if !copy.elected_since_loss {
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        if !replica.elected_since_loss {
             // It may have been about to change other voters when these were declared lost.
             voters.0.retain(|voter| !self.lost.contains(voter));
         }
-        if copy.heirs.take().is_some() {
+        if replica.heirs.take().is_some() {
             // The others lack records that it has, and must catch up before they become voters.
-            voters = Voters(vec![copy.me]);
+            voters = Voters(vec![replica.me]);
         }
-        let leading = LeaderState::new(copy.others(&voters).into_iter(), before, now);
-        if store.begin_epoch(id, copy.epoch, voters, true).is_err() {
+        let leading = LeaderState::new(replica.others(&voters).into_iter(), before, now);
+        if store.begin_epoch(id, replica.epoch, voters, true).is_err() {
             return;
         }
-        (copy.elections_started, copy.pre_votes_started) = (0, 0);
-        copy.elected_since_loss = true;
-        copy.note_elected(before.epoch);
-        copy.role = Role::Leader(leading);
+        (replica.elections_started, replica.pre_votes_started) = (0, 0);
+        replica.elected_since_loss = true;
+        replica.note_elected(before.epoch);
+        replica.role = Role::Leader(leading);
         self.elections.end(id);
         self.disarm(id);
         self.due.insert(id);

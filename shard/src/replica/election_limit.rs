@@ -11,7 +11,7 @@ use ringmain_wire::ids::PartitionId;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// The maximum number of concurrent elections in which a shard is a candidate. Others start as these end.
 pub(super) const ELECTIONS_MAX: usize = 512;
@@ -58,11 +58,14 @@ impl Replicas {
 
     /// Resets the backoff of leaderless replicas when a peer becomes reachable, since they may have been waiting for it.
     pub(super) fn wake_leaderless_replicas(&mut self, now: Mono) {
-        let is_orphan = |copy: &Copy| !matches!(copy.role, Role::Leader(_)) && copy.leader().is_none();
-        let waiting =
-            self.local_replicas.iter_mut().filter(|(_, copy)| copy.pre_votes_started > 0 && is_orphan(copy));
-        let waiting = waiting.map(|(&id, copy)| {
-            copy.pre_votes_started = 0;
+        let is_orphan =
+            |replica: &LocalReplica| !matches!(replica.role, Role::Leader(_)) && replica.leader().is_none();
+        let waiting = self
+            .local_replicas
+            .iter_mut()
+            .filter(|(_, replica)| replica.pre_votes_started > 0 && is_orphan(replica));
+        let waiting = waiting.map(|(&id, replica)| {
+            replica.pre_votes_started = 0;
             id
         });
         for id in waiting.collect::<Vec<_>>() {

@@ -30,8 +30,8 @@ impl Replicas {
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        let Some(copy) = self.local_replicas.get(&id) else { return };
-        let (me, known) = (copy.me, copy.epoch);
+        let Some(replica) = self.local_replicas.get(&id) else { return };
+        let (me, known) = (replica.me, replica.epoch);
         let answer = |epoch, answer| {
             let body = Body::Appended { round: append.round, answer };
             Message { partition: id, epoch, from: me, body }
@@ -43,7 +43,7 @@ impl Replicas {
         if store.partition(id).is_none_or(Partition::is_damaged) {
             // A damaged replica reports its damage separately, along with the round that it has seen.
             if let Some(Role::Follower(following)) =
-                self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+                self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
             {
                 following.round = following.round.max(append.round);
             }
@@ -53,9 +53,9 @@ impl Replicas {
         // without a leader.
         if let Some(Entry::EpochStart { epoch: begun, .. }) = append.entries.first()
             && *begun == epoch
-            && let Some(copy) = self.local_replicas.get_mut(&id)
+            && let Some(replica) = self.local_replicas.get_mut(&id)
         {
-            copy.note_leader(peer.node, epoch, append.previous.epoch);
+            replica.note_leader(peer.node, epoch, append.previous.epoch);
         }
         if let Some(rejection_reason) = self.rejection_reason(id, epoch, &append, store) {
             let is_reported_later =
@@ -74,8 +74,8 @@ impl Replicas {
         apply_leader_offsets(id, &append, proven, store);
         // After a pause, the first messages read are stale.
         let is_current = !self.was_recently_paused();
-        if let Some(copy) = self.local_replicas.get_mut(&id)
-            && let Role::Follower(following) = &mut copy.role
+        if let Some(replica) = self.local_replicas.get_mut(&id)
+            && let Role::Follower(following) = &mut replica.role
         {
             following.proven = following.proven.max(proven);
             // A delayed append may predate this replica's restart, and more may have been committed since.
@@ -123,8 +123,8 @@ impl Replicas {
         store: &mut Store,
         effects: &mut Effects<M>,
     ) {
-        let Some(copy) = self.local_replicas.get(&id) else { return };
-        let (me, known) = (copy.me, copy.epoch);
+        let Some(replica) = self.local_replicas.get(&id) else { return };
+        let (me, known) = (replica.me, replica.epoch);
         if epoch < known {
             let body = Body::Appended { round: restart.round, answer: Answer::Outdated };
             return self.outbox.send(leader.node, Message { partition: id, epoch: known, from: me, body });
@@ -159,12 +159,12 @@ impl Replicas {
                 return;
             }
             self.damaged_replicas.remove(&id);
-            if let Some(copy) = self.local_replicas.get_mut(&id) {
-                copy.tombstone_source = Some((peer.node, epoch));
+            if let Some(replica) = self.local_replicas.get_mut(&id) {
+                replica.tombstone_source = Some((peer.node, epoch));
             }
         }
-        if let Some(copy) = self.local_replicas.get_mut(&id)
-            && let Role::Follower(following) = &mut copy.role
+        if let Some(replica) = self.local_replicas.get_mut(&id)
+            && let Role::Follower(following) = &mut replica.role
         {
             (following.round, following.proven) = (restart.round.max(following.round), position);
             (following.told, following.committed) = (Position::default(), None);
@@ -174,7 +174,7 @@ impl Replicas {
 
     /// Returns the newest round received from the current leader.
     fn newest_round(&self, id: PartitionId) -> u32 {
-        match self.local_replicas.get(&id).map(|copy| &copy.role) {
+        match self.local_replicas.get(&id).map(|replica| &replica.role) {
             Some(Role::Follower(following)) => following.round,
             _ => 0,
         }
@@ -184,14 +184,14 @@ impl Replicas {
     /// is still being written.
     pub(super) fn acknowledge(&mut self, id: PartitionId, is_requested: bool, store: &Store) {
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        let Role::Follower(following) = &mut copy.role else { return };
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        let Role::Follower(following) = &mut replica.role else { return };
         let Some(leader) = following.leader else { return };
         let durable = partition.durable().min(following.proven);
         if durable > following.told || is_requested && durable == following.proven {
             following.told = durable;
             let body = Body::Appended { round: following.round, answer: Answer::Durable(durable) };
-            let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };
+            let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
             self.outbox.send(leader.node, message);
         }
     }
@@ -201,17 +201,17 @@ impl Replicas {
     pub fn would_truncate_committed(&self, message: &Message, store: &Store) -> bool {
         let Body::Append(append) = &message.body else { return false };
         let id = message.partition;
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
         let diverges_at = divergence_point(partition.shape(), append);
-        message.epoch >= copy.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
+        message.epoch >= replica.epoch && diverges_at.is_some_and(|at| at.offset < partition.high_watermark())
     }
 
     /// Returns whether applying this message would drop any records, committed or not.
     pub fn would_lose_records(&self, message: &Message, store: &Store) -> bool {
         let id = message.partition;
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
         let loses = match &message.body {
@@ -221,22 +221,22 @@ impl Replicas {
             Body::Restart(_) => partition.log_start() < partition.end(),
             _ => false,
         };
-        loses && message.epoch >= copy.epoch
+        loses && message.epoch >= replica.epoch
     }
 
     /// Makes this replica a follower of the leader of `epoch`.
     fn follow(&mut self, now: Mono, peer: Peer, id: PartitionId, epoch: LeaderEpoch, store: &mut Store) {
         self.observe_epoch(now, id, epoch, store);
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        assert!(!matches!(copy.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
-        (copy.elections_started, copy.pre_votes_started) = (0, 0);
-        copy.heirs = None;
-        copy.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        assert!(!matches!(replica.role, Role::Leader(_)), "epoch {epoch} of {id} has two leaders");
+        (replica.elections_started, replica.pre_votes_started) = (0, 0);
+        replica.heirs = None;
+        replica.note_leader(peer.node, epoch, LeaderEpoch(epoch.get().saturating_sub(1)));
         self.elections.end(id);
-        if copy.leader() != Some(peer) {
+        if replica.leader() != Some(peer) {
             // It may have stood again to change the voters, and lost.
             store.step_down(id);
-            copy.role = Role::Follower(FollowerState { leader: Some(peer), ..FollowerState::default() });
+            replica.role = Role::Follower(FollowerState { leader: Some(peer), ..FollowerState::default() });
             self.disarm(id);
             self.note_change(id, Some(peer.node));
             // The new leader has to find out what this replica has.

@@ -75,8 +75,8 @@ impl Replicas {
             return;
         }
         let mut stuck = BTreeSet::new();
-        for (&id, copy) in self.local_replicas.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
-            let (Role::Leader(leading), Some(partition)) = (&copy.role, store.partition(id)) else {
+        for (&id, replica) in self.local_replicas.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
+            let (Role::Leader(leading), Some(partition)) = (&replica.role, store.partition(id)) else {
                 continue;
             };
             let end = partition.end();
@@ -114,7 +114,7 @@ impl Replicas {
             return;
         }
         let is_held_up = store.is_log_stalled();
-        let led = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let led = self.local_replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut others = self.successors(id, store);
             others.retain(|other| with_space.contains(&other.node));
@@ -122,10 +122,10 @@ impl Replicas {
             if !is_majority || self.transfers.contains_key(&id) && !is_held_up {
                 continue;
             }
-            let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+            let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
                 continue;
             };
-            let Role::Leader(leading) = &copy.role else { continue };
+            let Role::Leader(leading) = &replica.role else { continue };
             if is_held_up {
                 // Followers are not sent what does not fit in the local log, so none will ever catch up completely.
                 others.make_contiguous().sort_by_key(|other| Reverse(leading.matched(*other)));
@@ -134,7 +134,7 @@ impl Replicas {
             }
             let end = partition.end();
             let can_lead = |other: &ReplicaId| {
-                leading.keeps_up(*other, now, end, TRANSFER_LAG_MAX) && !copy.knows_damaged(now, *other)
+                leading.keeps_up(*other, now, end, TRANSFER_LAG_MAX) && !replica.knows_damaged(now, *other)
             };
             let next = others.into_iter().find(can_lead);
             if let Some(next) = next {

@@ -12,7 +12,7 @@ use crate::time::Mono;
 
 use super::Replicas;
 use super::refill::LEADER_WARM_UP;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// How long a replica may lag and still count as in sync.
 pub(super) const IN_SYNC_LAG_MAX: Duration = Duration::from_secs(5);
@@ -76,7 +76,7 @@ pub(super) struct PreviousIsr {
     until: Mono,
 }
 
-impl Copy {
+impl LocalReplica {
     /// Saves the in-sync set of a leader that is about to stand for a new epoch. Its log ends at `end`.
     pub(super) fn note_in_sync(&mut self, now: Mono, end: Offset) {
         if let Role::Leader(leading) = &self.role {
@@ -106,18 +106,19 @@ impl Copy {
 impl Replicas {
     /// Returns the number of in-sync replicas of a partition led here, including this one.
     pub fn in_sync(&self, now: Mono, id: PartitionId, store: &Store) -> usize {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return 1;
         };
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        let others = voters.0.iter().filter(|voter| **voter != copy.me && self.is_heard(voter.node));
-        1 + others.filter(|voter| copy.has_in_sync(now, **voter, partition.end())).count()
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        let others = voters.0.iter().filter(|voter| **voter != replica.me && self.is_heard(voter.node));
+        1 + others.filter(|voter| replica.has_in_sync(now, **voter, partition.end())).count()
     }
 
     /// Sets how many replicas must have a partition's records before they are acknowledged, if that is more than a majority.
     pub fn set_in_sync_min(&mut self, id: PartitionId, local_replicas: u32, store: &mut Store) {
-        if let Some(copy) = self.local_replicas.get_mut(&id)
-            && core::mem::replace(&mut copy.in_sync_min, local_replicas as usize) != local_replicas as usize
+        if let Some(replica) = self.local_replicas.get_mut(&id)
+            && core::mem::replace(&mut replica.in_sync_min, local_replicas as usize)
+                != local_replicas as usize
         {
             // There may be enough replicas now.
             self.commit(id, store);
@@ -130,9 +131,9 @@ impl Replicas {
             if !store.has_unacknowledged(id) {
                 continue;
             }
-            let needed = self.local_replicas.get(&id).map_or(0, |copy| copy.in_sync_min);
+            let needed = self.local_replicas.get(&id).map_or(0, |replica| replica.in_sync_min);
             // A replica that was just re-elected, or is standing again, does not know its followers' progress.
-            let role = self.local_replicas.get(&id).map(|copy| &copy.role);
+            let role = self.local_replicas.get(&id).map(|replica| &replica.role);
             let knows =
                 matches!(role, Some(Role::Leader(leading)) if now >= leading.since + NEW_LEADER_GRACE);
             if knows && self.in_sync(now, id, store) < needed {

@@ -66,11 +66,11 @@ impl Follower {
 impl Replicas {
     /// Starts confirming that this node still leads a partition. Returns `None` if it is known not to.
     pub fn start_leadership_check(&mut self, partition: PartitionId) -> Option<LeadershipCheck> {
-        let copy = self.local_replicas.get_mut(&partition)?;
-        let Role::Leader(leading) = &mut copy.role else { return None };
+        let replica = self.local_replicas.get_mut(&partition)?;
+        let Role::Leader(leading) = &mut replica.role else { return None };
         leading.leadership_checks += 1;
         self.due.insert(partition);
-        Some(LeadershipCheck { partition, epoch: copy.epoch, number: leading.leadership_checks })
+        Some(LeadershipCheck { partition, epoch: replica.epoch, number: leading.leadership_checks })
     }
 
     /// Returns the current status of a leadership confirmation.
@@ -79,16 +79,16 @@ impl Replicas {
         LeadershipCheck { partition, epoch, number }: LeadershipCheck,
         store: &Store,
     ) -> Attendance {
-        let copy = self.local_replicas.get(&partition).filter(|copy| copy.epoch == epoch);
-        let Some((copy, log)) = copy.zip(store.partition(partition)) else {
+        let replica = self.local_replicas.get(&partition).filter(|replica| replica.epoch == epoch);
+        let Some((replica, log)) = replica.zip(store.partition(partition)) else {
             return Attendance::EpochEnded;
         };
-        let Role::Leader(leading) = &copy.role else { return Attendance::EpochEnded };
-        let voters = &log.voters().unwrap_or(&copy.initial).0;
+        let Role::Leader(leading) = &replica.role else { return Attendance::EpochEnded };
+        let voters = &log.voters().unwrap_or(&replica.initial).0;
         let has_responded = |voter: &&ReplicaId| {
             let has_confirmed =
                 |follower: &Follower| follower.id == **voter && follower.confirmations.answered >= number;
-            **voter == copy.me || leading.followers.iter().any(has_confirmed)
+            **voter == replica.me || leading.followers.iter().any(has_confirmed)
         };
         // Replicas of release 0.2.0 do not respond while their disks are full. Nothing can be committed without them, and consumers must be
         // able to continue.
@@ -100,10 +100,12 @@ impl Replicas {
     }
 
     /// Counts a follower's append response towards leadership confirmation.
-    pub(super) fn note_leadership_ack(&mut self, (id, epoch, from): Head, round: u32, answer: Answer) {
-        let Some(copy) = self.local_replicas.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
+    pub(super) fn note_leadership_ack(&mut self, (id, epoch, from): Head, round: u32, response: Answer) {
+        let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch == epoch) else {
+            return;
+        };
         // A damaged replica does not count, because it may have forgotten a vote.
-        if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut copy.role, answer)
+        if let (Role::Leader(leading), Answer::Durable(_) | Answer::Lacks(_)) = (&mut replica.role, response)
             && let Some(Follower { confirmations, .. }) =
                 leading.followers.iter_mut().find(|it| it.id == from)
             && let Some((number, _)) =
@@ -139,9 +141,9 @@ mod tests {
             let (mut store, mut replicas) = follower(Mono(1), &voters, 9);
             store.begin_epoch(ID, EPOCH, voters, true).unwrap();
             let end = store.partition(ID).unwrap().shape().end_position();
-            let copy = replicas.local_replicas.get_mut(&ID).unwrap();
-            copy.epoch = EPOCH;
-            copy.role = Role::Leader(LeaderState::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
+            let replica = replicas.local_replicas.get_mut(&ID).unwrap();
+            replica.epoch = EPOCH;
+            replica.role = Role::Leader(LeaderState::new([2, 3].map(copy_on).into_iter(), end, Mono(1)));
             replicas.handle_peer_activity(Mono(1), Peer { node: NodeId(2), shard: ShardId(0) });
             let mut leader = Self(store, replicas);
             let round = leader.asks(Mono(1)).unwrap();
@@ -158,9 +160,13 @@ mod tests {
             sent.filter_map(|(_, message)| round(message.body)).last()
         }
 
-        fn hear(&mut self, epoch: LeaderEpoch, round: u32, answer: Answer) {
-            let message =
-                Message { partition: ID, epoch, from: copy_on(2), body: Body::Appended { round, answer } };
+        fn hear(&mut self, epoch: LeaderEpoch, round: u32, response: Answer) {
+            let message = Message {
+                partition: ID,
+                epoch,
+                from: copy_on(2),
+                body: Body::Appended { round, answer: response },
+            };
             let peer = Peer { node: NodeId(2), shard: ShardId(0) };
             self.1.handle_message::<()>(Mono(1), peer, message, &mut self.0, &mut Vec::new());
         }

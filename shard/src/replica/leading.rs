@@ -135,24 +135,24 @@ impl Replicas {
         now: Mono,
         (id, epoch, from): Head,
         round: u32,
-        answer: Answer,
+        response: Answer,
         store: &mut Store,
     ) {
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        if epoch > copy.epoch {
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        if epoch > replica.epoch {
             return self.observe_epoch(now, id, epoch, store);
         }
-        if epoch < copy.epoch {
+        if epoch < replica.epoch {
             return;
         }
-        if answer == Answer::Damaged {
+        if response == Answer::Damaged {
             return self.handle_damaged(now, id, from, store);
         }
-        let Role::Leader(leading) = &mut copy.role else { return };
+        let Role::Leader(leading) = &mut replica.role else { return };
         let Some(follower) = leading.followers.iter_mut().find(|follower| follower.id == from) else {
             return;
         };
-        match answer {
+        match response {
             Answer::Durable(_) if !follower.is_current_round(round) => return,
             Answer::Durable(position) => {
                 let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
@@ -189,23 +189,23 @@ impl Replicas {
     /// Commits the highest offset that a majority has durably, together with the start of this leader's epoch.
     pub(super) fn commit(&mut self, id: PartitionId, store: &mut Store) {
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        let Role::Leader(leading) = &mut copy.role else { return };
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        let Role::Leader(leading) = &mut replica.role else { return };
         let durable = partition.durable();
-        let own = (durable.epoch == copy.epoch).then_some(durable.offset);
+        let own = (durable.epoch == replica.epoch).then_some(durable.offset);
         let mut matched: Vec<Option<Offset>> = voters
             .0
             .iter()
             .map(|voter| {
                 let follower = leading.followers.iter().find(|follower| follower.id == *voter);
-                if *voter == copy.me { own } else { follower.and_then(|follower| follower.matched) }
+                if *voter == replica.me { own } else { follower.and_then(|follower| follower.matched) }
             })
             .collect();
         matched.sort_unstable_by(|a, b| b.cmp(a));
         let majority = voters.0.len() / 2;
         let Some(&Some(committed)) = matched.get(majority) else { return };
-        let answered = matched.get(majority.max(copy.in_sync_min - 1)).copied().flatten();
+        let answered = matched.get(majority.max(replica.in_sync_min - 1)).copied().flatten();
         let is_first = !core::mem::replace(&mut leading.is_confirmed, true);
         let before = partition.high_watermark();
         store.commit_as_leader(id, committed, answered.unwrap_or(Offset(-1)));
@@ -235,17 +235,17 @@ impl Replicas {
     ) {
         self.cancel_unsafe_refills(now, id, store);
         let Some(partition) = store.partition(id) else { return };
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        let (me, epoch) = (copy.me, copy.epoch);
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        let (me, epoch) = (replica.me, replica.epoch);
         if has_undurable_recovery_epoch(partition) {
             self.open.insert(id);
             return;
         }
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        let wanted = copy.wanted.0.iter().copied();
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        let wanted = replica.wanted.0.iter().copied();
         let arriving: Vec<ReplicaId> =
-            wanted.filter(|other| copy.is_move_target(*other, &voters.0)).collect();
-        let Role::Leader(leading) = &mut copy.role else { return };
+            wanted.filter(|other| replica.is_move_target(*other, &voters.0)).collect();
+        let Role::Leader(leading) = &mut replica.role else { return };
         let (mut is_open, mut has_unmatched, mut lagging) = (false, false, Vec::new());
         for follower in &mut leading.followers {
             has_unmatched |= follower.matched.is_none();
@@ -311,8 +311,8 @@ impl Replicas {
     pub(super) fn check_overdue_responses(&mut self, now: Mono, store: &Store) {
         for id in core::mem::take(&mut self.open) {
             let Some(partition) = store.partition(id) else { continue };
-            let Some(copy) = self.local_replicas.get_mut(&id) else { continue };
-            let Role::Leader(leading) = &mut copy.role else { continue };
+            let Some(replica) = self.local_replicas.get_mut(&id) else { continue };
+            let Role::Leader(leading) = &mut replica.role else { continue };
             for follower in &mut leading.followers {
                 if self.congested.contains(&follower.id.node) {
                     follower.answered = now;

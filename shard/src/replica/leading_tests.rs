@@ -6,7 +6,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use super::*;
 use crate::replica::follower::*;
 use crate::replica::message::*;
-use crate::replica::replica_state::Copy;
+use crate::replica::replica_state::LocalReplica;
 use crate::replica::testing::{ID, copy_on, follower, store};
 
 #[test]
@@ -65,9 +65,9 @@ fn follower_missing_sent_data_gets_an_immediate_resend_and_an_early_probe() {
     store.begin_epoch(id, epoch, voters.clone(), true).unwrap();
     let mut leading = LeaderState::new([other].into_iter(), Position::default(), Mono(1));
     leading.followers[0].handle_sent(Mono(1), Position { epoch, offset: Offset::ZERO }, 1);
-    let mut copy = Copy::new(me, voters, epoch);
-    copy.role = Role::Leader(leading);
-    replicas.local_replicas.insert(id, copy);
+    let mut replica = LocalReplica::new(me, voters, epoch);
+    replica.role = Role::Leader(leading);
+    replicas.local_replicas.insert(id, replica);
     let lacks = Answer::Lacks(Position::default());
     for (round, asked) in [(0, ProbeState::No), (1, ProbeState::Soon)] {
         replicas.handle_response(Mono(1), (id, epoch, other), round, lacks, &mut store);
@@ -87,19 +87,19 @@ fn known_lag_of_a_catching_up_replica_shrinks() {
     let (mut store, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), other]), 9);
     // This replica has since become leader, and the other one has lost all its data.
     let newer = LeaderEpoch(2);
-    let copy = replicas.local_replicas.get_mut(&ID).unwrap();
-    copy.epoch = newer;
-    copy.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), Mono(1)));
+    let replica = replicas.local_replicas.get_mut(&ID).unwrap();
+    replica.epoch = newer;
+    replica.role = Role::Leader(LeaderState::new([other].into_iter(), Position::default(), Mono(1)));
     let told = |replicas: &Replicas, store: &Store| {
         let local_replicas = replicas.copies_of(store.partition(ID).unwrap());
-        let copy = local_replicas.iter().find(|copy| copy.node == other.node).unwrap();
-        (copy.lag, copy.lacks)
+        let replica = local_replicas.iter().find(|replica| replica.node == other.node).unwrap();
+        (replica.lag, replica.lacks)
     };
     assert_eq!(told(&replicas, &store), (None, None), "it has not answered");
     let has = |offset| Answer::Durable(Position { epoch: LeaderEpoch(1), offset: Offset(offset) });
-    for (answer, lacks) in [(Answer::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
-        replicas.handle_response(Mono(1), (ID, newer, other), 0, answer, &mut store);
-        assert_eq!(told(&replicas, &store), (None, Some(lacks)), "{answer:?}");
+    for (response, lacks) in [(Answer::Lacks(Position::default()), 9), (has(4), 5), (has(8), 1)] {
+        replicas.handle_response(Mono(1), (ID, newer, other), 0, response, &mut store);
+        assert_eq!(told(&replicas, &store), (None, Some(lacks)), "{response:?}");
     }
 }
 
@@ -114,9 +114,9 @@ fn replica_removed_by_an_epoch_is_notified_only_after_that_is_committed() {
         ringmain_wire::peer::Peer { node: other.node, shard: ringmain_wire::ids::ShardId(0) },
     );
     for is_confirmed in [false, true] {
-        let copy = replicas.local_replicas.get_mut(&ID).unwrap();
-        copy.epoch = epoch;
-        copy.role =
+        let replica = replicas.local_replicas.get_mut(&ID).unwrap();
+        replica.epoch = epoch;
+        replica.role =
             Role::Leader(LeaderState { is_confirmed, ..LeaderState::new([other].into_iter(), before, now) });
         replicas.send_appends::<()>(now, ID, &mut store, &mut Vec::new());
         let mut sent = core::iter::from_fn(|| replicas.poll_message(&store));
@@ -133,8 +133,8 @@ fn follower_waiting_for_old_records_learns_immediately_that_they_exist() {
     store.restart::<()>(id, state, &mut Vec::new()).unwrap();
     let partition = store.partition(id).unwrap();
     let mut follower = Follower::new(ReplicaId { node: NodeId(2), copy: 1 }, Position::default(), Mono(0));
-    let told = follower.poll_append(Mono(0), partition);
-    assert!(matches!(&told, Some(Body::Append(append)) if append.entries.is_empty()), "{told:?}");
+    let reported = follower.poll_append(Mono(0), partition);
+    assert!(matches!(&reported, Some(Body::Append(append)) if append.entries.is_empty()), "{reported:?}");
     assert_eq!(follower.lags, Some(Lag::Segment));
     assert_eq!(follower.poll_append(Mono(0), partition), None, "once is enough");
 }

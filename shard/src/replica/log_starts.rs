@@ -44,16 +44,16 @@ impl Replicas {
 
     /// Returns whether a log led here still ends at `end`, and a majority has all of it and would vote for this replica again.
     fn needs_epoch_after(&self, now: Mono, id: PartitionId, end: Position, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
-        let Role::Leader(leading) = &copy.role else { return false };
-        let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+        let Role::Leader(leading) = &replica.role else { return false };
+        let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
         let would_vote = |voter: &&ReplicaId| {
-            **voter == copy.me
+            **voter == replica.me
                 || self.is_heard(voter.node)
                     && leading.matched(**voter) == Some(end.offset)
-                    && !copy.knows_damaged(now, **voter)
+                    && !replica.knows_damaged(now, **voter)
         };
         end == Position { epoch: partition.leader_epoch(), offset: partition.end() }
             && leading.is_confirmed

@@ -46,7 +46,7 @@ impl Replicas {
         self.lost = lost;
         self.local_replicas
             .values_mut()
-            .for_each(|copy| (copy.elected_since_loss, copy.heirs) = (false, None));
+            .for_each(|replica| (replica.elected_since_loss, replica.heirs) = (false, None));
         for id in self.local_replicas.keys().copied().collect::<Vec<PartitionId>>() {
             self.salvage(id, store);
         }
@@ -76,16 +76,20 @@ impl Replicas {
     pub fn inherit(&mut self, now: Mono, id: PartitionId, heirs: Voters, store: &Store) -> bool {
         let Voters(named) = self.configured_voters(id, store);
         let left = named.iter().filter(|voter| heirs.0.contains(voter)).count();
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return false };
-        let has_leader = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return false };
+        let has_leader = replica.leader().is_some() || matches!(replica.role, Role::Leader(_));
         let has_majority = left * 2 > named.len();
-        if has_leader || has_majority || !heirs.0.contains(&copy.me) || copy.heirs.as_ref() == Some(&heirs) {
+        if has_leader
+            || has_majority
+            || !heirs.0.contains(&replica.me)
+            || replica.heirs.as_ref() == Some(&heirs)
+        {
             return false;
         }
-        (copy.heirs, copy.ahead) = (Some(heirs), Position::default());
+        (replica.heirs, replica.ahead) = (Some(heirs), Position::default());
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
-        copy.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
-        copy.pre_votes_started = 0;
+        replica.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
+        replica.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true
     }
@@ -98,23 +102,23 @@ impl Replicas {
         position: Position,
         store: &Store,
     ) {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get_mut(&id), store.partition(id)) else {
             return;
         };
-        let is_heir = copy.heirs.as_ref().is_some_and(|heirs| heirs.0.contains(&other));
-        if is_heir && position > copy.ahead.max(partition.shape().end_position()) {
-            copy.ahead = position;
+        let is_heir = replica.heirs.as_ref().is_some_and(|heirs| heirs.0.contains(&other));
+        if is_heir && position > replica.ahead.max(partition.shape().end_position()) {
+            replica.ahead = position;
             self.ahead.push_back((id, other.node));
         }
     }
 
     /// Accepts an incomplete replica as it is, if it is the only survivor.
     fn salvage(&mut self, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let (me, epoch, vote) = (copy.me, copy.epoch, partition.vote());
-        let has_leader = copy.leader().is_some() || matches!(copy.role, Role::Leader(_));
+        let (me, epoch, vote) = (replica.me, replica.epoch, partition.vote());
+        let has_leader = replica.leader().is_some() || matches!(replica.role, Role::Leader(_));
         if has_leader || self.voters(id, store).0 != [me] {
             return;
         }

@@ -18,7 +18,7 @@ use super::balance::TRANSFER_LAG_MAX;
 use super::leading::LeaderState;
 use super::moves::VoterChangePolicy;
 use super::refill::LEADER_WARM_UP;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// The number of records that a learner may lack when it becomes a voter. Lacking only the most recent records also qualifies. Commits then
 /// wait for it at most that long.
@@ -33,7 +33,7 @@ pub(super) enum MembershipChange {
     Leader(ReplicaId),
 }
 
-impl Copy {
+impl LocalReplica {
     /// Returns the other replicas that the leader replicates to, given these voters.
     pub(super) fn others(&self, Voters(voters): &Voters) -> BTreeSet<ReplicaId> {
         let all = voters.iter().chain(&self.wanted.0).chain(self.mandate.learners());
@@ -63,10 +63,10 @@ impl Replicas {
         store: &Store,
     ) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        (copy.wanted, copy.mandate) = (wanted, mandate);
-        let others = copy.others(&voters);
-        if let Role::Leader(leading) = &mut copy.role
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        (replica.wanted, replica.mandate) = (wanted, mandate);
+        let others = replica.others(&voters);
+        if let Role::Leader(leading) = &mut replica.role
             && let Some(partition) = store.partition(id)
         {
             leading.set_followers(&others, partition.shape().end_position(), now);
@@ -78,26 +78,26 @@ impl Replicas {
 
     /// Returns the id of this shard's replica of a partition.
     pub fn local_replica_id(&self, id: PartitionId) -> Option<ReplicaId> {
-        self.local_replicas.get(&id).map(|copy| copy.me)
+        self.local_replicas.get(&id).map(|replica| replica.me)
     }
 
     /// Returns whether the local replica is the leader.
     pub(super) fn is_leader(&self, id: PartitionId) -> bool {
-        matches!(self.local_replicas.get(&id).map(|copy| &copy.role), Some(Role::Leader(_)))
+        matches!(self.local_replicas.get(&id).map(|replica| &replica.role), Some(Role::Leader(_)))
     }
 
     /// Makes one membership change in each partition led here whose voters differ from the desired ones.
     pub(super) fn check_membership_changes(&mut self, now: Mono, store: &mut Store) {
         for id in core::mem::take(&mut self.changing) {
-            let Some(copy) = self.local_replicas.get(&id) else { continue };
-            let Role::Leader(leading) = &copy.role else { continue };
-            if copy.has_desired_voters(&self.voters(id, store)) && !copy.mandate.is_moving() {
+            let Some(replica) = self.local_replicas.get(&id) else { continue };
+            let Role::Leader(leading) = &replica.role else { continue };
+            if replica.has_desired_voters(&self.voters(id, store)) && !replica.mandate.is_moving() {
                 continue;
             }
             self.changing.insert(id);
             let next = if leading.is_confirmed { self.next(id, store) } else { None };
             match next {
-                Some(MembershipChange::Voters(voters)) if copy.may_change_voters() => {
+                Some(MembershipChange::Voters(voters)) if replica.may_change_voters() => {
                     self.start_election(now, id, Some(voters), store);
                 }
                 Some(MembershipChange::Leader(next)) if now >= leading.since + LEADER_WARM_UP => {
@@ -110,20 +110,21 @@ impl Replicas {
 
     /// Returns the next membership change, if one is needed and possible now.
     pub(super) fn next(&self, id: PartitionId, store: &Store) -> Option<MembershipChange> {
-        let (copy, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
-        let Role::Leader(leading) = &copy.role else { return None };
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        if copy.has_desired_voters(voters) || self.transfers.contains_key(&id) {
+        let (replica, partition) = (self.local_replicas.get(&id)?, store.partition(id)?);
+        let Role::Leader(leading) = &replica.role else { return None };
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        if replica.has_desired_voters(voters) || self.transfers.contains_key(&id) {
             return None;
         }
-        let view = LeaderView { replicas: self, copy, leading, partition, voters: &voters.0 };
-        let is_wanted_node = |voter: &ReplicaId| copy.wanted.0.iter().any(|wanted| wanted.node == voter.node);
-        if copy.mandate == VoterChangePolicy::SameNodes && !voters.0.iter().all(is_wanted_node) {
+        let view = LeaderView { replicas: self, copy: replica, leading, partition, voters: &voters.0 };
+        let is_wanted_node =
+            |voter: &ReplicaId| replica.wanted.0.iter().any(|wanted| wanted.node == voter.node);
+        if replica.mandate == VoterChangePolicy::SameNodes && !voters.0.iter().all(is_wanted_node) {
             // The partition has moved, and this node has not learned that yet.
             return None;
         }
         // A vote names a node, so it must never count for a later replica on that node.
-        if let Some(lost) = view.unwanted().find(|voter| *voter != copy.me && is_wanted_node(voter)) {
+        if let Some(lost) = view.unwanted().find(|voter| *voter != replica.me && is_wanted_node(voter)) {
             return Some(view.without(lost));
         }
         if view.joining().next().is_some() { view.add() } else { view.remove() }
@@ -133,7 +134,7 @@ impl Replicas {
 /// The replicas of a partition as its leader sees them.
 struct LeaderView<'a> {
     replicas: &'a Replicas,
-    copy: &'a Copy,
+    copy: &'a LocalReplica,
     leading: &'a LeaderState,
     partition: &'a Partition,
     voters: &'a [ReplicaId],
@@ -229,9 +230,9 @@ mod tests {
             let follower = leading.followers.last_mut().unwrap();
             follower.matched = Some(Offset(4_000));
             follower.said.get_or_insert_default().handle_matched(now, Offset(4_000), Offset(end));
-            let copy = replicas.local_replicas.get_mut(&ID).unwrap();
-            copy.wanted = Voters(local_replicas.to_vec());
-            copy.role = Role::Leader(leading);
+            let replica = replicas.local_replicas.get_mut(&ID).unwrap();
+            replica.wanted = Voters(local_replicas.to_vec());
+            replica.role = Role::Leader(leading);
             replicas.next(ID, &store)
         };
         assert_eq!(next_voters(9_000), None, "it never had everything");

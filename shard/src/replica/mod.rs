@@ -79,10 +79,10 @@ use catching_up::CatchUpReads;
 use election_limit::Elections;
 use message::{Body, Message};
 use outbox::Outbox;
-use pause::PEER_CHECK_GAP_MAX;
+use pause::{PEER_CHECK_GAP_MAX, PeerLiveness};
 use position::Position;
 use refill::epoch_of;
-use replica_state::{Copy, Role};
+use replica_state::{LocalReplica, Role};
 use status::Sampling;
 use throttle::Throttle;
 use transfer::{Succession, Transfer, succession};
@@ -107,23 +107,11 @@ pub struct LeaderChange {
     pub leader: Option<NodeId>,
 }
 
-/// The liveness state of a peer.
-#[derive(Clone, Copy, Debug)]
-struct PeerLiveness {
-    /// The time since which the peer has been continuously reachable.
-    since: Mono,
-    last: Mono,
-    /// When the peer last reported a full disk.
-    disk_full_at: Option<Mono>,
-    /// When the peer last reported that its cluster has continued without its data directory.
-    abandoned_at: Option<Mono>,
-}
-
 /// All replicas of replicated partitions on one shard.
 #[derive(Debug)]
 pub struct Replicas {
     node: NodeId,
-    local_replicas: BTreeMap<PartitionId, Copy>,
+    local_replicas: BTreeMap<PartitionId, LocalReplica>,
     outbox: Outbox,
     /// The reachable peers. Lost peers are removed.
     liveness: BTreeMap<Peer, PeerLiveness>,
@@ -270,7 +258,8 @@ impl Replicas {
         let rank = voters.0.iter().position(|voter| *voter == me).unwrap_or(voters.0.len());
         // A replica that is added after others were declared lost is not a survivor, and must not consider itself the only one left.
         let elected_since_loss = !self.lost.is_empty() && !initial.0.contains(&me);
-        self.local_replicas.insert(id, Copy { elected_since_loss, ..Copy::new(me, initial, epoch) });
+        self.local_replicas
+            .insert(id, LocalReplica { elected_since_loss, ..LocalReplica::new(me, initial, epoch) });
         self.arm(id, now + ELECTION_STAGGER * u32::try_from(rank).unwrap_or(u32::MAX));
     }
 
@@ -348,10 +337,10 @@ impl Replicas {
             Body::Restart(restart) => {
                 self.handle_restart(now, peer, (id, epoch, from), &restart, store, effects);
             }
-            Body::Appended { round, answer } => {
-                self.handle_response(now, (id, epoch, from), round, answer, store);
+            Body::Appended { round, answer: response } => {
+                self.handle_response(now, (id, epoch, from), round, response, store);
                 self.note_follows(now, (id, epoch, from), round, store);
-                self.note_leadership_ack((id, epoch, from), round, answer);
+                self.note_leadership_ack((id, epoch, from), round, response);
             }
             Body::RequestVote { position, is_real } => {
                 self.note_ahead(id, from, position, store);
@@ -581,7 +570,7 @@ impl Replicas {
         self.random ^= self.random << 17;
         let more_ns = self.random % u64::try_from(ELECTION_RETRY_DELAY.as_nanos()).unwrap_or(1);
         // Back off, because votes may take longer than that to become durable on a slow disk.
-        let elections_started = |copy: &Copy| {
+        let elections_started = |copy: &LocalReplica| {
             copy.elections_started.saturating_sub(1).max(copy.pre_votes_started.saturating_sub(2)).min(5)
         };
         let elections_started = self.local_replicas.get(&id).map_or(0, elections_started);

@@ -15,7 +15,7 @@ use crate::store::Store;
 
 use super::Replicas;
 use super::membership::MembershipChange;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// What a leader may do to reach the desired voters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub struct MoveStatus {
     pub waits_for: Vec<NodeId>,
 }
 
-impl Copy {
+impl LocalReplica {
     /// Returns whether this replica may change the voters if it leads.
     pub(super) fn may_change_voters(&self) -> bool {
         match self.mandate {
@@ -115,32 +115,32 @@ impl Replicas {
     pub fn moves<'a>(&'a self, store: &'a Store) -> impl Iterator<Item = MoveStatus> {
         let full_disks = self.full_disks();
         self.changing.iter().filter_map(move |&id| {
-            let copy = self.local_replicas.get(&id).filter(|_| self.leads(id))?;
-            let VoterChangePolicy::Permit { serial, .. } = copy.mandate else { return None };
-            let stage = if copy.has_desired_voters(store.partition(id)?.voters()?) {
+            let replica = self.local_replicas.get(&id).filter(|_| self.leads(id))?;
+            let VoterChangePolicy::Permit { serial, .. } = replica.mandate else { return None };
+            let stage = if replica.has_desired_voters(store.partition(id)?.voters()?) {
                 Stage::Done
-            } else if !copy.may_change_voters()
+            } else if !replica.may_change_voters()
                 && matches!(self.next(id, store), Some(MembershipChange::Voters(_)))
             {
                 Stage::NeedsPermit
             } else {
                 Stage::Working
             };
-            let others = copy.wanted.0.iter().map(|wanted| wanted.node).filter(|node| *node != self.node);
+            let others = replica.wanted.0.iter().map(|wanted| wanted.node).filter(|node| *node != self.node);
             let waits_for =
                 others.filter(|node| !self.is_heard(*node) || full_disks.contains(node)).collect();
-            Some(MoveStatus { partition: id, serial, epoch: copy.epoch, stage, waits_for })
+            Some(MoveStatus { partition: id, serial, epoch: replica.epoch, stage, waits_for })
         })
     }
 
     /// Estimates the total bytes that a partition's new replicas lack, assuming that its records are equally large.
     pub fn bytes_to_move(&self, partition: &Partition) -> u64 {
-        let Some(copy) = self.local_replicas.get(&partition.id()) else { return 0 };
-        let Role::Leader(leading) = &copy.role else { return 0 };
+        let Some(replica) = self.local_replicas.get(&partition.id()) else { return 0 };
+        let Role::Leader(leading) = &replica.role else { return 0 };
         let (start, end) = (partition.log_start(), partition.end());
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        let coming = copy.wanted.0.iter().filter(|wanted| !voters.0.contains(wanted));
-        let coming = coming.filter(|wanted| copy.mandate.adds(**wanted));
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        let coming = replica.wanted.0.iter().filter(|wanted| !voters.0.contains(wanted));
+        let coming = coming.filter(|wanted| replica.mandate.adds(**wanted));
         let lacks =
             |other: &ReplicaId| end.get() - leading.reached(*other).unwrap_or(start).clamp(start, end).get();
         let records: u128 = coming.map(|other| u128::from(lacks(other).cast_unsigned())).sum();

@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::in_sync::LagTracker;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 use super::{HEARTBEAT_EVERY, Replicas, SILENCE_MAX};
 
 /// The maximum interval between periodic peer checks. A longer one means that the shard was paused.
@@ -71,15 +71,15 @@ impl Replicas {
         if self.is_leaving || !is_considered_lost(span) {
             return;
         }
-        for copy in self.local_replicas.values_mut() {
-            if let Role::Follower(following) = &mut copy.role {
+        for replica in self.local_replicas.values_mut() {
+            if let Role::Follower(following) = &mut replica.role {
                 following.pace = LagTracker::behind();
             }
         }
         let before = Mono(now.0.saturating_sub(u64::try_from(span.as_nanos()).unwrap_or(u64::MAX)));
         // A leader that stands again to change the voters keeps acting as leader in the meantime.
-        let leads = |copy: &Copy| matches!(copy.role, Role::Leader(_) | Role::Candidate { .. });
-        let led = self.local_replicas.iter().filter(|(_, copy)| leads(copy));
+        let leads = |replica: &LocalReplica| matches!(replica.role, Role::Leader(_) | Role::Candidate { .. });
+        let led = self.local_replicas.iter().filter(|(_, replica)| leads(replica));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             // No other replica can lead a partition with one voter.
             if self.voters(id, store).0.len() <= 1 {
@@ -88,20 +88,32 @@ impl Replicas {
             store.hold(id);
             // Do not reject producers that require several replicas just because none has responded to the new epoch yet.
             let end = store.partition(id).map_or(Offset::ZERO, Partition::end);
-            if let Some(copy) = self.local_replicas.get_mut(&id) {
-                copy.keep_in_sync(before, now, end);
+            if let Some(replica) = self.local_replicas.get_mut(&id) {
+                replica.keep_in_sync(before, now, end);
             }
             if self.is_leader(id) {
                 self.transfers.remove(&id);
                 self.forget_leader(id);
-            } else if let Some(copy) = self.local_replicas.get_mut(&id) {
+            } else if let Some(replica) = self.local_replicas.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.
-                copy.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
+                replica.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
             }
             // Stand as soon as an election slot is free.
             self.arm(id, now);
         }
     }
+}
+
+/// The liveness state of a peer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct PeerLiveness {
+    /// The time since which the peer has been continuously reachable.
+    pub(super) since: Mono,
+    pub(super) last: Mono,
+    /// When the peer last reported a full disk.
+    pub(super) disk_full_at: Option<Mono>,
+    /// When the peer last reported that its cluster has continued without its data directory.
+    pub(super) abandoned_at: Option<Mono>,
 }
 
 #[cfg(test)]
@@ -142,13 +154,13 @@ mod tests {
         for id in (0..2 * ELECTIONS_MAX).map(id) {
             store.create_replica(id);
             store.begin_epoch(id, LeaderEpoch(1), voters.clone(), true).unwrap();
-            let mut copy = Copy::new(local_replicas[0], voters.clone(), LeaderEpoch(1));
-            copy.role = Role::Leader(LeaderState::new(
+            let mut replica = LocalReplica::new(local_replicas[0], voters.clone(), LeaderEpoch(1));
+            replica.role = Role::Leader(LeaderState::new(
                 local_replicas[1..].iter().copied(),
                 Position::default(),
                 Mono(1),
             ));
-            replicas.local_replicas.insert(id, copy);
+            replicas.local_replicas.insert(id, replica);
         }
         replicas.checked_at = Mono(1);
         let now = Mono(1) + SILENCE_MAX;
@@ -156,7 +168,7 @@ mod tests {
         assert!(!store.partitions().any(Partition::is_leading), "others may lead by now");
         let standing = |replicas: &Replicas| {
             let local_replicas = replicas.local_replicas.values();
-            local_replicas.filter(|copy| matches!(copy.role, Role::Candidate { .. })).count()
+            local_replicas.filter(|replica| matches!(replica.role, Role::Candidate { .. })).count()
         };
         replicas.poll_timers(now, &mut store);
         assert_eq!(standing(&replicas), ELECTIONS_MAX);

@@ -173,10 +173,10 @@ mod tests {
             prop_assert_eq!(table.shape().holds(asked), held);
             let largest = (dropped..=log.len()).map(|length| position(&log[..length])).rfind(|&own| own <= asked);
             let expected = largest.unwrap_or(position(&log[..dropped]));
-            let answer = table.shape().at_most(asked);
+            let response = table.shape().at_most(asked);
             // Records of an epoch that lie after the requested offset are still not beyond the requested epoch.
-            prop_assert!(answer >= expected && table.shape().holds(answer), "{answer:?} for {expected:?}");
-            prop_assert!(answer <= asked || answer == table.start);
+            prop_assert!(response >= expected && table.shape().holds(response), "{response:?} for {expected:?}");
+            prop_assert!(response <= asked || response == table.start);
         }
 
         #[test]

@@ -31,7 +31,7 @@ use super::Replicas;
 use super::election::Head;
 use super::leading::LeaderState;
 use super::message::{Answer, Body, Message};
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// Epochs above this one never occur.
 const EPOCH_MAX: LeaderEpoch = LeaderEpoch(i32::MAX / 2);
@@ -70,7 +70,7 @@ pub(super) const LEADER_WARM_UP: Duration = Duration::from_secs(1);
 /// The maximum lag of the replicas that form a majority without a damaged one.
 const REFILL_QUORUM_LAG_MAX: Duration = Duration::from_millis(200);
 
-impl Copy {
+impl LocalReplica {
     /// Returns whether another replica recently reported damage, in which case it declines to lead.
     pub(super) fn knows_damaged(&self, now: Mono, other: ReplicaId) -> bool {
         self.damaged.get(&other).is_some_and(|reported_at| now.since(*reported_at) <= REPAIRED_AFTER)
@@ -114,12 +114,12 @@ impl Replicas {
         }
         self.damage_reported_at = now;
         for &id in &self.damaged_replicas {
-            if let Some(copy) = self.local_replicas.get(&id)
-                && let Role::Follower(following) = &copy.role
+            if let Some(replica) = self.local_replicas.get(&id)
+                && let Role::Follower(following) = &replica.role
                 && let Some(leader) = following.leader
             {
                 let body = Body::Appended { round: following.round, answer: Answer::Damaged };
-                let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };
+                let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
                 self.outbox.send(leader.node, message);
             }
         }
@@ -128,9 +128,9 @@ impl Replicas {
     /// Handles a follower's damage report. The follower restarts if the others form a majority without it.
     pub(super) fn handle_damaged(&mut self, now: Mono, id: PartitionId, from: ReplicaId, store: &Store) {
         let voters = self.voters(id, store);
-        let Some(copy) = self.local_replicas.get_mut(&id) else { return };
-        copy.damaged.insert(from, now);
-        if let Role::Leader(leading) = &mut copy.role
+        let Some(replica) = self.local_replicas.get_mut(&id) else { return };
+        replica.damaged.insert(from, now);
+        if let Role::Leader(leading) = &mut replica.role
             && leading.probe_other_voters(from, &voters)
         {
             self.due.insert(id);
@@ -140,7 +140,8 @@ impl Replicas {
 
     fn refill_if_safe(&mut self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) {
         if self.has_quorum_without(now, id, damaged, store)
-            && let Some(Role::Leader(leading)) = self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+            && let Some(Role::Leader(leading)) =
+                self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
         {
             leading.replace(damaged);
             self.due.insert(id);
@@ -150,8 +151,10 @@ impl Replicas {
     /// Records a response in `epoch`. A response to the newest round proves that the replica followed this leader when it was queried or
     /// later, which damaged replicas may be waiting for.
     pub(super) fn note_follows(&mut self, now: Mono, (id, epoch, from): Head, round: u32, store: &Store) {
-        let Some(copy) = self.local_replicas.get_mut(&id).filter(|copy| copy.epoch == epoch) else { return };
-        let Role::Leader(leading) = &mut copy.role else { return };
+        let Some(replica) = self.local_replicas.get_mut(&id).filter(|replica| replica.epoch == epoch) else {
+            return;
+        };
+        let Role::Leader(leading) = &mut replica.role else { return };
         if leading.unheard.is_empty()
             || !leading.followers.iter().any(|follower| follower.id == from && follower.round == round)
         {
@@ -160,7 +163,7 @@ impl Replicas {
         let waiting = leading.unheard.iter_mut();
         let waiting = waiting.filter_map(|(&damaged, others)| others.remove(&from).then_some(damaged));
         let mut waiting: Vec<ReplicaId> = waiting.collect();
-        waiting.retain(|damaged| copy.knows_damaged(now, *damaged));
+        waiting.retain(|damaged| replica.knows_damaged(now, *damaged));
         for damaged in waiting {
             self.refill_if_safe(now, id, damaged, store);
         }
@@ -169,14 +172,16 @@ impl Replicas {
     /// Cancels pending refills if the other replicas no longer form a majority. A refill can be pending while its restart position is read
     /// from a segment.
     pub(super) fn cancel_unsafe_refills(&mut self, now: Mono, id: PartitionId, store: &Store) {
-        let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|copy| &copy.role) else { return };
+        let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|replica| &replica.role) else {
+            return;
+        };
         let waiting = leading.followers.iter().filter(|follower| follower.awaits_restart_message());
-        for copy in waiting.map(|follower| follower.id).collect::<Vec<ReplicaId>>() {
-            if !self.has_quorum_without(now, id, copy, store)
+        for replica in waiting.map(|follower| follower.id).collect::<Vec<ReplicaId>>() {
+            if !self.has_quorum_without(now, id, replica, store)
                 && let Some(Role::Leader(leading)) =
-                    self.local_replicas.get_mut(&id).map(|copy| &mut copy.role)
+                    self.local_replicas.get_mut(&id).map(|replica| &mut replica.role)
             {
-                leading.keep(copy);
+                leading.keep(replica);
             }
         }
     }
@@ -184,14 +189,14 @@ impl Replicas {
     /// Returns whether a partition led here has a majority without `damaged`, and no replica leads with a vote that `damaged` has
     /// forgotten.
     fn has_quorum_without(&self, now: Mono, id: PartitionId, damaged: ReplicaId, store: &Store) -> bool {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return false;
         };
-        let Role::Leader(leading) = &copy.role else { return false };
+        let Role::Leader(leading) = &replica.role else { return false };
         let voters = self.voters(id, store);
         let keeps_up = |voter: &&ReplicaId| {
             voter.node != damaged.node
-                && (**voter == copy.me
+                && (**voter == replica.me
                     || self.is_heard(voter.node)
                         && leading.keeps_up(**voter, now, partition.end(), REFILL_QUORUM_LAG_MAX))
         };
@@ -203,18 +208,18 @@ impl Replicas {
 
     /// Restores the vote of a refilled replica once it has caught up.
     pub(super) fn restore_vote_if_refilled(&mut self, id: PartitionId, store: &mut Store) {
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let Role::Follower(following) = &copy.role else { return };
+        let Role::Follower(following) = &replica.role else { return };
         let durable = partition.durable();
         if is_refill_vote(partition.vote())
-            && durable.epoch == copy.epoch
+            && durable.epoch == replica.epoch
             && following.committed.is_some_and(|committed| durable.offset >= committed)
         {
             self.refilled.push_back(id);
             // This fails only while the log is closing. The next run continues from here.
-            let _ = store.vote(id, Vote { epoch: copy.epoch, candidate: None });
+            let _ = store.vote(id, Vote { epoch: replica.epoch, candidate: None });
         }
     }
 }

@@ -16,7 +16,7 @@ use super::position::Position;
 
 /// One replica.
 #[derive(Debug)]
-pub(super) struct Copy {
+pub(super) struct LocalReplica {
     pub(super) me: ReplicaId,
     /// The voters until the log names others.
     pub(super) initial: Voters,
@@ -87,7 +87,7 @@ pub(super) struct FollowerState {
     pub(super) pace: LagTracker,
 }
 
-impl Copy {
+impl LocalReplica {
     pub(super) fn new(me: ReplicaId, initial: Voters, epoch: LeaderEpoch) -> Self {
         Self {
             me,

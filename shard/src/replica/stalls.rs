@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// A log write that takes longer counts as stalled. Busy disks take tens of milliseconds.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,21 +29,23 @@ impl Replicas {
         if !hung_before {
             // Others may still follow a replica that led until its shard paused and is standing again. Notify them immediately that it
             // cannot lead.
-            let stands =
-                |copy: &Copy| matches!(copy.role, Role::PreCandidate { .. } | Role::Candidate { .. });
-            let standing = self.local_replicas.iter().filter(|(_, copy)| stands(copy));
+            let stands = |replica: &LocalReplica| {
+                matches!(replica.role, Role::PreCandidate { .. } | Role::Candidate { .. })
+            };
+            let standing = self.local_replicas.iter().filter(|(_, replica)| stands(replica));
             for id in standing.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
                 self.start_pre_vote(now, id, store);
             }
         }
-        let led = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
+        let led = self.local_replicas.iter().filter(|(_, replica)| matches!(replica.role, Role::Leader(_)));
         for id in led.map(|(&id, _)| id).collect::<Vec<PartitionId>>() {
             let mut successors = self.successors(id, store);
-            let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|copy| &copy.role) else {
+            let Some(Role::Leader(leading)) = self.local_replicas.get(&id).map(|replica| &replica.role)
+            else {
                 continue;
             };
             // Anything that a majority has without this node is committed, so the replica with the most data can win.
-            successors.make_contiguous().sort_by_key(|copy| Reverse(leading.matched(*copy)));
+            successors.make_contiguous().sort_by_key(|replica| Reverse(leading.matched(*replica)));
             if !successors.is_empty() {
                 self.resign(now, id, successors, store);
             }

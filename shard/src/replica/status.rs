@@ -16,7 +16,7 @@ use crate::time::Mono;
 use super::Replicas;
 use super::full_disk::REPORT_AGE_MAX;
 use super::in_sync::{IN_SYNC_LAG_MAX, LagTracker};
-use super::replica_state::{Copy, Role};
+use super::replica_state::{LocalReplica, Role};
 
 /// The interval between samples of follower progress.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,12 +98,13 @@ impl Replicas {
     /// Returns the status of all replicas of a partition led here, including this one. Empty if it is not led here.
     pub fn copies_of(&self, partition: &Partition) -> Vec<ReplicaSyncStatus> {
         let id = partition.id();
-        let Some(copy) = self.local_replicas.get(&id) else { return Vec::new() };
-        let Role::Leader(leading) = &copy.role else { return Vec::new() };
-        let voters = partition.voters().unwrap_or(&copy.initial);
-        let local_replicas: BTreeSet<ReplicaId> = copy.others(voters).into_iter().chain([copy.me]).collect();
+        let Some(replica) = self.local_replicas.get(&id) else { return Vec::new() };
+        let Role::Leader(leading) = &replica.role else { return Vec::new() };
+        let voters = partition.voters().unwrap_or(&replica.initial);
+        let local_replicas: BTreeSet<ReplicaId> =
+            replica.others(voters).into_iter().chain([replica.me]).collect();
         let status = |other: ReplicaId| {
-            if other == copy.me {
+            if other == replica.me {
                 return ReplicaSyncStatus {
                     node: other.node,
                     is_in_sync: true,
@@ -181,30 +182,30 @@ impl Replicas {
     /// know yet.
     fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
-        self.local_replicas.iter().filter_map(move |(&id, copy)| {
+        self.local_replicas.iter().filter_map(move |(&id, replica)| {
             let partition = store.partition(id)?;
-            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
-            let is_moving = copy.mandate.is_moving();
-            let leading = match &copy.role {
+            let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
+            let is_moving = replica.mandate.is_moving();
+            let leading = match &replica.role {
                 Role::Leader(leading) => leading,
                 // A leader that stands again to change the voters keeps leading.
                 Role::Candidate { voters: next, .. } => {
-                    let is_short = !is_moving || copy.under_repair(voters).next().is_some();
+                    let is_short = !is_moving || replica.under_repair(voters).next().is_some();
                     return (next.is_some() && is_short).then(|| (id, Vec::new()));
                 }
                 Role::Follower(_) | Role::PreCandidate { .. } => return None,
             };
             // While a partition moves, it depends on all its voters, also on those that are to leave.
-            let wanted = if is_moving { voters } else { &copy.wanted.0 };
+            let wanted = if is_moving { voters } else { &replica.wanted.0 };
             let is_whole = |other: &ReplicaId| {
-                *other == copy.me
+                *other == replica.me
                     || liveness.contains(&other.node)
                         && leading.is_whole(*other, self.checked_at, partition.end())
             };
             let has_voters = wanted.is_empty() || voters.len() == wanted.len();
             let lagging = wanted.iter().copied().filter(|other| voters.contains(other) && !is_whole(other));
             let mut lacking: Vec<NodeId> =
-                lagging.chain(copy.under_repair(voters)).map(|other| other.node).collect();
+                lagging.chain(replica.under_repair(voters)).map(|other| other.node).collect();
             // The lost replica of a node and its new one are one problem.
             lacking.sort_unstable();
             lacking.dedup();
@@ -215,14 +216,14 @@ impl Replicas {
     /// Returns the number of partitions led elsewhere whose local replica may lack more than what is in flight, or is not a voter yet.
     /// `is_led` says whether a partition has a known leader.
     pub fn catching_up(&self, store: &Store, is_led: impl Fn(PartitionId) -> bool) -> u64 {
-        let is_behind = |&(&id, copy): &(&PartitionId, &Copy)| {
+        let is_behind = |&(&id, replica): &(&PartitionId, &LocalReplica)| {
             let Some(partition) = store.partition(id) else { return false };
-            let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+            let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
             // Only the leader knows whether a replica that a move adds is needed as a repair, and reports it then.
-            if copy.mandate.adds(copy.me) && !voters.contains(&copy.me) {
+            if replica.mandate.adds(replica.me) && !voters.contains(&replica.me) {
                 return false;
             }
-            let following = match &copy.role {
+            let following = match &replica.role {
                 Role::Follower(following) if following.leader.is_some() => following,
                 // Its leader has not reported its progress yet.
                 Role::Follower(_) | Role::PreCandidate { .. } => return is_led(id),
@@ -231,7 +232,8 @@ impl Replicas {
             let lags = |committed| {
                 following.pace.lags(self.checked_at, partition.end(), committed, IN_FLIGHT_LAG_MAX)
             };
-            let lacks_vote = !voters.contains(&copy.me) && !copy.mandate.learners().contains(&copy.me);
+            let lacks_vote =
+                !voters.contains(&replica.me) && !replica.mandate.learners().contains(&replica.me);
             // After a pause, what the leaders last reported is stale.
             self.was_recently_paused() || lacks_vote || following.committed.is_none_or(lags)
         };
@@ -244,10 +246,10 @@ impl Replicas {
             return;
         }
         self.sampling.last_at = now;
-        for (&id, copy) in &mut self.local_replicas {
-            if let (Role::Leader(leading), Some(partition)) = (&mut copy.role, store.partition(id)) {
+        for (&id, replica) in &mut self.local_replicas {
+            if let (Role::Leader(leading), Some(partition)) = (&mut replica.role, store.partition(id)) {
                 leading.update_lags(now, partition.end());
-                let Voters(voters) = partition.voters().unwrap_or(&copy.initial);
+                let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
                 for follower in &mut leading.followers {
                     let keeps_up =
                         |matched| !follower.pace.lags(now, matched, partition.end(), IN_SYNC_LAG_MAX);

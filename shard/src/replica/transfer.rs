@@ -74,10 +74,10 @@ impl Replicas {
     /// Advances a transfer: steps down if a replica has caught up, or handles the timeout.
     pub(super) fn advance_transfer(&mut self, now: Mono, id: PartitionId, store: &mut Store) {
         let Some(&Transfer { to, until }) = self.transfers.get(&id) else { return };
-        let (Some(copy), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
+        let (Some(replica), Some(partition)) = (self.local_replicas.get(&id), store.partition(id)) else {
             return;
         };
-        let Role::Leader(leading) = &copy.role else {
+        let Role::Leader(leading) = &replica.role else {
             // It is standing again. If it is elected, the transfer restarts. If not, it has already notified those that may follow it.
             if !partition.is_led_here() {
                 self.transfers.remove(&id);
@@ -87,16 +87,17 @@ impl Replicas {
         let end = partition.end();
         let has_response = partition.high_watermark() == end;
         let mut successors = self.successors(id, store);
-        let has_all = |copy: &ReplicaId| leading.matched(*copy) == Some(end) && self.is_heard(copy.node);
-        let is_wanted = |copy: &ReplicaId| to.is_none_or(|to| to == *copy);
-        let ready = successors.iter().position(|copy| has_all(copy) && is_wanted(copy));
+        let has_all =
+            |replica: &ReplicaId| leading.matched(*replica) == Some(end) && self.is_heard(replica.node);
+        let is_wanted = |replica: &ReplicaId| to.is_none_or(|to| to == *replica);
+        let ready = successors.iter().position(|replica| has_all(replica) && is_wanted(replica));
         if let Some(ready) = ready.filter(|_| has_response) {
             successors.swap(0, ready);
         } else if now < until {
             return;
         } else if self.is_leaving {
             // The replica with the most data is the most likely to win. Records that no other replica has were never acknowledged.
-            successors.make_contiguous().sort_by_key(|copy| core::cmp::Reverse(leading.matched(*copy)));
+            successors.make_contiguous().sort_by_key(|replica| core::cmp::Reverse(leading.matched(*replica)));
         } else {
             self.transfers.remove(&id);
             return store.resume(id);
@@ -133,32 +134,34 @@ impl Replicas {
     }
 
     fn notify_successor(&mut self, now: Mono, id: PartitionId) {
-        let (Some(copy), Some(succession)) = (self.local_replicas.get(&id), self.successions.get_mut(&id))
+        let (Some(replica), Some(succession)) = (self.local_replicas.get(&id), self.successions.get_mut(&id))
         else {
             self.successions.remove(&id);
             return;
         };
         succession.next_notify_at = now + SUCCESSOR_TIMEOUT;
-        succession.local_replicas.retain(|copy| self.liveness.keys().any(|peer| peer.node == copy.node));
+        succession
+            .local_replicas
+            .retain(|replica| self.liveness.keys().any(|peer| peer.node == replica.node));
         let Some(&successor) = succession.local_replicas.front() else {
             self.successions.remove(&id);
             return;
         };
         succession.local_replicas.rotate_left(1);
-        let (epoch, from) = (succession.epoch, copy.me);
+        let (epoch, from) = (succession.epoch, replica.me);
         let message = Message { partition: id, epoch, from, body: Body::TimeoutNow };
         self.outbox.send(successor.node, message);
     }
 
     /// Handles a departing leader's request that this replica stand immediately.
     pub(super) fn handle_timeout_now(&mut self, now: Mono, (id, epoch, leader): Head, store: &mut Store) {
-        let Some(copy) = self.local_replicas.get(&id) else { return };
+        let Some(replica) = self.local_replicas.get(&id) else { return };
         if !self.can_lead(id, store) || self.damaged_replicas.contains(&id) {
             let body = Body::Voted { granted: false, is_real: true };
-            let message = Message { partition: id, epoch: copy.epoch, from: copy.me, body };
+            let message = Message { partition: id, epoch: replica.epoch, from: replica.me, body };
             return self.outbox.send(leader.node, message);
         }
-        if epoch >= copy.epoch && matches!(copy.role, Role::Follower(_) | Role::PreCandidate { .. }) {
+        if epoch >= replica.epoch && matches!(replica.role, Role::Follower(_) | Role::PreCandidate { .. }) {
             self.observe_epoch(now, id, epoch, store);
             self.forget_leader(id);
             self.start_election(now, id, None, store);
@@ -174,7 +177,7 @@ impl Replicas {
         }
         let Some(succession) = self.successions.get_mut(&id) else { return };
         let was_requested = succession.local_replicas.back() == Some(&by);
-        succession.local_replicas.retain(|copy| *copy != by);
+        succession.local_replicas.retain(|replica| *replica != by);
         if succession.local_replicas.is_empty() {
             self.successions.remove(&id);
         } else if was_requested {

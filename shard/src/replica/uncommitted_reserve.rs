@@ -24,8 +24,8 @@ impl Replicas {
             return;
         }
         let (mut silent, mut idle) = (BTreeSet::<NodeId>::new(), Vec::<PartitionId>::new());
-        for (&id, copy) in &self.local_replicas {
-            let (Role::Leader(leading), Some(partition)) = (&copy.role, store.partition(id)) else {
+        for (&id, replica) in &self.local_replicas {
+            let (Role::Leader(leading), Some(partition)) = (&replica.role, store.partition(id)) else {
                 continue;
             };
             let end = partition.end();
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
     use crate::replica::leading::LeaderState;
     use crate::replica::position::Position;
-    use crate::replica::replica_state::Copy;
+    use crate::replica::replica_state::LocalReplica;
     use crate::replica::testing::store;
     use crate::store::ProduceOutcome;
 
@@ -79,9 +79,10 @@ mod tests {
             let voters = Voters(vec![me, follower]);
             store.create_replica(id(index));
             store.begin_epoch(id(index), LeaderEpoch(1), voters.clone(), true).unwrap();
-            let mut copy = Copy::new(me, voters, LeaderEpoch(1));
-            copy.role = Role::Leader(LeaderState::new([follower].into_iter(), Position::default(), Mono(1)));
-            replicas.local_replicas.insert(id(index), copy);
+            let mut replica = LocalReplica::new(me, voters, LeaderEpoch(1));
+            replica.role =
+                Role::Leader(LeaderState::new([follower].into_iter(), Position::default(), Mono(1)));
+            replicas.local_replicas.insert(id(index), replica);
         }
         for node in [silent.node, other.node] {
             replicas.handle_peer_activity(Mono(1), Peer { node, shard: ShardId(0) });

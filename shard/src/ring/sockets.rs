@@ -280,9 +280,9 @@ mod tests {
 
     #[test]
     fn port_in_use_is_reported_even_if_its_owner_shares_it() {
-        let stranger = BoundSocket::bind_shared(loopback(), 1).expect("a port is free");
-        let address = stranger[0].address();
-        let shared = stranger.into_iter().next();
+        let unauthenticated = BoundSocket::bind_shared(loopback(), 1).expect("a port is free");
+        let address = unauthenticated[0].address();
+        let shared = unauthenticated.into_iter().next();
         let listeners = Listeners::listen(Sockets { shared, ..Sockets::default() }).expect("bound");
         let refused = BoundSocket::bind_shared(address, 2).expect_err("in use");
         assert_eq!(refused.kind(), io::ErrorKind::AddrInUse);

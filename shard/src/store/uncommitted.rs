@@ -201,13 +201,13 @@ mod tests {
         uncommitted.wait_for(Offset(4), Offset(5), Ticket(2));
         uncommitted.wait_for(Offset(2), Offset(4), Ticket(3));
         assert_eq!(uncommitted.take_committed(Offset(1), Offset(1)), []);
-        let told = uncommitted.take_committed(Offset(5), Offset(5));
+        let reported = uncommitted.take_committed(Offset(5), Offset(5));
         let committed = |ticket, base, duplicate| Committed {
             ticket: Ticket(ticket),
             base_offset: Offset(base),
             duplicate,
         };
-        assert_eq!(told, [committed(1, 0, false), committed(3, 2, true), committed(2, 4, true)]);
+        assert_eq!(reported, [committed(1, 0, false), committed(3, 2, true), committed(2, 4, true)]);
         assert!(uncommitted.take_all().is_empty());
     }
 

@@ -27,9 +27,9 @@ pub(crate) fn clients_are_served_while_something_is_computed() {
         Event::Received { data: Received::Lent(b"!"), .. } => end.send(42).expect("it waits"),
         Event::Computed { token, result } => {
             assert_eq!(token, ComputationToken::Other(5));
-            let answer: Box<u8> = result.expect("no bug").downcast().expect("what the closure gave");
+            let response: Box<u8> = result.expect("no bug").downcast().expect("what the closure gave");
             let connection = asked.expect("before");
-            effects.push(Effect::Send { connection, segments: vec![Bytes::from(vec![*answer])] });
+            effects.push(Effect::Send { connection, segments: vec![Bytes::from(vec![*response])] });
         }
         Event::Received { .. } | Event::Sent { .. } | Event::Closed { .. } => {}
         _ => panic!("not asked for: {event:?}"),
@@ -38,8 +38,8 @@ pub(crate) fn clients_are_served_while_something_is_computed() {
     let (mut first, mut second) = (running.connect(), running.connect());
     first.write_all(b"?").expect("open");
     second.write_all(b"!").expect("open");
-    let mut answer = [0];
-    first.read_exact(&mut answer).expect("answered");
-    assert_eq!(answer, [42]);
+    let mut response = [0];
+    first.read_exact(&mut response).expect("answered");
+    assert_eq!(response, [42]);
     running.shut_down();
 }

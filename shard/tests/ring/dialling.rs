@@ -17,7 +17,7 @@ type Outcome = (DialToken, Result<Vec<u8>, DialError>);
 
 /// Dials `address`, sends a hello, and reports the response.
 fn dial(address: String, within: Duration) -> (Running, Receiver<Outcome>) {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let mut dialled = DialToken(0);
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
         // Each incoming connection triggers one dial.
@@ -40,7 +40,7 @@ fn dial(address: String, within: Duration) -> (Running, Receiver<Outcome>) {
     });
     let running = Running::start(host, |_| ());
     drop(running.connect());
-    (running, told)
+    (running, reported)
 }
 
 fn listener() -> (TcpListener, SocketAddr) {
@@ -75,12 +75,12 @@ pub(crate) fn dialled_connection_behaves_like_an_accepted_one() {
     let (listener, address) = listener();
     // A name with both IPv4 and IPv6 addresses, only one of which has a listener.
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
-        let (running, told) = dial(address, TIMEOUT);
+        let (running, reported) = dial(address, TIMEOUT);
         answer(&listener);
-        assert_eq!(told.recv_timeout(TIMEOUT), Ok((DialToken(1), Ok(b"welcome".to_vec()))));
+        assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(1), Ok(b"welcome".to_vec()))));
         drop(running.connect());
         answer(&listener);
-        assert_eq!(told.recv_timeout(TIMEOUT), Ok((DialToken(2), Ok(b"welcome".to_vec()))));
+        assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(2), Ok(b"welcome".to_vec()))));
         running.shut_down();
     }
 }
@@ -90,8 +90,8 @@ fn dial_without_a_listener_is_refused_immediately() {
     let (listener, address) = listener();
     drop(listener);
     for address in [address.to_string(), format!("localhost:{}", address.port())] {
-        let (running, told) = dial(address, 2 * TIMEOUT);
-        assert_eq!(told.recv_timeout(TIMEOUT), Ok((DialToken(1), Err(DialError::Refused))));
+        let (running, reported) = dial(address, 2 * TIMEOUT);
+        assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(1), Err(DialError::Refused))));
         running.shut_down();
     }
 }
@@ -99,16 +99,16 @@ fn dial_without_a_listener_is_refused_immediately() {
 #[test]
 fn unanswered_dial_times_out() {
     let (_silent, address) = silent();
-    let (running, told) = dial(address.to_string(), Duration::from_millis(50));
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok((DialToken(1), Err(DialError::TimedOut))));
+    let (running, reported) = dial(address.to_string(), Duration::from_millis(50));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok((DialToken(1), Err(DialError::TimedOut))));
     running.shut_down();
 }
 
 #[test]
 fn unreachable_address_is_reported_with_the_reason() {
     for address in ["33092", "no name at all:33092"] {
-        let (running, told) = dial(address.to_owned(), TIMEOUT);
-        let (_, outcome) = told.recv_timeout(TIMEOUT).expect("told");
+        let (running, reported) = dial(address.to_owned(), TIMEOUT);
+        let (_, outcome) = reported.recv_timeout(TIMEOUT).expect("told");
         assert!(matches!(outcome, Err(DialError::Unresolved(_))), "{address}: {outcome:?}");
         running.shut_down();
     }
@@ -117,7 +117,7 @@ fn unreachable_address_is_reported_with_the_reason() {
 #[test]
 fn event_loop_stops_although_its_dial_is_pending() {
     let (_silent, address) = silent();
-    let (running, told) = dial(address.to_string(), 100 * TIMEOUT);
-    assert!(told.recv_timeout(Duration::from_millis(50)).is_err(), "nobody answers");
+    let (running, reported) = dial(address.to_string(), 100 * TIMEOUT);
+    assert!(reported.recv_timeout(Duration::from_millis(50)).is_err(), "nobody answers");
     running.shut_down();
 }

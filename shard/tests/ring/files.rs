@@ -79,7 +79,7 @@ fn start(
     batches: Vec<Vec<FileOperation>>,
     direct_io: bool,
 ) -> (Running, mpsc::Receiver<Vec<Outcome>>) {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let host = Batches {
         waiting: batches.into_iter(),
         under_way: 0,
@@ -90,13 +90,13 @@ fn start(
     let running = Running::start_in(directory, host, |config| config.direct_io &= direct_io);
     // The first connection starts the operations.
     drop(running.connect());
-    (running, told)
+    (running, reported)
 }
 
 /// Runs `batches` in `directory`, checks that nothing is left open, and returns the outcomes.
 fn outcomes(directory: tempfile::TempDir, batches: Vec<Vec<FileOperation>>, direct_io: bool) -> Vec<Outcome> {
-    let (running, told) = start(directory, batches, direct_io);
-    let outcomes = told.recv_timeout(TIMEOUT).expect("all batches end");
+    let (running, reported) = start(directory, batches, direct_io);
+    let outcomes = reported.recv_timeout(TIMEOUT).expect("all batches end");
     running.shut_down();
     outcomes
 }
@@ -377,8 +377,8 @@ fn files_bypass_the_page_cache_where_the_filesystem_can() {
     let directory = directory();
     let direct_io = probe_direct_io(directory.path()).expect("writable");
     let path = directory.path().canonicalize().expect("exists").join("log");
-    let (running, told) = start(directory, vec![vec![open("log", OpenMode::Create)]], true);
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(vec![done()]));
+    let (running, reported) = start(directory, vec![vec![open("log", OpenMode::Create)]], true);
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(vec![done()]));
     let flags = open_flags(&path);
     assert_eq!(flags & libc::O_DIRECT != 0, direct_io, "{flags:o}");
     assert_ne!(flags & libc::O_CLOEXEC, 0, "{flags:o}");
@@ -423,10 +423,10 @@ fn file_gets_allocated_space_and_hard_links_which_are_counted() {
         remove("log"),
         status(),
     ];
-    let told = outcomes(directory(), steps.map(|step| vec![step]).to_vec(), true);
+    let reported = outcomes(directory(), steps.map(|step| vec![step]).to_vec(), true);
     let named = |links| Ok(FileOutcome::Status { links, bytes: 3 * BLOCK as u64 });
-    assert_eq!(told[4], Ok(FileOutcome::Read([vec![7; BLOCK], vec![0; 2 * BLOCK]].concat().into())));
+    assert_eq!(reported[4], Ok(FileOutcome::Read([vec![7; BLOCK], vec![0; 2 * BLOCK]].concat().into())));
     let (missing, taken, done) =
         (Err(FileError::Failed(2)), Err(FileError::Failed(17)), Ok(FileOutcome::Done));
-    assert_eq!(told[6..], [missing, done.clone(), taken, named(2), done, named(1)]);
+    assert_eq!(reported[6..], [missing, done.clone(), taken, named(2), done, named(1)]);
 }

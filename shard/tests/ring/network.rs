@@ -314,10 +314,10 @@ fn flood(tell: mpsc::Sender<Flood>, close: bool) -> impl FnMut(Event<'_, ()>, &m
 
 #[test]
 fn send_completes_only_when_a_slow_peer_can_take_all_of_it() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
     let mut stream = running.connect();
-    assert!(told.recv_timeout(WHILE).is_err(), "64 MiB do not fit into a socket");
+    assert!(reported.recv_timeout(WHILE).is_err(), "64 MiB do not fit into a socket");
     let mut left = FLOOD_SEGMENTS << 20;
     let mut buffer = vec![0; 1 << 20];
     while left > 0 {
@@ -325,57 +325,57 @@ fn send_completes_only_when_a_slow_peer_can_take_all_of_it() {
         assert!(count > 0, "{left} bytes are missing");
         left -= count;
     }
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Sent(FLOOD_SEGMENTS)));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Sent(FLOOD_SEGMENTS)));
     drop(stream);
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: 0 }));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: 0 }));
     running.shut_down();
 }
 
 #[test]
 fn a_reset_during_a_send_gives_the_segments_back() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(tell, false)), |_| ());
     let stream = running.connect();
     thread::sleep(Duration::from_millis(50));
     // Closing with unread bytes causes a reset.
     drop(stream);
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
-    assert!(told.recv_timeout(WHILE).is_err(), "closed is the last event");
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
+    assert!(reported.recv_timeout(WHILE).is_err(), "closed is the last event");
     running.shut_down();
 }
 
 #[test]
 fn a_closing_connection_sends_what_it_was_given_before() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(tell, true)), |config| config.linger = 3 * TIMEOUT);
     let mut stream = running.connect();
     let mut all = Vec::new();
     stream.read_to_end(&mut all).expect("closed in order");
     assert_eq!(all.len(), FLOOD_SEGMENTS << 20);
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Sent(FLOOD_SEGMENTS)));
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: 0 }));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Sent(FLOOD_SEGMENTS)));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: 0 }));
     running.shut_down();
 }
 
 #[test]
 fn closing_connection_is_aborted_when_its_peer_does_not_read() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let running =
         Running::start(Reacting::with(flood(tell, true)), |config| config.linger = Duration::from_millis(50));
     let stream = running.connect();
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(Flood::Closed { unsent: FLOOD_SEGMENTS }));
     drop(stream);
     running.shut_down();
 }
 
 #[test]
 fn a_loop_stops_although_a_peer_does_not_read() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let running = Running::start(Reacting::with(flood(tell, false)), |config| {
         config.linger = Duration::from_millis(50);
     });
     let stream = running.connect();
-    assert!(told.recv_timeout(Duration::from_millis(50)).is_err());
+    assert!(reported.recv_timeout(Duration::from_millis(50)).is_err());
     running.shut_down();
     drop(stream);
 }
@@ -417,7 +417,7 @@ fn a_loop_that_takes_no_new_connections_serves_those_it_has() {
 
 #[test]
 fn buffers_given_to_a_connection_that_failed_meanwhile_are_returned() {
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let (go_on, wait) = mpsc::channel();
     let mut victim = None;
     let host = Reacting::with(move |event: Event<'_, ()>, effects: &mut Effects<()>| match event {
@@ -450,8 +450,8 @@ fn buffers_given_to_a_connection_that_failed_meanwhile_are_returned() {
     drop(victim);
     thread::sleep(WHILE);
     go_on.send(()).expect("waits");
-    assert_eq!(told.recv_timeout(TIMEOUT), Ok(1));
-    assert!(told.recv_timeout(WHILE).is_err(), "closed is the last event");
+    assert_eq!(reported.recv_timeout(TIMEOUT), Ok(1));
+    assert!(reported.recv_timeout(WHILE).is_err(), "closed is the last event");
     running.shut_down();
 }
 
@@ -477,7 +477,7 @@ fn a_host_that_panics_takes_only_its_own_loop_down() {
 #[test]
 fn effects_on_a_connection_that_ends_in_the_same_iteration_as_another_are_dropped() {
     let ((accepted, are_accepted), (reset, are_reset)) = (mpsc::channel(), mpsc::channel());
-    let (tell, told) = mpsc::channel();
+    let (tell, reported) = mpsc::channel();
     let mut open = Vec::new();
     let host = Reacting::with(move |event, effects| match event {
         Event::Accepted { connection, .. } => {
@@ -508,6 +508,6 @@ fn effects_on_a_connection_that_ends_in_the_same_iteration_as_another_are_droppe
         socket2::SockRef::from(&stream).set_linger(Some(Duration::ZERO)).expect("a socket");
     }
     reset.send(()).expect("listens");
-    assert_eq!([(); 2].map(|()| told.recv_timeout(TIMEOUT)), [Ok(0), Ok(1)]);
+    assert_eq!([(); 2].map(|()| reported.recv_timeout(TIMEOUT)), [Ok(0), Ok(1)]);
     running.shut_down();
 }

@@ -62,17 +62,17 @@ impl fmt::Display for Wish {
 
 /// Makes a name safe for a log line and a shell. Names are chosen by the client, so they are untrusted.
 fn sanitize(name: &str) -> String {
-    let is_harmless = |letter: char| !letter.is_control() && !matches!(letter, '\u{2028}' | '\u{2029}');
+    let is_harmless = |envelope: char| !envelope.is_control() && !matches!(envelope, '\u{2028}' | '\u{2029}');
     let mut letters = name.chars();
     let sanitize = letters.by_ref().take(NAME_CHARS_MAX);
     let sanitize: String =
-        sanitize.map(|letter| if is_harmless(letter) { letter } else { '\u{fffd}' }).collect();
+        sanitize.map(|envelope| if is_harmless(envelope) { envelope } else { '\u{fffd}' }).collect();
     if letters.next().is_some() { sanitize + "…" } else { sanitize }
 }
 
 /// Quotes `text` for a shell.
 fn quoted(text: &str) -> String {
-    let is_plain = |letter: char| letter.is_alphanumeric() || "._-/:@=,+".contains(letter);
+    let is_plain = |envelope: char| envelope.is_alphanumeric() || "._-/:@=,+".contains(envelope);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
     } else {
@@ -95,13 +95,13 @@ mod tests {
 
     #[test]
     fn the_command_can_be_pasted() {
-        let wish = Wish::new(Some("CN=o'neil, O=a"), Operation::Read, Resource::topic("orders"));
+        let action = Wish::new(Some("CN=o'neil, O=a"), Operation::Read, Resource::topic("orders"));
         assert_eq!(
-            wish.command().unwrap(),
+            action.command().unwrap(),
             r"ringmain acl allow --user 'CN=o'\''neil, O=a' --operation read --topic orders"
         );
-        let wish = Wish::new(None, Operation::Alter, Resource::CLUSTER);
-        assert_eq!(wish.command(), None, "everybody could change everything");
-        assert_eq!(wish.to_string(), "an unauthenticated client may not alter the cluster");
+        let action = Wish::new(None, Operation::Alter, Resource::CLUSTER);
+        assert_eq!(action.command(), None, "everybody could change everything");
+        assert_eq!(action.to_string(), "an unauthenticated client may not alter the cluster");
     }
 }

@@ -35,7 +35,7 @@ macro_rules! words {
             /// Parses a name. Also accepts Kafka's spellings (`DescribeConfigs`, `DESCRIBE_CONFIGS`).
             pub fn of_name(name: &str) -> Option<Self> {
                 let letters = |name: &str| -> String {
-                    name.chars().filter(char::is_ascii_alphanumeric).map(|letter| letter.to_ascii_lowercase()).collect()
+                    name.chars().filter(char::is_ascii_alphanumeric).map(|envelope| envelope.to_ascii_lowercase()).collect()
                 };
                 Self::ALL.iter().copied().find(|word| letters(word.name()) == letters(name))
             }

@@ -56,8 +56,8 @@ fn quota_that_could_never_apply_is_refused() {
         ("user", "consumer_byte_rate", 1.5, "fractional"),
         ("ip", "connection_creation_rate", 3e9, "too large"),
     ] {
-        let told = change(entity, key, Some(value)).unwrap_err();
-        assert!(told.contains(problem), "{entity}, {key}: {told}");
+        let reported = change(entity, key, Some(value)).unwrap_err();
+        assert!(reported.contains(problem), "{entity}, {key}: {reported}");
     }
     assert!(change("user", "controller_mutation_rate", Some(0.5)).is_ok());
 }

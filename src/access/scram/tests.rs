@@ -11,9 +11,9 @@ fn credentials(mechanism: Mechanism, password: &str) -> Credentials {
 }
 
 /// Returns the broker's final message to a client that sends these two messages.
-fn log_in(credentials: Credentials, opening: &str, answer: &str) -> Result<String, Refusal> {
+fn log_in(credentials: Credentials, opening: &str, response: &str) -> Result<String, Refusal> {
     let (challenge, _) = Opening::parse(opening.as_bytes())?.challenge(credentials, SERVER_NONCE);
-    challenge.finish(answer.as_bytes())
+    challenge.finish(response.as_bytes())
 }
 
 /// Returns the broker's final message to a correct client with the given password and nonce.
@@ -27,8 +27,8 @@ fn client_logs_in(
     let opening = Opening::parse(client.message().as_bytes())?;
     assert_eq!(opening.user(), user);
     let (challenge, message) = opening.challenge(credentials, SERVER_NONCE);
-    let (client, answer) = client.handle_challenge(message.as_bytes()).unwrap();
-    Ok(client.handle_outcome(challenge.finish(answer.as_bytes())?.as_bytes()))
+    let (client, response) = client.handle_challenge(message.as_bytes()).unwrap();
+    Ok(client.handle_outcome(challenge.finish(response.as_bytes())?.as_bytes()))
 }
 
 #[test]
@@ -39,27 +39,27 @@ fn the_example_of_the_standard_is_followed_to_the_letter() {
     let kept = credentials(Mechanism::Sha256, "pencil");
     let (_, message) = Opening::parse(opening.as_bytes()).unwrap().challenge(kept.clone(), SERVER_NONCE);
     assert_eq!(message, format!("r={nonce},s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096"));
-    let answer = format!("c=biws,r={nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
-    let outcome = log_in(kept.clone(), opening, &answer);
+    let response = format!("c=biws,r={nonce},p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=");
+    let outcome = log_in(kept.clone(), opening, &response);
     assert_eq!(outcome.as_deref(), Ok("v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="));
 
-    let answered = |from: &str, to: &str| log_in(kept.clone(), opening, &answer.replace(from, to));
+    let answered = |from: &str, to: &str| log_in(kept.clone(), opening, &response.replace(from, to));
     assert_eq!(answered("hNlF$k0", "hNlF$k1"), Err(Refusal::Changed), "the nonce is another one");
     assert_eq!(answered("r=rOpr", "r=rOprNGfwEbeRWgbNEkqOrOprNGfwEbeRWgbNEkqOrOpr"), Err(Refusal::Changed));
     assert_eq!(answered("biws", "eSws"), Err(Refusal::Changed), "it could bind, and could not before");
     assert_eq!(answered("p=dHzb", "p=dHzc"), Err(Refusal::WrongProof));
     assert_eq!(answered("p=dHzb", "p="), Err(Refusal::Malformed));
     assert_eq!(answered(",p=", ",q="), Err(Refusal::Malformed));
-    assert_eq!(log_in(credentials(Mechanism::Sha256, "pen"), opening, &answer), Err(Refusal::WrongProof));
+    assert_eq!(log_in(credentials(Mechanism::Sha256, "pen"), opening, &response), Err(Refusal::WrongProof));
 }
 
 #[test]
 fn client_that_repeats_its_nonce_is_accepted() {
     // As librdkafka 2.6.0 does; computed with Python's hashlib.
     let nonce = format!("rOprNGfwEbeRWgbNEkqOrOprNGfwEbeRWgbNEkqO{SERVER_NONCE}");
-    let answer = format!("c=biws,r={nonce},p=1Y75+q7XaCGJj/r6vyQWwoNxSzV5ksS8xhp5Lqyriec=");
+    let response = format!("c=biws,r={nonce},p=1Y75+q7XaCGJj/r6vyQWwoNxSzV5ksS8xhp5Lqyriec=");
     let opening = "n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
-    let outcome = log_in(credentials(Mechanism::Sha256, "pencil"), opening, &answer);
+    let outcome = log_in(credentials(Mechanism::Sha256, "pencil"), opening, &response);
     assert_eq!(outcome.as_deref(), Ok("v=3svB0h5EwFJ/+WVn2GpJ5uBzW8HEv9nm1rcYAhYlm0A="));
 }
 

@@ -205,6 +205,6 @@ fn constantly_rebalancing_group_gets_an_explanation() {
 
 #[test]
 fn durations_use_a_readable_unit() {
-    let told = [-5, 900, 30_000, 600_000, 7_200_000, 259_200_000].map(age);
-    assert_eq!(told, ["0 ms", "900 ms", "30 s", "10 min", "2 h", "3 days"]);
+    let reported = [-5, 900, 30_000, 600_000, 7_200_000, 259_200_000].map(age);
+    assert_eq!(reported, ["0 ms", "900 ms", "30 s", "10 min", "2 h", "3 days"]);
 }

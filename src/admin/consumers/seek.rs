@@ -100,8 +100,8 @@ mod tests {
     fn who_moves_a_group_where_nobody_leads_is_told_why_it_fails_and_where_to_look() {
         let error = without_ends("orders", PartitionIndex(3));
         assert_eq!(error.code(), ErrorCode::NotLeader);
-        let told = error.to_string();
-        assert!(told.contains("orders/3") && told.contains("it has no leader"), "{told}");
-        assert!(told.contains("; see `ringmain cluster health`, or "), "{told}");
+        let reported = error.to_string();
+        assert!(reported.contains("orders/3") && reported.contains("it has no leader"), "{reported}");
+        assert!(reported.contains("; see `ringmain cluster health`, or "), "{reported}");
     }
 }

@@ -107,7 +107,7 @@ impl TransactionDocument {
 fn shell_quote(id: &str) -> String {
     if id.starts_with('-') || id.contains(char::is_control) {
         "ID".to_owned()
-    } else if id.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter)) {
+    } else if id.chars().all(|envelope| envelope.is_ascii_alphanumeric() || "-_.:".contains(envelope)) {
         id.to_owned()
     } else {
         format!("'{}'", id.replace('\'', r"'\''"))

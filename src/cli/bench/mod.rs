@@ -161,7 +161,7 @@ fn describe_progress(pulse: &Pulse) -> String {
 /// Returns the command line, quoted for a shell.
 fn command_line() -> String {
     let words = std::env::args().skip(1).map(|word| {
-        let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,@%+".contains(letter);
+        let is_plain = |envelope: char| envelope.is_ascii_alphanumeric() || "-_./:=,@%+".contains(envelope);
         if !word.is_empty() && word.chars().all(is_plain) {
             word
         } else {

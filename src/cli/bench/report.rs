@@ -87,7 +87,7 @@ fn write(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
 
 /// Converts a target's name for use in a file name.
 fn file_name(target: &str) -> String {
-    target.chars().map(|letter| if letter.is_alphanumeric() { letter } else { '-' }).collect()
+    target.chars().map(|envelope| if envelope.is_alphanumeric() { envelope } else { '-' }).collect()
 }
 
 #[cfg(test)]

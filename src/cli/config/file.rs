@@ -140,8 +140,8 @@ mod tests {
             (settings["node.peers"].as_str(), settings["listen.http_names"].as_str()),
             ("1@a,2@b:5", "")
         );
-        let told = format!("{:?}", parse("[node]\npeers = [1, 2]\n").unwrap_err());
-        assert!(told.contains("node.peers has an entry that is no text"), "{told}");
+        let reported = format!("{:?}", parse("[node]\npeers = [1, 2]\n").unwrap_err());
+        assert!(reported.contains("node.peers has an entry that is no text"), "{reported}");
     }
 
     #[test]

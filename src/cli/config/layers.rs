@@ -251,15 +251,15 @@ mod tests {
     #[test]
     fn a_value_that_cannot_be_is_answered_with_what_can() {
         for key in KEYS {
-            let Err(told) = (key.check)("?") else { continue };
+            let Err(reported) = (key.check)("?") else { continue };
             for word in ["auto", "off"] {
-                assert!(told.contains(word) || !key.unit.ends_with(word), "{}: {told}", key.name);
+                assert!(reported.contains(word) || !key.unit.ends_with(word), "{}: {reported}", key.name);
             }
-            let has_example = told.contains(|letter: char| letter.is_ascii_digit());
+            let has_example = reported.contains(|envelope: char| envelope.is_ascii_digit());
             let has_all = ["true or false", "uring or epoll", "optional or required"]
                 .iter()
-                .any(|values| told.contains(values));
-            assert!(has_example || has_all, "{}: {told}", key.name);
+                .any(|values| reported.contains(values));
+            assert!(has_example || has_all, "{}: {reported}", key.name);
         }
     }
 }

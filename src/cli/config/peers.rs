@@ -53,7 +53,8 @@ fn parse_host_and_port(address: &str) -> Option<(String, u16)> {
     let is_host = |host: &str| match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
         Some(literal) => literal.parse::<std::net::Ipv6Addr>().is_ok(),
         None => {
-            !host.is_empty() && host.chars().all(|letter| letter.is_alphanumeric() || "-._".contains(letter))
+            !host.is_empty()
+                && host.chars().all(|envelope| envelope.is_alphanumeric() || "-._".contains(envelope))
         }
     };
     (is_host(&host) && port != 0).then_some((host, port))
@@ -91,8 +92,11 @@ mod tests {
         for entry in
             ["2", "broker:1", "x@broker", "2@", "2@:1", "2@broker:x", "2@a b", "2@::1", "2@broker:0", "2@[x]"]
         {
-            let told = parse(&format!("1@broker,{entry}")).unwrap_err();
-            assert!(told.starts_with(&format!("{entry:?} is not a node: expected ID@HOST")), "{told}");
+            let reported = parse(&format!("1@broker,{entry}")).unwrap_err();
+            assert!(
+                reported.starts_with(&format!("{entry:?} is not a node: expected ID@HOST")),
+                "{reported}"
+            );
         }
         assert_eq!(parse("1@a,2@b,1@c"), Err("node 1 is listed twice".to_owned()));
     }

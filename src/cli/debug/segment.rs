@@ -503,8 +503,8 @@ mod tests {
             ("a/0000000007-0003-000012.log", "ringmain debug log a/0000000007-0003-000012.log"),
             ("superblock", "00000000000000004711.log"),
         ] {
-            let told = format!("{:?}", name_of(Path::new(name)).unwrap_err());
-            assert!(told.contains("not_a_segment") && told.contains(hint), "{told}");
+            let reported = format!("{:?}", name_of(Path::new(name)).unwrap_err());
+            assert!(reported.contains("not_a_segment") && reported.contains(hint), "{reported}");
         }
     }
 }

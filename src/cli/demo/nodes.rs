@@ -276,8 +276,8 @@ mod tests {
             Nodes { nodes, _ports: LoopbackPorts::reserve(1).unwrap() }.stop()
         };
         assert_eq!(stop(["60", "0", "60"]), Ok(()), "the others go on");
-        let told = format!("{:?}", stop(["0", "60", "0"]).unwrap_err());
-        assert!(told.contains("too few nodes are left"), "{told}");
+        let reported = format!("{:?}", stop(["0", "60", "0"]).unwrap_err());
+        assert!(reported.contains("too few nodes are left"), "{reported}");
     }
 
     #[test]

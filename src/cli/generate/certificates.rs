@@ -272,11 +272,11 @@ mod tests {
         let out = ["certificates", "--out", out.to_str().expect("a path in UTF-8")];
         let arguments =
             Line::try_parse_from([&out, line].concat()).expect("flags of the contract").certificates;
-        let told = |file: FileDocument| {
+        let reported = |file: FileDocument| {
             let name = Path::new(&file.path).file_name().expect("a file");
             (name.to_string_lossy().into_owned(), file.is_new)
         };
-        Ok(write(&arguments, now)?.files.into_iter().map(told).collect())
+        Ok(write(&arguments, now)?.files.into_iter().map(reported).collect())
     }
 
     fn about(out: &Path, name: &str) -> Certificate {

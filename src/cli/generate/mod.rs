@@ -76,7 +76,8 @@ fn scrape_config(ConfigArguments { targets, ca, user, password_file }: &ConfigAr
 
 /// Parses a host and port, accepting only characters that need no escaping in the output.
 fn parse_target(text: &str) -> Result<String, String> {
-    let is_plain = text.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._:[]".contains(letter));
+    let is_plain =
+        text.chars().all(|envelope| envelope.is_ascii_alphanumeric() || "-._:[]".contains(envelope));
     let port = text.rsplit_once(':').and_then(|(host, port)| (!host.is_empty()).then_some(port));
     match port.map(str::parse::<u16>) {
         Some(Ok(_)) if is_plain => Ok(text.to_owned()),

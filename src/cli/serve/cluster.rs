@@ -307,7 +307,8 @@ mod tests {
     fn who_names_a_proxy_is_not_told_to_open_the_port_behind_it() {
         let flags = [("node.peers", "2@broker-2"), ("listen.advertise", "broker-1:9093")];
         let flags = flags.into_iter().map(|(name, text)| (name, text.to_owned())).collect();
-        let told = warnings(&Values::resolve(&flags, std::iter::empty(), None).unwrap(), NodeId(1)).unwrap();
-        assert!(told.len() == 1 && told[0].starts_with("--rpc "), "{told:?}");
+        let reported =
+            warnings(&Values::resolve(&flags, std::iter::empty(), None).unwrap(), NodeId(1)).unwrap();
+        assert!(reported.len() == 1 && reported[0].starts_with("--rpc "), "{reported:?}");
     }
 }

@@ -55,8 +55,8 @@ fn settings_without_a_listener_are_warned_of_once_each() {
 fn required_authentication_warns_of_readable_passwords() {
     let warnings = |flags: &[&str]| options(flags).expect("flags of the contract").warnings;
     let wide = ["--native", "0.0.0.0:7092", "--http", "0.0.0.0:0", "--auth", "required"];
-    let told = warnings(&wide);
-    assert!(matches!(told.as_slice(), [one] if one.contains("passwords")), "{told:?}");
+    let reported = warnings(&wide);
+    assert!(matches!(reported.as_slice(), [one] if one.contains("passwords")), "{reported:?}");
     assert_eq!(warnings(&wide[4..]), Vec::<String>::new());
 }
 

@@ -135,7 +135,7 @@ impl Coordinator {
         match then {
             AppendAction::Nothing => {}
             AppendAction::Commit(ticket, results) => {
-                self.answer(ticket, Answer::Commit(result.map(|()| results)))
+                self.answer(ticket, Answer::Commit(result.map(|()| results)));
             }
             AppendAction::DeleteOffsets(ticket, results) => {
                 self.answer(ticket, Answer::DeleteOffsets(result.map(|()| results)));

@@ -153,7 +153,7 @@ impl Coordinator {
                 self.commit(now, ticket, commit, Some(enrolment), topics);
             }
             Request::EndTransaction(marker) => {
-                self.after_appends(now, AppendAction::EndTransaction(ticket, marker))
+                self.after_appends(now, AppendAction::EndTransaction(ticket, marker));
             }
             Request::FetchOffsets(fetch) => {
                 let has_news = self.catch_up(now, &fetch.group, topics);

@@ -86,8 +86,8 @@ impl Coordinator {
                     self.after_appends(now, waiter.then(heard, failure_count));
                 }
                 Err(error) => {
-                    let (ticket, answer) = waiter.refuse(error);
-                    self.answer(ticket, answer);
+                    let (ticket, response) = waiter.refuse(error);
+                    self.answer(ticket, response);
                 }
             }
         }

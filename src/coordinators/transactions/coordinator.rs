@@ -251,7 +251,7 @@ impl Coordinator {
         let entry = self.ids.get(id);
         // The enrolment is logged, so these partitions will get markers whatever happens to the change in progress.
         let is_enrolled = |known: &Transaction| matches!(&action, Wish::Enrol { holder, topics, .. } if *holder == known.holder && known.has(topics));
-        let answer = match entry {
+        let response = match entry {
             _ if let Err(refusal) = check_id(id) => refusal,
             Some(entry) if action == Wish::Describe || entry.known().is_some_and(is_enrolled) => {
                 entry.granted(now.wall, id, self.epoch, &action)
@@ -267,7 +267,7 @@ impl Coordinator {
                 return self.touch(id).queued_requests.push_back(queued);
             }
         };
-        self.responses.push_back((ticket, answer));
+        self.responses.push_back((ticket, response));
     }
 
     /// Describes all ids or, with `only_open`, those whose transactions have not completed in all partitions.
@@ -367,7 +367,7 @@ impl Coordinator {
         while entry.is_free()
             && let Some(QueuedRequest { ticket, action, .. }) = entry.queued_requests.front()
         {
-            let answer = match rules::evaluate(entry.known(), action, now.wall, new_id) {
+            let response = match rules::evaluate(entry.known(), action, now.wall, new_id) {
                 Err(code) => code.into(),
                 Ok(Decision::Granted) => entry.granted(now.wall, id, self.epoch, action),
                 Ok(Decision::NeedsProducerId) => break,
@@ -384,7 +384,7 @@ impl Coordinator {
                     break;
                 }
             };
-            self.responses.push_back((*ticket, answer));
+            self.responses.push_back((*ticket, response));
             entry.queued_requests.pop_front();
         }
         let code = if entry.unmarked.is_empty() { Code::Unavailable } else { Code::Busy };

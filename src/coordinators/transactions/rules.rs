@@ -34,14 +34,14 @@ pub(super) enum Decision {
 /// Returns an unused producer id, if one is available.
 pub(super) type NewId<'a> = &'a mut dyn FnMut() -> Option<ProducerId>;
 
-/// Evaluates `wish` against `known`, the logged state of its id. All markers must have been written.
+/// Evaluates `action` against `known`, the logged state of its id. All markers must have been written.
 pub(super) fn evaluate(
     known: Option<&Transaction>,
-    wish: &Wish,
+    action: &Wish,
     now: TimestampMs,
     new_id: NewId<'_>,
 ) -> Result<Decision, Code> {
-    match (wish, known) {
+    match (action, known) {
         (&Wish::Init { timeout_ms, held }, _) => init(known, timeout_ms, held, now, new_id),
         (Wish::Abort | Wish::AbortOnly(_) | Wish::Describe, None) => Err(Code::UnknownId),
         (Wish::Enrol { .. } | Wish::End { .. }, None) => Err(Code::UnknownProducer),

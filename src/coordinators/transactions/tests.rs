@@ -95,7 +95,7 @@ impl World {
                 }
             }
             self.answers
-                .extend(core::iter::from_fn(|| self.coordinator.poll_answer()).map(|(_, answer)| answer));
+                .extend(core::iter::from_fn(|| self.coordinator.poll_answer()).map(|(_, response)| response));
             let due = self.coordinator.deadline().filter(|due| *due <= end);
             let next = due.unwrap_or(end).max(self.now.mono);
             self.now.wall.0 += i64::try_from(next.since(self.now.mono).as_millis()).unwrap();
@@ -107,28 +107,28 @@ impl World {
     }
 
     /// Sends a request and returns the response, if it is immediate.
-    fn ask(&mut self, wish: Wish) -> Option<Answer> {
-        self.coordinator.handle(self.now, 0, ID, wish);
+    fn ask(&mut self, action: Wish) -> Option<Answer> {
+        self.coordinator.handle(self.now, 0, ID, action);
         self.pass(Duration::ZERO);
         self.answers.pop()
     }
 
-    fn holder(&mut self, wish: Wish) -> Incarnation {
-        match self.ask(wish) {
+    fn holder(&mut self, action: Wish) -> Incarnation {
+        match self.ask(action) {
             Some(Answer::Holder(holder)) => holder,
             other => panic!("{other:?}"),
         }
     }
 
-    fn refusal(&mut self, wish: Wish) -> Code {
-        match self.ask(wish) {
+    fn refusal(&mut self, action: Wish) -> Code {
+        match self.ask(action) {
             Some(Answer::Refused(code, _)) => code,
             other => panic!("{other:?}"),
         }
     }
 
     fn state(&self) -> Option<String> {
-        self.coordinator.list(self.now.wall, false).pop().map(|told| told.state)
+        self.coordinator.list(self.now.wall, false).pop().map(|reported| reported.state)
     }
 
     /// Replaces the coordinator with a successor.
@@ -236,8 +236,8 @@ fn taking_over_an_id_aborts_and_fences_the_previous_producer() {
             && !world.markers[0].commits
     );
     let again = Wish::Init { timeout_ms: 10_000, held: Some(zombie) };
-    for wish in [enrol(zombie, 0, false), end(zombie, true, true), end(zombie, false, true), again] {
-        assert_eq!(world.refusal(wish), Code::Fenced);
+    for action in [enrol(zombie, 0, false), end(zombie, true, true), end(zombie, false, true), again] {
+        assert_eq!(world.refusal(action), Code::Fenced);
     }
     let goes_on = Wish::Init { timeout_ms: 10_000, held: Some(holder) };
     assert_eq!([world.holder(goes_on.clone()), world.holder(goes_on)], [next(holder); 2]);

@@ -71,8 +71,8 @@ fn unknown_key_gets_a_suggestion() {
     assert!(message("message.max.bytes").ends_with("did you mean max.message.bytes?"));
     assert!(message("max_message_bytes").ends_with("did you mean max.message.bytes?"));
     assert!(message("cleanup.polcy").ends_with("did you mean cleanup.policy?"));
-    let told = "\"nope\" is not a topic setting; this version has cleanup.policy, compression.type, ";
-    assert!(message("nope").starts_with(told), "{}", message("nope"));
+    let reported = "\"nope\" is not a topic setting; this version has cleanup.policy, compression.type, ";
+    assert!(message("nope").starts_with(reported), "{}", message("nope"));
     assert!(message(&"\u{e4}".repeat(1 << 20)).len() < 600);
 }
 

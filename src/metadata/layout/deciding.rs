@@ -90,7 +90,7 @@ fn blocked_leaving_node(catalog: &Catalog, nodes: &[NodeId]) -> Option<NodeId> {
 
 /// Validates a node's address and rack.
 pub fn check_site(site: &Site) -> Result<(), String> {
-    let is_host = |letter: char| letter.is_alphanumeric() || "-._:[]".contains(letter);
+    let is_host = |envelope: char| envelope.is_alphanumeric() || "-._:[]".contains(envelope);
     if site.host.len() > NAME_BYTES_MAX || !site.host.chars().all(is_host) || site.port == 0 {
         return Err("no node can be found at its address".to_owned());
     }

@@ -33,8 +33,8 @@ fn cluster(count: u32) -> Catalog {
 }
 
 /// Decides and applies a layout change. Returns whether anything was logged, or the reason for refusing it.
-fn ask(catalog: &mut Catalog, wish: LayoutChange) -> Result<bool, String> {
-    let (_, change) = decide(catalog, wish, &[]).map_err(|refusal| refusal.message)?;
+fn ask(catalog: &mut Catalog, action: LayoutChange) -> Result<bool, String> {
+    let (_, change) = decide(catalog, action, &[]).map_err(|refusal| refusal.message)?;
     Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
 }
 
@@ -203,8 +203,8 @@ fn moves_to_a_leaving_node_are_redirected_even_if_they_exceed_one_decision() {
     let all: Vec<PartitionId> = catalog.by_id(many).unwrap().partition_ids().collect();
     for some in all.chunks(2_000) {
         let moves = some.iter().map(|&partition| Move { partition, nodes: Some(nodes(&[1, 2, 4])) });
-        let wish = LayoutChange::Move { moves: moves.collect(), throttle: None, is_planned: false };
-        assert_eq!(ask(&mut catalog, wish), Ok(true));
+        let action = LayoutChange::Move { moves: moves.collect(), throttle: None, is_planned: false };
+        assert_eq!(ask(&mut catalog, action), Ok(true));
     }
     assert_eq!(leave(&mut catalog, 4), Ok(true));
     for _ in 0..2 {

@@ -158,10 +158,10 @@ impl ShardState {
     pub(crate) fn known_leader_among(
         &self,
         id: PartitionId,
-        copies: &[NodeId],
+        replicas: &[NodeId],
     ) -> (Option<NodeId>, LeaderEpoch) {
-        let (leader, epoch) = self.leader_among(id, copies);
-        let is_certain = epoch >= LeaderEpoch(0) || copies.len() == 1 && self.catalog.placed(id).is_none();
+        let (leader, epoch) = self.leader_among(id, replicas);
+        let is_certain = epoch >= LeaderEpoch(0) || replicas.len() == 1 && self.catalog.placed(id).is_none();
         (leader.filter(|_| is_certain), epoch)
     }
 

@@ -143,10 +143,10 @@ pub(super) struct PeerDisks {
 impl PeerDisks {
     /// Merges what a node remembers about a third node's disk. It is ignored for a different disk, since the reporter may have missed a
     /// replacement.
-    fn handle_third_party_report(&mut self, told: DiskProgress) {
-        let known = self.disks.get(&told.node);
-        if told.generation > 0 && known.is_none_or(|known| known.disk == told.disk) {
-            self.handle_disk_progress(told);
+    fn handle_third_party_report(&mut self, reported: DiskProgress) {
+        let known = self.disks.get(&reported.node);
+        if reported.generation > 0 && known.is_none_or(|known| known.disk == reported.disk) {
+            self.handle_disk_progress(reported);
         }
     }
 

@@ -93,14 +93,17 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let Ok(answer) = frame::decode::<ProducedOn>(frame.body) else { return };
+        let Ok(response) = frame::decode::<ProducedOn>(frame.body) else { return };
         let is_produce = |request: &RemoteRequest| matches!(request, RemoteRequest::Produce(..));
-        let found =
-            self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(answer.request, is_produce));
+        let found = self
+            .state
+            .cluster
+            .as_mut()
+            .and_then(|cluster| cluster.remote.answer(response.request, is_produce));
         let Some(RemoteRequest::Produce(ticket, _)) = found else { return };
         let ProducedOn {
             error, message, lacks_replicas, base_offset, log_start, duplicate, append_time, ..
-        } = answer;
+        } = response;
         self.note_append_time(ticket, append_time);
         let result = match reasons::reason_of(error) {
             None => Ok(Appended { base_offset, log_start, duplicate }),
@@ -498,8 +501,8 @@ fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
     encode(Kind::Decide, &Decide { request, question }, [])
 }
 
-fn command_of(question: Question) -> Command {
-    match question {
+fn command_of(request: Question) -> Command {
+    match request {
         Question::Create { name, partitions, replication_factor, configs, validate_only } => {
             Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only })
         }

@@ -363,8 +363,11 @@ mod tests {
         assert!(host.founding_problem().is_some(), "without a problem the node counts as ready");
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
         host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
-        let told = host.state.extra_nodes().unwrap();
-        assert!(told.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "), "{told}");
+        let reported = host.state.extra_nodes().unwrap();
+        assert!(
+            reported.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "),
+            "{reported}"
+        );
     }
 
     #[test]

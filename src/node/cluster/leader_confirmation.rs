@@ -48,20 +48,20 @@ impl<T> AwaitingConfirmation<T> {
         cluster: Option<&mut Cluster>,
         store: &Store,
         id: PartitionId,
-        answer: T,
+        response: T,
     ) -> Option<Released<T>> {
         // A cluster also has partitions that are not replicated.
         let Some(Cluster { replicas, .. }) = cluster.filter(|cluster| cluster.replicas.epoch(id).is_some())
         else {
-            return Some(Released { answer, holds: store.partition(id).is_some() });
+            return Some(Released { answer: response, holds: store.partition(id).is_some() });
         };
         let Some(call) = replicas.start_leadership_check(id) else {
-            return Some(Released { answer, holds: false });
+            return Some(Released { answer: response, holds: false });
         };
         if replicas.confirmation_status(call, store) == Attendance::Leads {
-            return Some(Released { answer, holds: true });
+            return Some(Released { answer: response, holds: true });
         }
-        self.0.entry(id).or_default().push_back((call, now + CONFIRMATION_TIMEOUT, answer));
+        self.0.entry(id).or_default().push_back((call, now + CONFIRMATION_TIMEOUT, response));
         None
     }
 
@@ -82,7 +82,7 @@ impl<T> AwaitingConfirmation<T> {
                     break;
                 }
                 let holds = confirmation_status == Attendance::Leads;
-                released.extend(queue.pop_front().map(|(.., answer)| Released { answer, holds }));
+                released.extend(queue.pop_front().map(|(.., response)| Released { answer: response, holds }));
             }
             !queue.is_empty()
         });

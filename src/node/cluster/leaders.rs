@@ -115,10 +115,10 @@ impl ShardState {
     }
 
     /// Like `leader`, for a partition whose replicas are already known.
-    pub(crate) fn leader_among(&self, id: PartitionId, copies: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
+    pub(crate) fn leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let here = (Some(self.identity.node), self.leader_epoch);
         let Some(cluster) = &self.cluster else { return here };
-        match copies {
+        match replicas {
             // A partition with a single replica is led by that replica's node.
             [] => here,
             &[only] if id != PartitionId::METADATA && self.catalog.placed(id).is_none() => {
@@ -129,8 +129,8 @@ impl ShardState {
                     false => (Some(only), LeaderEpoch(-1)),
                 }
             }
-            copies => {
-                let has_copy = copies.contains(&self.identity.node);
+            replicas => {
+                let has_copy = replicas.contains(&self.identity.node);
                 let is_up = |node: NodeId| {
                     let peer = self.counterpart(node, id);
                     peer.is_some_and(|peer| {
@@ -141,7 +141,7 @@ impl ShardState {
                     Some(&(epoch, leader)) if has_copy || leader.is_some_and(is_up) => (leader, epoch),
                     _ if has_copy => (None, LeaderEpoch(-1)),
                     // A node without a replica learns of a new leader later than the replicas do, so use one of those: it forwards.
-                    _ => (copies.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
+                    _ => (replicas.iter().copied().find(|&node| is_up(node)), LeaderEpoch(-1)),
                 }
             }
         }
@@ -276,8 +276,8 @@ mod tests {
         }
         assert!(queue.len() <= QUEUE_ROOM, "{} messages for {QUEUE_ROOM} places", queue.len());
         while !queue.is_empty() {
-            let answers = turn(&mut busy, core::mem::take(&mut queue));
-            queue = turn(&mut here, answers);
+            let responses = turn(&mut busy, core::mem::take(&mut queue));
+            queue = turn(&mut here, responses);
         }
         let leaders = &busy.state.cluster.as_ref().unwrap().leaders;
         assert!((0..PARTITIONS).all(|index| leaders.of(partition(index)) == Some(NodeId(2))));

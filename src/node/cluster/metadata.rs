@@ -78,10 +78,10 @@ impl ShardHost {
         if self.state.catalog.placed(id).is_some() {
             return self.set_up_moved_partition(id);
         }
-        let copies = self.state.catalog.copies(id);
-        let is_here = copies.contains(&self.state.identity.node);
+        let replicas = self.state.catalog.copies(id);
+        let is_here = replicas.contains(&self.state.identity.node);
         let is_new = self.state.store.partition(id).is_none();
-        if copies.is_empty() || is_here && copies.len() == 1 {
+        if replicas.is_empty() || is_here && replicas.len() == 1 {
             self.state.store.create(id);
         } else {
             let Some(cluster) = self.state.cluster.as_mut().filter(|_| is_here) else { return };
@@ -322,19 +322,19 @@ mod tests {
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
         node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
-        for copies in [1, 2] {
-            let id = TopicId([copies; 16]);
+        for replicas in [1, 2] {
+            let id = TopicId([replicas; 16]);
             node.apply(&Change::CreateTopic {
                 id,
-                name: format!("topic-{copies}"),
+                name: format!("topic-{replicas}"),
                 partitions: 1,
-                replication_factor: copies.into(),
+                replication_factor: replicas.into(),
                 configs: Vec::new(),
             });
             let partition = node.shard(0).store().partition(PartitionId::new(id, PartitionIndex(0)));
             assert!(
                 partition.is_some_and(|partition| partition.state_position().is_some()),
-                "{copies} copies"
+                "{replicas} copies"
             );
         }
     }

@@ -83,8 +83,8 @@ mod tests {
             assert_eq!(reason_of(number_of(reason)), Some(reason));
         }
         for reason in [Reason::MinIsrUnsatisfiable, Reason::TooFewReplicas, Reason::StoredOnTooFewReplicas] {
-            let told = reason_of(number_of(reason)).filter(|_| lacks_replicas(reason));
-            assert_eq!(told.map(too_few_replicas_reason), Some(reason));
+            let reported = reason_of(number_of(reason)).filter(|_| lacks_replicas(reason));
+            assert_eq!(reported.map(too_few_replicas_reason), Some(reason));
         }
         assert_eq!(reason_of(1_000), Some(Reason::Internal), "a newer node's");
     }

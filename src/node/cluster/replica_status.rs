@@ -65,10 +65,10 @@ impl ShardState {
     fn replicas_of(&self, id: PartitionId) -> Option<PartitionReplicas> {
         let partition = self.store.partition(id)?;
         let node = self.identity.node;
-        let mut copies = vec![ReplicaSyncStatus { node, is_in_sync: true, lag: Some(0), lacks: Some(0) }];
+        let mut replicas = vec![ReplicaSyncStatus { node, is_in_sync: true, lag: Some(0), lacks: Some(0) }];
         if partition.is_replicated() {
             let cluster = self.cluster.as_ref().filter(|cluster| cluster.replicas.leads(id))?;
-            copies = cluster.replicas.copies_of(partition);
+            replicas = cluster.replicas.copies_of(partition);
         }
         let status = |copy: ReplicaSyncStatus| ReplicaStatus {
             node: copy.node,
@@ -79,7 +79,7 @@ impl ShardState {
             index: id.index,
             leader: node,
             leader_epoch: self.leader_among(id, &self.replica_nodes(id)).1,
-            replicas: copies.into_iter().map(status).collect(),
+            replicas: replicas.into_iter().map(status).collect(),
         })
     }
 

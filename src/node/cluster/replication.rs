@@ -41,8 +41,8 @@ impl ShardHost {
         frame: &PeerFrame<'_>,
         effects: &mut Effects<Mail>,
     ) {
-        let copies = match frame::decode::<Copies>(frame.body) {
-            Ok(copies) => copies,
+        let replicas = match frame::decode::<Copies>(frame.body) {
+            Ok(replicas) => replicas,
             Err(error) => {
                 return warn!(
                     "{from} sent a replication message that cannot be decoded: {error}; run the same release on all nodes"
@@ -50,7 +50,7 @@ impl ShardHost {
             }
         };
         let mut payload = frame.payload;
-        for part in copies.parts {
+        for part in replicas.parts {
             let Some(message) = message_of(from.node, part, &mut payload, frame) else {
                 return warn!("{from} sent fewer bytes of batches than its message announces");
             };

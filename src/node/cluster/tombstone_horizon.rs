@@ -36,8 +36,8 @@ impl ShardState {
         };
         let led = self.store.partitions().filter(|partition| cluster.replicas.leads(partition.id()));
         let held = led.filter(|partition| is_compacted(partition.id())).map(|partition| {
-            let copies = cluster.replicas.copies_of(partition);
-            (partition.id(), min_replica_end(partition.end(), &copies))
+            let replicas = cluster.replicas.copies_of(partition);
+            (partition.id(), min_replica_end(partition.end(), &replicas))
         });
         let held: Vec<(PartitionId, Offset)> = held.collect();
         let mut news: BTreeMap<Peer, Vec<(PartitionId, Offset)>> = BTreeMap::new();
@@ -70,8 +70,8 @@ impl ShardState {
 }
 
 /// Returns the end offset of the replica that lags most, or zero while any replica's position is unknown.
-fn min_replica_end(end: Offset, copies: &[ReplicaSyncStatus]) -> Offset {
-    let lags = copies.iter().map(|copy| copy.lag);
+fn min_replica_end(end: Offset, replicas: &[ReplicaSyncStatus]) -> Offset {
+    let lags = replicas.iter().map(|copy| copy.lag);
     let most = lags.collect::<Option<Vec<u64>>>().and_then(|lags| lags.into_iter().max());
     most.map_or(Offset::ZERO, |most| Offset((end.get() - most.cast_signed()).max(0)))
 }

@@ -40,10 +40,10 @@ struct WatermarkQuery {
 impl Watermarks {
     /// Whether the same query was sent recently. If it already has a response, this replica lacks the records, and repeating it would not
     /// help.
-    fn has_requested(&self, partition: PartitionId, question: &WatermarkQuery) -> bool {
+    fn has_requested(&self, partition: PartitionId, request: &WatermarkQuery) -> bool {
         self.queries.get(&partition).is_some_and(|(_, last)| {
-            (last.epoch, last.offset) == (question.epoch, question.offset)
-                && question.requested_at < last.requested_at + RENEWED_AFTER
+            (last.epoch, last.offset) == (request.epoch, request.offset)
+                && request.requested_at < last.requested_at + RENEWED_AFTER
         })
     }
 
@@ -186,9 +186,9 @@ mod tests {
     }
 
     /// Delivers node 2's response to a request.
-    fn answer(node: &mut TestNode, question: &ReadOn, high_watermark: i64) {
+    fn answer(node: &mut TestNode, request: &ReadOn, high_watermark: i64) {
         let fetched = FetchedPart { high_watermark: Offset(high_watermark), ..FetchedPart::PENDING };
-        assert!(node.shard_mut(0).state.handle_watermark(question.request, &fetched));
+        assert!(node.shard_mut(0).state.handle_watermark(request.request, &fetched));
         // Triggers another iteration without advancing time.
         node.greet(0);
     }
@@ -239,16 +239,16 @@ mod tests {
     #[test]
     fn leader_is_queried_once_until_something_changes_or_the_request_is_stale() {
         let at = |seconds| Mono(0) + Duration::from_secs(seconds);
-        let question = WatermarkQuery { epoch: LeaderEpoch(4), offset: Offset(7), requested_at: at(1) };
+        let request = WatermarkQuery { epoch: LeaderEpoch(4), offset: Offset(7), requested_at: at(1) };
         let mut watermarks = Watermarks::default();
-        assert!(!watermarks.has_requested(ID, &question));
-        watermarks.queries.insert(ID, (1, question));
-        assert!(watermarks.has_requested(ID, &WatermarkQuery { requested_at: at(4), ..question }));
+        assert!(!watermarks.has_requested(ID, &request));
+        watermarks.queries.insert(ID, (1, request));
+        assert!(watermarks.has_requested(ID, &WatermarkQuery { requested_at: at(4), ..request }));
         let others = [
-            WatermarkQuery { epoch: LeaderEpoch(5), ..question },
+            WatermarkQuery { epoch: LeaderEpoch(5), ..request },
             // The response may already be in flight and cover only the earlier offset.
-            WatermarkQuery { offset: Offset(8), ..question },
-            WatermarkQuery { requested_at: at(5), ..question },
+            WatermarkQuery { offset: Offset(8), ..request },
+            WatermarkQuery { requested_at: at(5), ..request },
         ];
         assert!(others.iter().all(|other| !watermarks.has_requested(ID, other)));
 

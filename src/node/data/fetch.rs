@@ -29,7 +29,7 @@ use crate::host::dispatch::Flow;
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting, ticket};
 
@@ -49,7 +49,7 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         request: FetchRequest,
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -591,11 +591,4 @@ fn is_beyond_log_end(part: &FetchPart, partition: &Partition) -> bool {
     let names_none = part.leader_epoch < LeaderEpoch(0);
     let is_of_epoch = part.leader_epoch == partition.leader_epoch() || names_none;
     partition.is_leading() && part.from_leader && is_of_epoch && part.offset > partition.end()
-}
-
-impl FetchGather {
-    /// Whether a sub-fetch returned records or an error. It then had its part of the minimum, and the others are not waited for.
-    fn has_records_or_error(&self) -> bool {
-        self.parts.iter().any(|(part, _)| part.error.is_some() || part.bytes > 0)
-    }
 }

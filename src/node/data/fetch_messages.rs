@@ -66,8 +66,8 @@ pub enum FetchMail {
 impl ShardHost {
     /// Sends the queued fetch messages. Runs late in an iteration, because the earlier steps may add to them.
     pub(crate) fn poll_fetch_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.peers.fetch_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
+        for (to, envelope) in self.peers.fetch_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Fetches { letter: envelope } });
         }
     }
 
@@ -76,15 +76,16 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: ShardId,
-        letter: MailEnvelope<FetchMail>,
+        envelope: MailEnvelope<FetchMail>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.peers.fetch_outbox.open(from, letter) {
+        for message in self.peers.fetch_outbox.open(from, envelope) {
             match message {
                 FetchMail::Ask { request, parts, bytes_min, bytes_max, step_bytes, deadline } => {
-                    let asker = RequestSender::Shard(from, request);
+                    let requester = RequestSender::Shard(from, request);
                     let telling = step_bytes.map(ProgressReporter::with_step);
-                    let here = LocalFetch { asker, parts, bytes_min, bytes_max, telling, deadline };
+                    let here =
+                        LocalFetch { asker: requester, parts, bytes_min, bytes_max, telling, deadline };
                     self.start_sub_fetch(now, here, effects);
                 }
                 FetchMail::Bytes { request, bytes } => {

@@ -20,7 +20,7 @@ use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{RequestSender, Waiting, ticket};
 
@@ -88,7 +88,7 @@ impl ShardHost {
     pub(crate) fn list_offsets(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         wanted: Vec<OffsetLookup>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -129,18 +129,18 @@ impl ShardHost {
         Flow::Next
     }
 
-    /// Looks up offsets in partitions of this shard, and responds to `asker` once all are known.
+    /// Looks up offsets in partitions of this shard, and responds to `requester` once all are known.
     pub(crate) fn list_local_offsets(
         &mut self,
-        asker: RequestSender,
+        requester: RequestSender,
         wanted: Vec<(u32, OffsetLookup)>,
         effects: &mut Effects<Mail>,
     ) {
         let parts = wanted.iter().map(|&(place, _)| (place, Err(Reason::TimedOut))).collect();
-        let listing = LocalListOffsets { asker, parts, missing: wanted.len() };
+        let listing = LocalListOffsets { asker: requester, parts, missing: wanted.len() };
         let share = self.requests.insert(Waiting::LocalListOffsets(listing));
         let wanted: Vec<OffsetLookup> = wanted.into_iter().map(|(_, wanted)| wanted).collect();
-        let mut lookup = PendingLookup { asker, share, left: wanted.into_iter().enumerate() };
+        let mut lookup = PendingLookup { asker: requester, share, left: wanted.into_iter().enumerate() };
         let mut left = self.clients.turns.left();
         if !self.continue_lookups(&mut lookup, &mut left, effects) {
             self.data.offset_lookups.0.push_back(lookup);
@@ -166,12 +166,12 @@ impl ShardHost {
         left: &mut Allowance,
         effects: &mut Effects<Mail>,
     ) -> bool {
-        let PendingLookup { asker, share, left: wanted } = lookup;
+        let PendingLookup { asker: requester, share, left: wanted } = lookup;
         while left.is_left() {
             let Some((place, wanted)) = wanted.next() else { return true };
             // A search by timestamp may have to decompress a batch.
             left.spend(if matches!(wanted.position, Position::Time(_)) { TIME_SEARCH_STEPS } else { 1 });
-            if let Some(listed) = self.list_local_offset(*asker, *share, place, wanted, effects) {
+            if let Some(listed) = self.list_local_offset(*requester, *share, place, wanted, effects) {
                 self.handle_lookup_result(*share, place, listed, effects);
             }
         }
@@ -181,7 +181,7 @@ impl ShardHost {
     /// Looks up the offset in one partition. Returns `None` if the result comes later.
     fn list_local_offset(
         &mut self,
-        asker: RequestSender,
+        requester: RequestSender,
         share: RequestNumber,
         place: usize,
         wanted: OffsetLookup,
@@ -200,7 +200,9 @@ impl ShardHost {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
                 Err(_) if is_of_time && !self.state.is_read_remotely(partition) => {}
-                Ok(Some(_)) if self.state.has_copy(asker, partition) => return Some(Err(Reason::NotLeader)),
+                Ok(Some(_)) if self.state.has_copy(requester, partition) => {
+                    return Some(Err(Reason::NotLeader));
+                }
                 Ok(Some(peer)) => {
                     return self.state.forward_offset_lookup(peer, wanted, share, place).err().map(Err);
                 }
@@ -312,8 +314,8 @@ impl ShardHost {
         if listing.missing == 0
             && let Some(Waiting::LocalListOffsets(listing)) = self.requests.remove(number)
         {
-            let LocalListOffsets { asker, parts, .. } = listing;
-            match asker {
+            let LocalListOffsets { asker: requester, parts, .. } = listing;
+            match requester {
                 RequestSender::Shard(shard, request) if shard == self.state.identity.shard => {
                     self.handle_listed_offsets(request, parts);
                 }
@@ -349,8 +351,8 @@ impl ShardHost {
 
 impl ShardState {
     /// Whether the requester is another node with a replica. It knows the leader, or soon will, so its request is not forwarded again.
-    fn has_copy(&self, asker: RequestSender, partition: PartitionId) -> bool {
-        let RequestSender::Peer(peer, _) = asker else { return false };
+    fn has_copy(&self, requester: RequestSender, partition: PartitionId) -> bool {
+        let RequestSender::Peer(peer, _) = requester else { return false };
         self.catalog.copies(partition).contains(&peer.node)
     }
 

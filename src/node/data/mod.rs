@@ -1,7 +1,7 @@
 //! The data path: appends records, reads them and looks them up by time. Logic without IO, which runs on the shard that owns the partition
 //! and on the shard of the requesting client.
 //!
-//! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`Form`](crate::host::reply::Form).
+//! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`ResponseContext`](crate::host::reply::ResponseContext).
 
 pub(crate) mod fetch;
 pub(crate) mod fetch_messages;

@@ -19,7 +19,7 @@ use crate::host::audit::{Outcome, PendingChange};
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
@@ -118,7 +118,7 @@ impl ShardHost {
     pub(crate) fn run_partition_tasks(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         tasks: Vec<(PartitionId, PartitionTask)>,
         effects: &mut Effects<Mail>,
     ) -> Flow {

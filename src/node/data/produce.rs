@@ -25,7 +25,7 @@ use crate::host::connection::Connection;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::{RequestKind, bulk_slots};
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, split_ticket, ticket};
 use crate::host::stages::ProduceTimes;
@@ -74,7 +74,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         from: &Requester,
-        form: Option<Form>,
+        form: Option<ResponseContext>,
         acks: Acks,
         parts: impl Iterator<Item = ProducePart<'a>> + Clone,
         effects: &mut Effects<Mail>,
@@ -114,8 +114,8 @@ impl ShardHost {
         if !is_chunk {
             self.stages.handle_request(now.mono, arrived);
         }
-        let is_for_leader = form.as_ref().is_some_and(Form::is_for_leader);
-        let api = form.as_ref().and_then(Form::native_api);
+        let is_for_leader = form.as_ref().is_some_and(ResponseContext::is_for_leader);
+        let api = form.as_ref().and_then(ResponseContext::native_api);
         let form = form.filter(|_| acks != Acks::None);
         let reply = form.map(|form| Reply { key: connection.reserve_answer(), form });
         let missing = parts.clone().count();

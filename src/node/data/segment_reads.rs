@@ -305,13 +305,13 @@ mod tests {
 
     fn kafka_response(node: &mut TestNode, connection: ConnectionId) -> Option<Vec<(i64, i64, u32)>> {
         let sent = node.take_sent(connection);
-        let answer = sent.get(kafka_frame::SIZE_BYTES..)?;
-        let (_, answer) = KafkaResponse::decode(answer, 12).unwrap();
+        let response = sent.get(kafka_frame::SIZE_BYTES..)?;
+        let (_, response) = KafkaResponse::decode(response, 12).unwrap();
         let told_of = |part: &PartitionData<'_>| match part.records {
             Records::Within(records) => told(records),
             Records::Apart(_) => panic!("{part:?}"),
         };
-        Some(answer.responses[0].partitions.iter().flat_map(told_of).collect())
+        Some(response.responses[0].partitions.iter().flat_map(told_of).collect())
     }
 
     fn ask_native(node: &mut TestNode, offset: i64) -> Vec<(i64, i64, u32)> {

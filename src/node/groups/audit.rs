@@ -44,11 +44,11 @@ pub(crate) fn describe_commit(commit: &CommitOffsets) -> Option<Description> {
 }
 
 /// Logs a change that a coordinator of this node has responded to.
-pub(super) fn finish(audit: &mut Audit, change: PendingChange, answer: &Answer) {
+pub(super) fn finish(audit: &mut Audit, change: PendingChange, response: &Answer) {
     let of_error = |error: &GroupError| outcome(error.kafka_code().cast_unsigned());
     let of_result =
         |result: &Result<(), GroupError>| result.as_ref().map_or_else(of_error, |()| Outcome::Done);
-    match answer {
+    match response {
         Answer::Delete(result) => audit.finish(change, of_result(result)),
         Answer::Commit(results) | Answer::DeleteOffsets(results) | Answer::Leave(results) => match results {
             Ok(results) => audit.finish_each(change, results.iter().map(of_result)),
@@ -95,20 +95,20 @@ mod tests {
 
     use super::*;
     use crate::host::audit::testing::{node, take_lines};
-    use crate::native::Form;
+    use crate::native::ResponseContext;
 
     #[test]
     fn the_response_of_another_node_decides_what_is_logged() {
         let mut node = node(1);
         let connection = node.connect(0, Listener::Native);
-        let mut logged = |api: Api, request: &Request, answer| {
+        let mut logged = |api: Api, request: &Request, response| {
             let host = node.shard_mut(0);
             let change =
                 PendingChange::begin(host, host.clients.requester(connection).unwrap(), || describe(request));
             finish_remote(
                 &mut host.access.audit,
                 change,
-                &Form::new(api.number(), 1).encode_group_response(answer),
+                &ResponseContext::new(api.number(), 1).encode_group_response(response),
             );
             take_lines().iter().map(|line| line.split(" user=").next().unwrap()).collect::<String>()
         };
@@ -122,9 +122,9 @@ mod tests {
         }
         let partitions = ["a", "b"].map(|topic| (topic.to_owned(), PartitionIndex(0))).to_vec();
         let delete = Request::DeleteOffsets(DeleteOffsets { group: "g".to_owned(), partitions });
-        let answer = Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())]));
+        let response = Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())]));
         assert_eq!(
-            logged(Api::DeleteOffsets, &delete, answer),
+            logged(Api::DeleteOffsets, &delete, response),
             r#"changed: offsets of group "g" deleted: "b"/0"#
         );
     }

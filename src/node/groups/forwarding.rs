@@ -136,7 +136,7 @@ impl ShardHost {
             // The request is from a later version.
             return self.state.respond_to_node(from, request, Bytes::new());
         };
-        let form = native::Form::new(api, correlation);
+        let form = native::ResponseContext::new(api, correlation);
         let sender = RequestSender::Node { peer: from, request, form };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {
@@ -159,12 +159,12 @@ impl ShardHost {
     }
 
     /// Handles another node's response to a request of this shard.
-    pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, answer: Bytes) {
+    pub(crate) fn complete_forwarded_group_request(&mut self, request: u64, response: Bytes) {
         let is_group = |request: &RemoteRequest| matches!(request, RemoteRequest::Group(_));
         let asked = self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_group));
         let Some(RemoteRequest::Group(waiting)) = asked else { return };
-        if matches!(frame::split(&answer, u32::MAX), Ok(Some(_))) {
-            self.handle_remote_group_frame(waiting.request, waiting.place, answer);
+        if matches!(frame::split(&response, u32::MAX), Ok(Some(_))) {
+            self.handle_remote_group_frame(waiting.request, waiting.place, response);
         } else {
             self.handle_group_no_response(waiting);
         }

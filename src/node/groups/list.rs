@@ -20,7 +20,7 @@ use super::routing::{GroupGather, OriginalRequest};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requests::Waiting;
 use crate::native;
 
@@ -63,7 +63,7 @@ pub(super) enum Recipient {
     /// A client of this shard.
     Client(Reply),
     /// Another node, for a client that expects the groups of this shard in this form.
-    Node { peer: Peer, request: u64, form: native::Form },
+    Node { peer: Peer, request: u64, form: native::ResponseContext },
 }
 
 /// A listing in progress.
@@ -188,8 +188,8 @@ impl GroupList {
 
     fn tell(&mut self, group: Listed) {
         match (&mut self.reader, group) {
-            (Recipient::Client(Reply { form: Form::Kafka(form), .. }), Listed::Local(group)) => {
-                form.list(&group)
+            (Recipient::Client(Reply { form: ResponseContext::Kafka(form), .. }), Listed::Local(group)) => {
+                form.list(&group);
             }
             (_, group) => {
                 // A group that is moving may be reported by both of its coordinators.

@@ -39,8 +39,8 @@ pub enum GroupPost {
 impl ShardHost {
     /// Sends the queued messages.
     pub(super) fn poll_group_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.groups.group_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Groups { letter } });
+        for (to, envelope) in self.groups.group_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Groups { letter: envelope } });
         }
     }
 
@@ -49,17 +49,17 @@ impl ShardHost {
         &mut self,
         now: Now,
         from: ShardId,
-        letter: MailEnvelope<GroupPost>,
+        envelope: MailEnvelope<GroupPost>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.groups.group_outbox.open(from, letter) {
+        for message in self.groups.group_outbox.open(from, envelope) {
             match message {
                 GroupPost::Ask { request, place, partition, ask } => {
                     let sender = RequestSender::Shard { shard: from, request, place };
                     self.send_to_coordinator(now, sender, partition, ask, effects);
                 }
-                GroupPost::Answer { request, place, answer } => {
-                    self.handle_group_response(request, place, answer);
+                GroupPost::Answer { request, place, answer: response } => {
+                    self.handle_group_response(request, place, response);
                 }
             }
         }

@@ -63,7 +63,7 @@ enum RequestSender {
     /// A shard of this node, for the given position in one of its own requests.
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
     /// A shard of another node, for a client that expects its response in this form.
-    Node { peer: Peer, request: u64, form: native::Form },
+    Node { peer: Peer, request: u64, form: native::ResponseContext },
     /// The writer of a transaction marker, which waits under this number.
     Marker(u64),
 }

@@ -22,7 +22,7 @@ use crate::host::audit::PendingChange;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 use crate::native;
@@ -44,7 +44,7 @@ pub(crate) enum GroupGather {
 /// A native request as the client sent it.
 #[derive(Clone, Debug)]
 pub(crate) struct OriginalRequest {
-    pub(crate) form: native::Form,
+    pub(crate) form: native::ResponseContext,
     pub(crate) body: Bytes,
 }
 
@@ -63,7 +63,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         request: Request,
         original: Option<OriginalRequest>,
         effects: &mut Effects<Mail>,
@@ -115,7 +115,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -154,9 +154,9 @@ impl ShardHost {
                 // Without the offsets topic there are no groups, and this request creates none.
                 let mut empty_coordinator = Coordinator::new(now, self.groups.settings.clone(), 0);
                 empty_coordinator.handle(now, Ticket(0), request, &self.authorizer().judge());
-                let (_, answer) =
+                let (_, response) =
                     empty_coordinator.poll_answer().expect("nothing has to be written for that");
-                self.handle_group_response(number, place, answer);
+                self.handle_group_response(number, place, response);
             }
             return;
         };
@@ -242,48 +242,48 @@ impl ShardHost {
     }
 
     /// Sends a response to the sender of the request.
-    pub(super) fn respond_to_sender(&mut self, sender: RequestSender, answer: Answer) {
+    pub(super) fn respond_to_sender(&mut self, sender: RequestSender, response: Answer) {
         let (shard, request, place) = match sender {
             RequestSender::Shard { shard, request, place } => (shard, request, place),
-            RequestSender::Marker(number) if answer == Answer::EndTransaction(Ok(())) => {
+            RequestSender::Marker(number) if response == Answer::EndTransaction(Ok(())) => {
                 return self.transactions.respond_by_number(number, TransactionReply::Marked);
             }
             RequestSender::Marker(number) => {
                 return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
             }
             RequestSender::Node { peer, request, form } => {
-                return self.state.respond_to_node(peer, request, form.encode_group_response(answer));
+                return self.state.respond_to_node(peer, request, form.encode_group_response(response));
             }
         };
         if shard == self.state.identity.shard {
-            self.handle_group_response(request, place, answer);
+            self.handle_group_response(request, place, response);
         } else {
-            self.groups.group_outbox.push(shard, GroupPost::Answer { request, place, answer });
+            self.groups.group_outbox.push(shard, GroupPost::Answer { request, place, answer: response });
         }
     }
 
     /// Handles a coordinator's response.
-    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, answer: Answer) {
+    pub(super) fn handle_group_response(&mut self, number: RequestNumber, place: u32, response: Answer) {
         let judge = AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand);
-        match (self.requests.get_mut(number), answer) {
-            (Some(Waiting::Groups(GroupGather::One { .. })), answer) => {
+        match (self.requests.get_mut(number), response) {
+            (Some(Waiting::Groups(GroupGather::One { .. })), response) => {
                 if let Some(Waiting::Groups(GroupGather::One { reply, change, .. })) =
                     self.requests.remove(number)
                 {
-                    audit::finish(&mut self.access.audit, change, &answer);
-                    self.respond_group(reply, answer);
+                    audit::finish(&mut self.access.audit, change, &response);
+                    self.respond_group(reply, response);
                 }
             }
-            (Some(Waiting::Groups(GroupGather::MultiGroup(several))), answer) => {
-                audit::finish(&mut self.access.audit, several.take_change(place), &answer);
-                several.handle_response(place, answer, judge);
+            (Some(Waiting::Groups(GroupGather::MultiGroup(several))), response) => {
+                audit::finish(&mut self.access.audit, several.take_change(place), &response);
+                several.handle_response(place, response, judge);
                 self.advance_group_gather(number);
             }
             (Some(Waiting::Groups(GroupGather::List(list))), Answer::List(part)) => {
                 list.handle_part(place, part);
                 self.advance_group_gather(number);
             }
-            (_, answer) => unreachable!("{answer:?} answers no question"),
+            (_, response) => unreachable!("{response:?} answers no question"),
         }
     }
 

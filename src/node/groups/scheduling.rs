@@ -73,8 +73,8 @@ impl GroupScheduler {
     }
 
     /// Deducts the cost of a coordinator's response, which may be large.
-    pub(super) fn note_response(&mut self, answer: &Answer) {
-        self.left.spend(answer.steps());
+    pub(super) fn note_response(&mut self, response: &Answer) {
+        self.left.spend(response.steps());
     }
 
     /// Queues a slot that has just been polled if it has pending work.

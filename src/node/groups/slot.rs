@@ -159,14 +159,16 @@ impl ShardHost {
             }
         }
         while self.append_groups(now, id, &mut slot) {}
-        while let Some((ticket, answer)) = slot.coordinator().and_then(Coordinator::poll_answer) {
-            let Some((asker, wants_stable)) = self.groups.request_senders.remove(&ticket) else { continue };
-            self.groups.scheduler.note_response(&answer);
-            match answer {
+        while let Some((ticket, response)) = slot.coordinator().and_then(Coordinator::poll_answer) {
+            let Some((requester, wants_stable)) = self.groups.request_senders.remove(&ticket) else {
+                continue;
+            };
+            self.groups.scheduler.note_response(&response);
+            match response {
                 Answer::FetchOffsets(Ok(offsets)) if wants_stable => {
-                    self.respond_when_confirmed(now.mono, id, (asker, offsets));
+                    self.respond_when_confirmed(now.mono, id, (requester, offsets));
                 }
-                answer => self.respond_to_sender(asker, answer),
+                response => self.respond_to_sender(requester, response),
             }
         }
         self.groups.scheduler.note(index, &slot);

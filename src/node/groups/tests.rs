@@ -261,8 +261,8 @@ fn commit_queued_during_a_node_pause_does_not_rewind_the_group() {
         let request = CommitOffsetsRequest { from, offsets: vec![offset] };
         node.send(connection, &frame::encode(Api::CommitOffsets.number(), false, 0, 2, &request, 0));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it needs no time");
-        frame::decode::<GroupResults>(answer.body).unwrap().error
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it needs no time");
+        frame::decode::<GroupResults>(response.body).unwrap().error
     };
     assert_eq!(commit_after(Duration::from_millis(100)), 0);
     // The client may have committed later offsets through another node by now.

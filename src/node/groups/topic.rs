@@ -58,9 +58,9 @@ impl ShardHost {
             self.groups.touched.insert(id.index);
             (GroupState::default(), None)
         });
-        for (ticket, answer) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
+        for (ticket, response) in closed.into_values().flat_map(|slot| slot.give_up(now)) {
             if let Some((sender, _)) = self.groups.request_senders.remove(&ticket) {
-                self.respond_to_sender(sender, answer);
+                self.respond_to_sender(sender, response);
             }
         }
     }

@@ -79,16 +79,16 @@ impl Audit {
 
     /// Returns how often the denial has occurred since it was last logged, or `None` if it is not to be logged now.
     fn count(&mut self, now: Mono, refused: &Refused) -> Option<u64> {
-        if let Some((told, repeats)) = self.told.get_mut(refused) {
-            if now.since(*told) < LOG_INTERVAL {
+        if let Some((reported, repeats)) = self.told.get_mut(refused) {
+            if now.since(*reported) < LOG_INTERVAL {
                 *repeats += 1;
                 return None;
             }
-            *told = now;
+            *reported = now;
             return Some(core::mem::take(repeats));
         }
         if self.told.len() >= TRACKED_PER_USER_MAX {
-            self.told.retain(|_, (told, _)| now.since(*told) < LOG_INTERVAL);
+            self.told.retain(|_, (reported, _)| now.since(*reported) < LOG_INTERVAL);
             let own = self.told.keys().filter(|known| known.wish.user == refused.wish.user);
             if self.told.len() >= TRACKED_MAX || own.count() >= TRACKED_PER_USER_MAX {
                 return None;
@@ -100,13 +100,13 @@ impl Audit {
 }
 
 fn write(refused: &Refused, repeats: u64) {
-    let Refused { wish, address, api, by, is_trial } = refused;
-    let user = wish.user.as_deref().unwrap_or(ANONYMOUS);
+    let Refused { wish: action, address, api, by, is_trial } = refused;
+    let user = action.user.as_deref().unwrap_or(ANONYMOUS);
     let client = address_of(*address);
-    let (operation, kind, name) = (wish.operation, wish.kind, wish.name.as_str());
+    let (operation, kind, name) = (action.operation, action.kind, action.name.as_str());
     let by = by.as_deref().unwrap_or("no permission");
     if *is_trial {
-        let remedy = match wish.command() {
+        let remedy = match action.command() {
             Some(command) => format!("permit it with: {command}"),
             None => "let this client log in as a user who may do that".to_owned(),
         };
@@ -127,8 +127,8 @@ mod tests {
     use super::*;
 
     fn refused(topic: &str) -> Refused {
-        let wish = Wish::new(Some("ann"), Operation::Read, Resource::topic(topic));
-        Refused { wish, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
+        let action = Wish::new(Some("ann"), Operation::Read, Resource::topic(topic));
+        Refused { wish: action, address: None, api: "Fetch".to_owned(), by: None, is_trial: false }
     }
 
     #[test]
@@ -151,9 +151,9 @@ mod tests {
             audit.note(|| refused(&number.to_string()));
         }
         assert_eq!((audit.pending.borrow().len(), audit.refused()), (PENDING_MAX, 2 * TRACKED_MAX as u64));
-        let told = (0..2 * TRACKED_MAX)
+        let reported = (0..2 * TRACKED_MAX)
             .filter(|number| audit.count(Mono(0), &refused(&number.to_string())).is_some());
-        assert_eq!(told.count(), TRACKED_PER_USER_MAX);
+        assert_eq!(reported.count(), TRACKED_PER_USER_MAX);
         assert_eq!(audit.count(Mono(0) + LOG_INTERVAL, &refused("new")), Some(0));
     }
 }

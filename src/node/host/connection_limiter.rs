@@ -236,10 +236,10 @@ mod tests {
     ) -> Result<(), (u16, String)> {
         node.send(from, &request(api, body, &[]));
         let sent = node.take_sent(from);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
-        match answer.header.error {
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        match response.header.error {
             0 => Ok(()),
-            error => Err((error, frame::decode::<ErrorBody>(answer.body).unwrap().message)),
+            error => Err((error, frame::decode::<ErrorBody>(response.body).unwrap().message)),
         }
     }
 
@@ -305,9 +305,9 @@ mod tests {
     #[test]
     fn every_shard_reports_its_own_limit() {
         let node = node(2, 0);
-        let told =
+        let reported =
             [0, 1].map(|shard| node.shard(shard).access.shard_limit_counter().map(|counter| counter.value));
-        assert_eq!(told, [Some(50); 2]);
+        assert_eq!(reported, [Some(50); 2]);
     }
 
     #[test]

@@ -35,7 +35,7 @@ pub(crate) struct IncrementalResponses {
 impl IncrementalResponses {
     /// Returns the memory that the partial responses hold.
     pub(crate) fn bytes(&self) -> usize {
-        self.in_progress.iter().map(|(_, answer)| answer.bytes()).sum()
+        self.in_progress.iter().map(|(_, response)| response.bytes()).sum()
     }
 
     /// Returns an immediate deadline if any response is incomplete.
@@ -49,11 +49,11 @@ impl ShardHost {
     pub(crate) fn respond_incrementally(
         &mut self,
         from: &Requester,
-        answer: impl IncrementalResponse + 'static,
+        response: impl IncrementalResponse + 'static,
     ) -> Flow {
         if let Some(connection) = self.clients.connections.get_mut(&from.connection) {
             let key = connection.reserve_answer();
-            self.build_incremental_response(key, answer);
+            self.build_incremental_response(key, response);
         }
         Flow::Next
     }
@@ -62,10 +62,10 @@ impl ShardHost {
     pub(crate) fn build_incremental_response(
         &mut self,
         key: AnswerKey,
-        mut answer: impl IncrementalResponse + 'static,
+        mut response: impl IncrementalResponse + 'static,
     ) {
         let mut left = self.clients.turns.left();
-        let made = self.resume_response(&mut answer, &mut left);
+        let made = self.resume_response(&mut response, &mut left);
         self.clients.turns.set_budget(left);
         match made {
             Some(segments) => self.answer(key, segments),
@@ -74,18 +74,18 @@ impl ShardHost {
                     .connections
                     .entry(key.connection)
                     .and_modify(|connection| connection.wait_for(key));
-                self.clients.incremental_responses.in_progress.push_back((key, Box::new(answer)));
+                self.clients.incremental_responses.in_progress.push_back((key, Box::new(response)));
             }
         }
     }
 
     fn resume_response(
         &self,
-        answer: &mut dyn IncrementalResponse,
+        response: &mut dyn IncrementalResponse,
         left: &mut Allowance,
     ) -> Option<Vec<Segment>> {
         let mut share = left.share(SLICE_STEPS);
-        let made = if share.is_left() { answer.go_on(self, &mut share) } else { None };
+        let made = if share.is_left() { response.go_on(self, &mut share) } else { None };
         left.put_back(share);
         made
     }
@@ -94,15 +94,15 @@ impl ShardHost {
     pub(crate) fn poll_incremental_responses(&mut self) {
         let mut left = Allowance::new(self.clients.turns.steps());
         while left.is_left()
-            && let Some((key, mut answer)) = self.clients.incremental_responses.in_progress.pop_front()
+            && let Some((key, mut response)) = self.clients.incremental_responses.in_progress.pop_front()
         {
             // The client has disconnected.
             if !self.clients.connections.contains_key(&key.connection) {
                 continue;
             }
-            match self.resume_response(&mut *answer, &mut left) {
+            match self.resume_response(&mut *response, &mut left) {
                 Some(segments) => self.answer(key, segments),
-                None => self.clients.incremental_responses.in_progress.push_back((key, answer)),
+                None => self.clients.incremental_responses.in_progress.push_back((key, response)),
             }
         }
     }

@@ -20,7 +20,7 @@ use super::ShardHost;
 use super::connection::{AnswerKey, Connection, Phase, Protocol};
 use super::connection_limiter::ConnectionLimiter;
 use super::mail::Mail;
-use super::reply::{Form, Reply};
+use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use crate::host::components::{AccessControl, Clients};
 use crate::host::views::{Authorizer, RequestContext};
@@ -318,7 +318,7 @@ impl RequestContext<'_> {
         &mut self,
         now: Mono,
         caller: Requester,
-        form: Form,
+        form: ResponseContext,
         (user, password): (&str, &str),
         effects: &mut Effects<Mail>,
     ) -> Result<(), Refusal> {
@@ -351,7 +351,7 @@ impl RequestContext<'_> {
     pub(crate) fn check_password(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         check: PasswordCheck,
         effects: &mut Effects<Mail>,
     ) {

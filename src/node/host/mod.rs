@@ -308,7 +308,9 @@ impl ShardHost {
                 self.peers.handle_request_completed(from, RequestKind::Produce);
                 self.handle_forwarded_produce_results(now.mono, from, request, parts);
             }
-            Mail::Fetches { letter } => self.handle_fetch_envelope(now.mono, from, letter, effects),
+            Mail::Fetches { letter: envelope } => {
+                self.handle_fetch_envelope(now.mono, from, envelope, effects);
+            }
             Mail::ListOffsets { request, parts } => {
                 self.list_local_offsets(RequestSender::Shard(from, request), parts, effects);
             }
@@ -332,11 +334,13 @@ impl ShardHost {
             Mail::Command { request, command } => {
                 self.state.handle_command(controller::Origin { shard: from, request }, command);
             }
-            Mail::Metadata { letter } => self.handle_metadata_messages(now.mono, from, letter, effects),
+            Mail::Metadata { letter: envelope } => {
+                self.handle_metadata_messages(now.mono, from, envelope, effects);
+            }
             Mail::Applied => self.handle_applied(effects),
-            Mail::Groups { letter } => self.handle_group_messages(now, from, letter, effects),
-            Mail::Transactions { letter } => self.handle_transaction_messages(from, letter),
-            Mail::Quotas { letter } => self.throttling.handle_messages(now.mono, from, letter),
+            Mail::Groups { letter: envelope } => self.handle_group_messages(now, from, envelope, effects),
+            Mail::Transactions { letter: envelope } => self.handle_transaction_messages(from, envelope),
+            Mail::Quotas { letter: envelope } => self.throttling.handle_messages(now.mono, from, envelope),
             Mail::FormerLogsSettled => self.handle_old_logs_released(effects),
             Mail::Drained => self.peers.handle_drained(from),
         }

@@ -13,7 +13,7 @@ use ringmain_shard::time::Mono;
 use super::ShardHost;
 use super::dispatch::Flow;
 use super::mail::Mail;
-use super::reply::Form;
+use super::reply::ResponseContext;
 use super::requester::Requester;
 
 /// Tracks the partition mutations of one request against its quota.
@@ -56,7 +56,7 @@ impl ShardHost {
     pub(crate) fn submit_mutations(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         commands: VecDeque<Command>,
         mutations: &Mutations,
         effects: &mut Effects<Mail>,

@@ -101,8 +101,8 @@ mod tests {
         let mut said: Vec<usize> =
             letters.into_iter().flat_map(|envelope| there.open(HERE, envelope)).collect();
         // The other shard has nothing to send except the acknowledgement.
-        let [told] = <[_; 1]>::try_from(sent(&mut there)).unwrap();
-        assert!(here.open(THERE, told).is_empty());
+        let [reported] = <[_; 1]>::try_from(sent(&mut there)).unwrap();
+        assert!(here.open(THERE, reported).is_empty());
         said.extend(sent(&mut here).into_iter().flat_map(|envelope| there.open(HERE, envelope)));
         assert!(said.into_iter().eq(0..1_000) && here.is_empty());
     }

@@ -180,12 +180,12 @@ impl AccessControl {
         judge: AclEvaluator<'_>,
         from: &Requester,
         api: &dyn Display,
-        wish: Wish,
+        action: Wish,
         by: Option<&Acl>,
     ) -> bool {
         let is_trial = judge.force == Force::Trial;
         self.audit.note(|| Refused {
-            wish,
+            wish: action,
             address: from.address(),
             api: api.to_string(),
             by: by.map(ToString::to_string),
@@ -204,9 +204,9 @@ impl Clients {
 
 /// Returns the error message for a client that is not authorized.
 pub(crate) fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
-    let wish = Wish::new(from.user.as_deref(), operation, resource);
-    match wish.command() {
-        Some(command) => format!("{NOT_PERMITTED}{wish}; an administrator can permit it with `{command}`"),
-        None => format!("{NOT_PERMITTED}{wish}; log in as a user who may"),
+    let action = Wish::new(from.user.as_deref(), operation, resource);
+    match action.command() {
+        Some(command) => format!("{NOT_PERMITTED}{action}; an administrator can permit it with `{command}`"),
+        None => format!("{NOT_PERMITTED}{action}; log in as a user who may"),
     }
 }

@@ -38,19 +38,19 @@ pub(crate) struct Reply {
     /// The response slot.
     pub(crate) key: AnswerKey,
     /// The context needed to encode the response.
-    pub(crate) form: Form,
+    pub(crate) form: ResponseContext,
 }
 
 /// The response context: the parts of a request that determine how its response is encoded.
 #[derive(Debug)]
-pub(crate) enum Form {
+pub(crate) enum ResponseContext {
     /// For the native protocol.
-    Native(native::Form),
+    Native(native::ResponseContext),
     /// For the Kafka protocol.
-    Kafka(kafka::Form),
+    Kafka(kafka::ResponseContext),
 }
 
-impl Form {
+impl ResponseContext {
     /// Returns the next per-group request of a request that covers several groups.
     pub(crate) fn next_group_request(&mut self) -> Option<groups::Request> {
         match self {
@@ -63,19 +63,19 @@ impl Form {
     pub(crate) fn reject_group_request(
         &self,
         host: &ShardHost,
-        question: &groups::Request,
+        request: &groups::Request,
     ) -> Option<groups::GroupError> {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.reject_group_request(host.authorizer(), question),
+            Self::Kafka(form) => form.reject_group_request(host.authorizer(), request),
         }
     }
 
     /// Records the response to the next per-group request.
-    pub(crate) fn record_group_response(&mut self, answer: &groups::Answer, judge: AclEvaluator<'_>) {
+    pub(crate) fn record_group_response(&mut self, response: &groups::Answer, judge: AclEvaluator<'_>) {
         match self {
             Self::Native(form) => unreachable!("{form:?} asks one question"),
-            Self::Kafka(form) => form.record_group_response(answer, judge),
+            Self::Kafka(form) => form.record_group_response(response, judge),
         }
     }
 
@@ -113,8 +113,8 @@ impl ShardHost {
     /// Responds to a produce request whose batches have completed.
     pub(crate) fn respond_produced(&mut self, reply: Reply, parts: Vec<ProducedPart>, times: ProduceTimes) {
         let bytes = match reply.form {
-            Form::Native(form) => form.produced(parts),
-            Form::Kafka(form) => form.produced(parts, self.throttle_time_ms(reply.key.connection)),
+            ResponseContext::Native(form) => form.produced(parts),
+            ResponseContext::Kafka(form) => form.produced(parts, self.throttle_time_ms(reply.key.connection)),
         };
         self.clients.respond_timed(reply.key, bytes, Some(times));
     }
@@ -130,8 +130,8 @@ impl ShardHost {
             self.release(withheld.map(|segment| (segment.owner, segment.bytes)));
         }
         let segments = match reply.form {
-            Form::Native(form) => form.fetched(parts),
-            Form::Kafka(form) => form.fetched(parts),
+            ResponseContext::Native(form) => form.fetched(parts),
+            ResponseContext::Kafka(form) => form.fetched(parts),
         };
         if self.state.has_quotas() {
             let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
@@ -143,13 +143,13 @@ impl ShardHost {
     /// Responds once the controller has decided on all of a request's commands and every shard has applied them.
     pub(crate) fn respond_decisions(&mut self, reply: Reply, decisions: Vec<Decision>) {
         match reply.form {
-            Form::Native(form) => {
+            ResponseContext::Native(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 let bytes = native_decision(self.authorizer(), from, form, decisions);
                 self.clients.respond_owned(reply.key, bytes);
             }
-            Form::Kafka(form) => respond_with_kafka_decisions(self, reply.key, form, decisions),
+            ResponseContext::Kafka(form) => respond_with_kafka_decisions(self, reply.key, form, decisions),
         }
     }
 
@@ -158,31 +158,31 @@ impl ShardHost {
         // The client may have disconnected.
         let Some(from) = self.clients.requester(reply.key.connection) else { return };
         let judge = self.authorizer().judge();
-        for answer in &mut responses {
-            let TransactionReply::Described(all) = answer else { continue };
+        for response in &mut responses {
+            let TransactionReply::Described(all) = response else { continue };
             all.retain(|it| judge.shows(from, Resource::transactional_id(&it.id)));
             all.iter_mut()
                 .for_each(|it| it.topics.retain(|topic| judge.shows(from, Resource::topic(&topic.name))));
         }
         let bytes = match reply.form {
-            Form::Native(form) => form.transactions(responses),
-            Form::Kafka(form) => form.transactions(responses),
+            ResponseContext::Native(form) => form.transactions(responses),
+            ResponseContext::Kafka(form) => form.transactions(responses),
         };
         self.clients.respond_owned(reply.key, bytes);
     }
 
     /// Responds to a single-group request with the coordinator's response.
-    pub(crate) fn respond_group(&mut self, reply: Reply, answer: groups::Answer) {
+    pub(crate) fn respond_group(&mut self, reply: Reply, response: groups::Answer) {
         let bytes = match reply.form {
-            Form::Native(form) => {
-                let bytes = form.encode_group_response(answer);
+            ResponseContext::Native(form) => {
+                let bytes = form.encode_group_response(response);
                 return self.respond_group_frame(reply.key, bytes);
             }
-            Form::Kafka(form) => {
+            ResponseContext::Kafka(form) => {
                 // The client may have disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
                 form.encode_group_response(
-                    answer,
+                    response,
                     kafka::ClientAuthorizer::new(self.authorizer().judge(), from),
                 )
             }
@@ -207,25 +207,25 @@ impl ShardHost {
         known: Result<Arc<str>, scram::Refusal>,
     ) {
         match reply.form {
-            Form::Native(form) => {
+            ResponseContext::Native(form) => {
                 let stamp =
                     known.map(|user| credentials_digest(self.authorizer(), &user).unwrap_or_default());
                 self.clients.respond_owned(reply.key, form.encode_password_check(stamp));
             }
-            Form::Kafka(form) => complete_kafka_login(self, now, reply.key, form, known.map(drop)),
+            ResponseContext::Kafka(form) => complete_kafka_login(self, now, reply.key, form, known.map(drop)),
         }
     }
 
     /// Responds with the reports gathered from the shards.
-    pub(crate) fn respond_reports(&mut self, reply: Reply, question: Question, reports: ShardReports) {
+    pub(crate) fn respond_reports(&mut self, reply: Reply, request: Question, reports: ShardReports) {
         match reply.form {
-            Form::Native(form) => {
+            ResponseContext::Native(form) => {
                 // The client has disconnected.
                 let Some(from) = self.clients.requester(reply.key.connection) else { return };
-                let bytes = native_reports(self.authorizer(), from, form, question, reports);
+                let bytes = native_reports(self.authorizer(), from, form, request, reports);
                 self.clients.respond_owned(reply.key, bytes);
             }
-            Form::Kafka(form) => respond_with_kafka_reports(self, reply.key, form, reports),
+            ResponseContext::Kafka(form) => respond_with_kafka_reports(self, reply.key, form, reports),
         }
     }
 }
@@ -234,8 +234,8 @@ impl Clients {
     /// Responds to an offset lookup.
     pub(crate) fn respond_offsets(&mut self, reply: Reply, parts: Vec<Listed>) {
         let bytes = match reply.form {
-            Form::Native(form) => form.offsets(parts),
-            Form::Kafka(form) => form.offsets(parts),
+            ResponseContext::Native(form) => form.offsets(parts),
+            ResponseContext::Kafka(form) => form.offsets(parts),
         };
         self.respond_owned(reply.key, bytes);
     }
@@ -243,8 +243,8 @@ impl Clients {
     /// Responds with the results of partition tasks.
     pub(crate) fn respond_tasks(&mut self, reply: Reply, results: Vec<TaskResult>) {
         let bytes = match reply.form {
-            Form::Native(form) => unreachable!("partitions have nothing to do for {form:?}"),
-            Form::Kafka(form) => form.tasks(results),
+            ResponseContext::Native(form) => unreachable!("partitions have nothing to do for {form:?}"),
+            ResponseContext::Kafka(form) => form.tasks(results),
         };
         self.respond_owned(reply.key, bytes);
     }
@@ -252,8 +252,8 @@ impl Clients {
     /// Responds with a newly allocated producer ID, or with the reason why none is available.
     pub(crate) fn respond_producer_id(&mut self, reply: Reply, producer: Result<ProducerId, &Refusal>) {
         let bytes = match reply.form {
-            Form::Native(form) => form.producer(producer),
-            Form::Kafka(form) => form.producer(producer),
+            ResponseContext::Native(form) => form.producer(producer),
+            ResponseContext::Kafka(form) => form.producer(producer),
         };
         self.respond_owned(reply.key, bytes);
     }

@@ -302,6 +302,13 @@ pub(crate) fn split_ticket(ticket: Ticket) -> (RequestNumber, usize) {
     (ticket.0 >> PART_BITS, (ticket.0 & (PARTS_MAX as u64 - 1)) as usize)
 }
 
+impl FetchGather {
+    /// Whether a sub-fetch returned records or an error. It then had its part of the minimum, and the others are not waited for.
+    pub(crate) fn has_records_or_error(&self) -> bool {
+        self.parts.iter().any(|(part, _)| part.error.is_some() || part.bytes > 0)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -309,9 +316,9 @@ mod tests {
     #[test]
     fn a_share_is_found_by_who_gathers_it_while_it_waits() {
         let (one, other) = (ShardId(1), ShardId(2));
-        let asker = RequestSender::Shard(one, 7);
+        let requester = RequestSender::Shard(one, 7);
         let here = LocalFetch {
-            asker,
+            asker: requester,
             parts: Vec::new(),
             bytes_min: 1,
             bytes_max: 1,

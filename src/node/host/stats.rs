@@ -14,7 +14,7 @@ use super::ShardHost;
 use super::dispatch::Flow;
 use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
 use super::peers::RequestKind;
-use super::reply::{Form, Reply};
+use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::rollout;
@@ -75,8 +75,8 @@ impl ShardHost {
     pub(crate) fn stats(
         &mut self,
         from: &Requester,
-        form: Form,
-        question: Question,
+        form: ResponseContext,
+        request: Question,
         wanted: &[ShardId],
         effects: &mut Effects<Mail>,
     ) -> Flow {
@@ -92,7 +92,7 @@ impl ShardHost {
             return Flow::Next;
         }
         let number = self.requests.next_number();
-        let elsewhere = match question {
+        let elsewhere = match request {
             Question::Replicas(topic) => self.query_remote_replicas(number, topic),
             Question::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
             Question::Heat { this_node_only: false } => self.query_remote_heat(number),
@@ -101,16 +101,19 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         self.requests.insert(Waiting::Stats(StatsGather {
             reply: Reply { key: connection.reserve_answer(), form },
-            question,
+            question: request,
             reports: ShardReports::default(),
             missing: wanted.len() + elsewhere,
         }));
         for &shard in &others {
             self.peers.handle_request_sent(shard, RequestKind::Request);
-            effects.push(Effect::Mail { to: shard, mail: Mail::AskStats { request: number, question } });
+            effects.push(Effect::Mail {
+                to: shard,
+                mail: Mail::AskStats { request: number, question: request },
+            });
         }
         if others.len() < wanted.len() {
-            let here = self.report(question);
+            let here = self.report(request);
             self.handle_report(number, here);
         }
         Flow::Next
@@ -143,16 +146,16 @@ impl ShardHost {
             return;
         }
         if let Some(Waiting::Stats(gather)) = self.requests.remove(number) {
-            let StatsGather { reply, question, mut reports, .. } = gather;
+            let StatsGather { reply, question: request, mut reports, .. } = gather;
             reports.stats.sort_by_key(|stats| stats.shard);
             reports.stages.sort_by_key(|stages| stages.shard);
-            self.respond_reports(reply, question, reports);
+            self.respond_reports(reply, request, reports);
         }
     }
 
     /// Returns this shard's report for a query.
-    pub(crate) fn report(&self, question: Question) -> ShardReport {
-        match question {
+    pub(crate) fn report(&self, request: Question) -> ShardReport {
+        match request {
             Question::Stats => ShardReport::Stats(self.local_stats()),
             Question::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
             Question::Sizes => ShardReport::Sizes(self.state.sizes()),

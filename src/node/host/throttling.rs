@@ -74,8 +74,11 @@ impl Throttling {
     }
 
     /// Handles another shard's usage report.
-    pub(crate) fn handle_messages(&mut self, now: Mono, from: ShardId, letter: MailEnvelope<Usage>) {
-        self.quota_outbox.open(from, letter).into_iter().for_each(|used| self.meters.handle_usage(now, used));
+    pub(crate) fn handle_messages(&mut self, now: Mono, from: ShardId, envelope: MailEnvelope<Usage>) {
+        self.quota_outbox
+            .open(from, envelope)
+            .into_iter()
+            .for_each(|used| self.meters.handle_usage(now, used));
     }
 
     /// Returns when a connection is to be unmuted, or when usage is to be reported to other shards if the outbox is empty.
@@ -217,8 +220,8 @@ impl ShardHost {
             }
         }
         if self.life.is_serving() {
-            for (to, letter) in quota_outbox.poll_envelopes() {
-                effects.push(Effect::Mail { to, mail: Mail::Quotas { letter } });
+            for (to, envelope) in quota_outbox.poll_envelopes() {
+                effects.push(Effect::Mail { to, mail: Mail::Quotas { letter: envelope } });
             }
         }
     }

@@ -69,8 +69,8 @@ fn produce(node: &TestNode, topic: TopicId, value_bytes: usize) -> Vec<u8> {
 /// Returns the number of responses received, all of which must be acknowledgements.
 fn acknowledged(node: &mut TestNode, connection: ConnectionId) -> usize {
     let (sent, mut taken, mut count) = (node.take_sent(connection), 0, 0);
-    while let Some((answer, length)) = frame::split(&sent[taken..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
-        assert_eq!(frame::decode::<ProduceResponse>(answer.body).unwrap().parts[0].error, 0);
+    while let Some((response, length)) = frame::split(&sent[taken..], FRAME_BYTES_MAX_DEFAULT).unwrap() {
+        assert_eq!(frame::decode::<ProduceResponse>(response.body).unwrap().parts[0].error, 0);
         (taken, count) = (taken + length, count + 1);
     }
     count
@@ -80,8 +80,8 @@ fn told(node: &mut TestNode) -> Vec<BusyPartition> {
     let connection = greet(node, 1);
     node.send(connection, &request(Api::HotPartitions, &HotRequest::default(), &[]));
     let sent = node.take_sent(connection);
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    frame::decode::<HotResponse>(answer.body)
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    frame::decode::<HotResponse>(response.body)
         .unwrap()
         .shards
         .into_iter()

@@ -24,7 +24,7 @@ use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::respond;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
@@ -61,7 +61,7 @@ pub(super) struct Deleting(Vec<Result<Vec<Acl>, Refused>>);
 
 pub(super) fn kafka_describe_acls(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeAclsRequest<'_> = asked.decode()?;
@@ -94,7 +94,7 @@ pub(super) fn kafka_describe_acls(
 
 pub(super) fn kafka_create_acls(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
@@ -119,7 +119,7 @@ pub(super) fn kafka_create_acls(
 
 pub(super) fn kafka_delete_acls(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
@@ -175,7 +175,7 @@ fn security_disabled() -> Refused {
 }
 
 /// Responds to an unauthorized CreateAcls request with an error for each ACL.
-pub(super) fn refuse_creations(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse_creations(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: CreateAclsRequest<'_> = asked.decode()?;
     let refused = request.creations.iter().map(|_| Some(Refused::denied(Kind::Cluster)));
     let creating = Creating(refused.collect());
@@ -183,7 +183,7 @@ pub(super) fn refuse_creations(clients: &mut Clients, asked: &Asked<'_>) -> Resu
 }
 
 /// Responds to an unauthorized DeleteAcls request with an error for each filter.
-pub(super) fn refuse_deletions(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse_deletions(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: DeleteAclsRequest<'_> = asked.decode()?;
     let refused = request.filters.iter().map(|_| Err(Refused::denied(Kind::Cluster)));
     let deleting = Deleting(refused.collect());

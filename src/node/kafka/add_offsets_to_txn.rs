@@ -10,7 +10,7 @@ use super::response_context::SavedRequest;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, incarnation};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -18,7 +18,7 @@ use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_add_offsets_to_txn(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let AddOffsetsToTxnRequest { transactional_id: id, producer_id, producer_epoch, group_id } =
@@ -35,11 +35,11 @@ pub(super) fn kafka_add_offsets_to_txn(
             &AddOffsetsToTxnResponse { error_code, ..Default::default() },
         ));
     }
-    let question = host.address_add_group(
+    let request = host.address_add_group(
         ForwardScope::Node,
         (id, incarnation(producer_id, producer_epoch)),
         group_id,
         false,
     );
-    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddOffsets, question))
+    Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddOffsets, request))
 }

@@ -16,7 +16,7 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, incarnation};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -24,7 +24,7 @@ use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_add_partitions_to_txn(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AddPartitionsToTxnRequest<'_> = asked.decode()?;
@@ -55,12 +55,12 @@ pub(super) fn kafka_add_partitions_to_txn(
         id: topic.id,
         partitions: topic.partitions.iter().map(|&index| topic.partition(index).index).collect(),
     };
-    let wish = Wish::Enrol {
+    let action = Wish::Enrol {
         holder: incarnation(request.v3_and_below_producer_id, request.v3_and_below_producer_epoch),
         topics: topics.iter().filter(|topic| !topic.partitions.is_empty()).map(enrolled).collect(),
         only_checks: false,
     };
-    let question = host.address(ForwardScope::Node, id, wish);
+    let question = host.address(ForwardScope::Node, id, action);
     Ok(kafka_forward_to_transaction(host, asked, SavedRequest::AddPartitions(topics), question))
 }
 

@@ -14,7 +14,7 @@ use ringmain_wire::kafka::alter_client_quotas::{
 use super::errors::{Refused, code_of_decision};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
@@ -25,7 +25,7 @@ use crate::host::mail::Mail;
 pub(super) struct Changing(Vec<(Vec<AlteredEntity<'static>>, Option<Refused>)>);
 
 /// Responds to an unauthorized request with an error for each entity.
-pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
     let refused = request.entries.iter().map(|entry| (named(entry), Some(Refused::denied(Kind::Cluster))));
     Ok(respond(clients, asked, &Changing(refused.collect()).response(Vec::new())))
@@ -33,7 +33,7 @@ pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, C
 
 pub(super) fn kafka_alter_quotas(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;

@@ -9,14 +9,14 @@ use super::config_changes::{Change, Changing, Wanted};
 use super::errors::map_unknown_topic;
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_alter_configs(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterConfigsRequest<'_> = asked.decode()?;

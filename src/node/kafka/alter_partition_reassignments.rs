@@ -17,7 +17,7 @@ use ringmain_wire::kafka::alter_partition_reassignments::{
 use super::errors::{Refused, code_of_decision};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -34,7 +34,7 @@ type ValidatedMove = (i32, Option<Refused>);
 
 pub(super) fn kafka_alter_partition_reassignments(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterPartitionReassignmentsRequest<'_> = asked.decode()?;

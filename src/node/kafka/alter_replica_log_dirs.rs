@@ -8,20 +8,20 @@ use ringmain_wire::kafka::alter_replica_log_dirs::{
 };
 
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::views::RequestContext;
 
 /// Responds to an unauthorized request with an error for each partition.
-pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
     Ok(respond(clients, asked, &response(&request, |_, _, _| KafkaError::ClusterAuthorizationFailed)))
 }
 
 pub(super) fn kafka_alter_replica_log_dirs(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     let request: AlterReplicaLogDirsRequest<'_> = asked.decode()?;
     let response = response(&request, |path, topic, index| {

@@ -10,7 +10,7 @@ use super::registry::{APIS, ApiEntry};
 use super::respond;
 use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
-use super::{Asked, Closing, end_txn, produce, sasl, txn_offset_commit};
+use super::{Closing, IncomingRequest, end_txn, produce, sasl, txn_offset_commit};
 use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
 use crate::host::views::RequestContext;
@@ -41,7 +41,7 @@ const VERSIONS_WITH_EPOCHS: [(Api, i16); 3] = [
 
 pub(super) fn kafka_api_versions(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     let request: ApiVersionsRequest<'_> = asked.decode()?;
     let error_code = check_client(context.state, asked.header.version, &request);
@@ -82,7 +82,7 @@ pub(super) fn kafka_api_versions(
         .connections
         .entry(asked.from.connection)
         .and_modify(|it| it.has_older_versions = !supports_transactions);
-    let told = |row: &ApiEntry| {
+    let reported = |row: &ApiEntry| {
         let later = VERSIONS_WITH_EPOCHS.iter().find(|(api, _)| *api == row.api && !supports_transactions);
         ApiVersion::told(
             row.api,
@@ -96,7 +96,7 @@ pub(super) fn kafka_api_versions(
         finalized(METADATA_VERSION, METADATA_VERSION_MAX),
     ];
     let response = ApiVersionsResponse {
-        api_keys: rows.map(told).collect(),
+        api_keys: rows.map(reported).collect(),
         supported_features: [metadata].into_iter().chain(from_0).collect(),
         finalized_features_epoch: i64::from(supports_transactions),
         finalized_features: always.into_iter().chain(transactions).collect(),
@@ -108,7 +108,7 @@ pub(super) fn kafka_api_versions(
 /// Handles an unsupported request version. Only ApiVersions gets a response, in the oldest format, which every client can read.
 pub(super) fn refuse_version(
     clients: &mut Clients,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     row: &ApiEntry,
 ) -> Result<Flow, Closing> {
     if row.api != Api::ApiVersions {

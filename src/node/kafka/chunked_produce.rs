@@ -13,7 +13,7 @@ use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::kafka::produce::ProduceRequest;
 use ringmain_wire::kafka::{RequestHeader, Response};
 
-use super::Asked;
+use super::IncomingRequest;
 use super::produce::close_for_refused;
 use super::produce::{accepted_parts, sender_of};
 use super::topics::Topics;
@@ -109,17 +109,22 @@ pub(super) fn needs_chunking(state: &ShardState, parts: &[ProducePart<'_>]) -> b
     first_produce_chunk(parts, produce_chunk_bytes_max(state)).len() < parts.len()
 }
 
-pub(super) fn begin_chunked_produce(host: &mut ShardHost, context: &Asked<'_>, topics: Topics, acks: Acks) {
+pub(super) fn begin_chunked_produce(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    topics: Topics,
+    acks: Acks,
+) {
     let (id, began) = (context.from.connection, context.now.mono);
     let RequestHeader { correlation_id, version, .. } = context.header;
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
-    let answer = (acks != Acks::None).then(|| connection.reserve_answer());
+    let response = (acks != Acks::None).then(|| connection.reserve_answer());
     host.stages.handle_request(began, connection.arrived());
     let (results, is_in_flight) = (Vec::new(), false);
     let request = ChunkedProduce {
         topics,
         acks,
-        answer,
+        answer: response,
         version,
         correlation_id,
         began,
@@ -132,7 +137,7 @@ pub(super) fn begin_chunked_produce(host: &mut ShardHost, context: &Asked<'_>, t
 /// Starts the next chunk of a request if the previous one has completed, and responds after the last one.
 pub(super) fn produce_chunks(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     request: &ProduceRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
@@ -166,11 +171,11 @@ pub(super) fn produce_chunks(
 /// Responds with the results of the batches. Batches that have not been appended by now never will be.
 fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
     let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
-    let ChunkedProduce { topics, answer, version, correlation_id, mut results, .. } = request;
+    let ChunkedProduce { topics, answer: response, version, correlation_id, mut results, .. } = request;
     let accepted = topics.accepted(0..topics.partitions()).len();
     let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::PENDING };
     results.resize(accepted, left_out);
-    let Some(key) = answer else {
+    let Some(key) = response else {
         let has_refused = accepted < topics.partitions();
         if has_refused || results.iter().any(|part| part.result.is_err()) {
             close_for_refused(&mut host.clients, id);
@@ -292,9 +297,9 @@ mod tests {
                 shards > 1 || client.node.shard(0).produces_held_back() > 0,
                 "there is no room for all at once"
             );
-            let answers = connections.map(|connection| produced(&mut client, connection));
+            let responses = connections.map(|connection| produced(&mut client, connection));
             for partition in 0..18 {
-                let mut places = answers.each_ref().map(|answer| answer[partition]);
+                let mut places = responses.each_ref().map(|response| response[partition]);
                 places.sort_by_key(|&(_, base_offset)| base_offset);
                 assert_eq!(places, [0, 1, 2].map(|base_offset| (KafkaError::None, base_offset)));
             }

@@ -15,14 +15,14 @@ use super::client_authorizer::ClientAuthorizer;
 use super::groups::code_of;
 use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_consumer_group_describe(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ConsumerGroupDescribeRequest<'_> = asked.decode()?;

@@ -16,7 +16,7 @@ use super::groups::refuse_group;
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::settings::client_host;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -26,7 +26,7 @@ const VERSION_OF_CLIENT_MEMBER_IDS: i16 = 1;
 
 pub(super) fn kafka_consumer_group_heartbeat(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ConsumerGroupHeartbeatRequest<'_> = asked.decode()?;
@@ -175,7 +175,7 @@ mod tests {
             let answer = client.ask(request);
             let response: ConsumerGroupHeartbeatResponse<'_> = answer.read();
             assert_eq!(response.error_code, KafkaError::None);
-            let topics = response.assignment.map(|told| told.topic_partitions).unwrap_or_default();
+            let topics = response.assignment.map(|reported| reported.topic_partitions).unwrap_or_default();
             (response.member_epoch, topics.iter().map(|topic| topic.topic_id).collect::<Vec<_>>())
         };
         let pattern = ConsumerGroupHeartbeatRequest {

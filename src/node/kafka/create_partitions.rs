@@ -18,7 +18,7 @@ use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::settings::kafka_node_id;
 use super::topics::duplicates;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -37,7 +37,7 @@ pub(super) struct PartitionIncreases {
 
 pub(super) fn kafka_create_partitions(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreatePartitionsRequest<'_> = asked.decode()?;
@@ -158,8 +158,8 @@ mod tests {
         let topics = vec![topic("a", 3), topic("b", 3), topic("a", 4)];
         let answer = client.ask(&CreatePartitionsRequest { topics, ..Default::default() });
         let response: CreatePartitionsResponse<'_> = answer.read();
-        let told = response.results.iter().map(|result| (&*result.name, result.error_code));
-        assert!(told.eq([("a", KafkaError::InvalidRequest), ("b", KafkaError::None)]));
+        let reported = response.results.iter().map(|result| (&*result.name, result.error_code));
+        assert!(reported.eq([("a", KafkaError::InvalidRequest), ("b", KafkaError::None)]));
         assert_eq!(client.node.shard(1).catalog().by_name("a").unwrap().partitions, 2);
     }
 }

@@ -26,7 +26,7 @@ use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::settings::kafka_node_id;
 use super::topics::{NO_TOPIC, duplicates};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -52,7 +52,7 @@ pub(super) struct Creating {
 
 pub(super) fn kafka_create_topics(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: CreateTopicsRequest<'_> = asked.decode()?;
@@ -190,7 +190,7 @@ fn invalid_name(name: &str) -> String {
 
 /// The topics that remain to be encoded, and the decisions for those that were not rejected earlier.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct PartialResponse {
     from: Requester,
     left: vec::IntoIter<(String, Result<CreateTopic, Refused>)>,
     decisions: vec::IntoIter<Decision>,
@@ -198,12 +198,12 @@ pub(super) struct Told {
 
 impl Creating {
     /// Returns the response builder, once the controller has decided on all topics that were not rejected earlier.
-    pub(super) fn told(self, decisions: Vec<Decision>) -> Told {
-        Told { from: self.from, left: self.topics.into_iter(), decisions: decisions.into_iter() }
+    pub(super) fn told(self, decisions: Vec<Decision>) -> PartialResponse {
+        PartialResponse { from: self.from, left: self.topics.into_iter(), decisions: decisions.into_iter() }
     }
 }
 
-impl LongList for Told {
+impl LongList for PartialResponse {
     type Answer<'a> = CreateTopicsResponse<'a>;
 
     fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {

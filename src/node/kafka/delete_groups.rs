@@ -7,14 +7,14 @@ use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequ
 use super::groups::code;
 use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_delete_groups(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteGroupsRequest<'_> = asked.decode()?;

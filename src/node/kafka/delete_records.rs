@@ -15,7 +15,7 @@ use super::respond;
 use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::{PartitionRejection, Topic, Topics};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -26,7 +26,7 @@ const HIGH_WATERMARK: i64 = -1;
 
 pub(super) fn kafka_delete_records(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteRecordsRequest<'_> = asked.decode()?;
@@ -135,8 +135,8 @@ mod tests {
             ..Default::default()
         };
         let topics = vec![topic("table", "compact"), topic("both", "compact,delete")];
-        let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
-        let created: CreateTopicsResponse<'_> = answer.read();
+        let response = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+        let created: CreateTopicsResponse<'_> = response.read();
         assert!(created.topics.iter().all(|topic| topic.error_code == KafkaError::None), "{created:?}");
         assert_eq!(delete(&mut client, "table", 0, HIGH_WATERMARK), (KafkaError::PolicyViolation, -1));
         assert_eq!(

@@ -18,7 +18,7 @@ use super::errors::{Refused, code_of_decision};
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, duplicates};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -42,7 +42,7 @@ struct Named {
 
 pub(super) fn kafka_delete_topics(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DeleteTopicsRequest<'_> = asked.decode()?;
@@ -66,7 +66,7 @@ pub(super) fn kafka_delete_topics(
 
 fn topic_to_delete(
     authorizer: Authorizer<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     &(name, id): &(Option<&str>, TopicId),
     is_twice: bool,
 ) -> Named {
@@ -195,8 +195,8 @@ mod tests {
         let answer = client.ask(&DeleteTopicsRequest { topics, ..Default::default() });
         let response: DeleteTopicsResponse<'_> = answer.read();
         let refused = KafkaError::InvalidRequest;
-        let told = response.responses.iter().map(|topic| topic.error_code);
-        assert!(told.eq([refused, refused, KafkaError::None]));
+        let reported = response.responses.iter().map(|topic| topic.error_code);
+        assert!(reported.eq([refused, refused, KafkaError::None]));
         let left = client.node.shard(0).catalog().topics().map(|topic| topic.name.as_str());
         assert!(left.eq(["a", "b"]));
     }

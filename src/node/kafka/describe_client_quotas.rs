@@ -13,7 +13,7 @@ use ringmain_wire::kafka::describe_client_quotas::{
 
 use super::errors::Refused;
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -32,7 +32,7 @@ struct Filter {
 /// A response that is being built.
 #[derive(Debug)]
 struct QuotaListBuilder {
-    form: super::Form,
+    form: super::ResponseContext,
     filter: Filter,
     last: Option<Entity>,
     entries: Vec<EntryData<'static>>,
@@ -40,7 +40,7 @@ struct QuotaListBuilder {
 
 pub(super) fn kafka_describe_quotas(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     Ok(match Filter::of(&asked.decode()?) {

@@ -11,7 +11,7 @@ use super::brokers::controller_id;
 use super::client_authorizer::sight;
 use super::respond;
 use super::settings::kafka_cluster_id;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::dispatch::Flow;
 use crate::host::views::RequestContext;
 
@@ -20,7 +20,7 @@ const BROKERS: i8 = 1;
 
 pub(super) fn kafka_describe_cluster(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     let request: DescribeClusterRequest = asked.decode()?;
     if request.endpoint_type != BROKERS {

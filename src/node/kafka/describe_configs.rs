@@ -23,7 +23,7 @@ use super::long_lists::respond_with_list;
 use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
 use super::settings::kafka_node_id;
-use super::{Asked, Closing, throttles};
+use super::{Closing, IncomingRequest, throttles};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -68,7 +68,7 @@ impl Resource {
 
 /// The state of a response: the resources that remain to be encoded.
 #[derive(Debug)]
-struct Told {
+struct PartialResponse {
     from: Requester,
     left: vec::IntoIter<Resource>,
     needs: RequiredAcls,
@@ -78,10 +78,10 @@ struct Told {
     documentation: bool,
 }
 
-impl LongList for Told {
+impl LongList for PartialResponse {
     type Answer<'a> = DescribeConfigsResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let answered = &mut self.answered;
         let Some(resource) =
             self.left.find(|resource| answered.insert((resource.kind, resource.name.clone())))
@@ -106,7 +106,7 @@ impl LongList for Told {
             resource.keys.as_ref().is_none_or(|keys| keys.contains(&*setting.key))
         };
         let settings = settings.into_iter().filter(is_wanted);
-        told.push(&DescribeConfigsResult {
+        reported.push(&DescribeConfigsResult {
             error_code,
             error_message,
             resource_type: resource.kind,
@@ -116,19 +116,19 @@ impl LongList for Told {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeConfigsResponse<'a> {
-        DescribeConfigsResponse { results: Elements::Written(told), ..Default::default() }
+    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeConfigsResponse<'a> {
+        DescribeConfigsResponse { results: Elements::Written(reported), ..Default::default() }
     }
 }
 
 pub(super) fn kafka_describe_configs(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeConfigsRequest<'_> = asked.decode()?;
     let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
-    let told = Told {
+    let reported = PartialResponse {
         from: asked.from.clone(),
         needs: asked.needs,
         left: resources.into_iter(),
@@ -136,7 +136,7 @@ pub(super) fn kafka_describe_configs(
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };
-    Ok(respond_with_list(host, asked, told))
+    Ok(respond_with_list(host, asked, reported))
 }
 
 fn visible_settings<'a>(
@@ -165,11 +165,11 @@ fn visible_settings<'a>(
             Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         GROUP => {
-            let told = GROUP_SETTINGS.iter().map(|setting| {
+            let reported = GROUP_SETTINGS.iter().map(|setting| {
                 let set = host.state.catalog.group_setting(name, setting);
                 config_descriptions::describe_group(setting, set, host.groups.settings())
             });
-            Ok(told.collect())
+            Ok(reported.collect())
         }
         BROKER if name == kafka_node_id(&host.state).to_string() => {
             let throttles = throttles::told(&host.state.catalog, Some(host.state.identity.node));
@@ -257,7 +257,7 @@ mod tests {
         ];
         let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
         let response: DescribeConfigsResponse<'_> = answer.read();
-        let told = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
+        let reported = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
         let expected = [
             (KafkaError::None, 1),
             (KafkaError::UnknownTopicOrPartition, 0),
@@ -266,6 +266,6 @@ mod tests {
             (KafkaError::InvalidRequest, 0),
             (KafkaError::None, 2),
         ];
-        assert_eq!(told.collect::<Vec<_>>(), expected);
+        assert_eq!(reported.collect::<Vec<_>>(), expected);
     }
 }

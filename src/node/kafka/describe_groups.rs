@@ -8,7 +8,7 @@ use ringmain_wire::kafka::describe_groups::{DescribeGroupsRequest, DescribedGrou
 use super::groups::code_of;
 use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -18,7 +18,7 @@ const VERSION_OF_GROUP_NOT_FOUND: i16 = 6;
 
 pub(super) fn kafka_describe_groups(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeGroupsRequest<'_> = asked.decode()?;

@@ -17,7 +17,7 @@ use ringmain_wire::kafka::{Elements, Written};
 use super::long_lists::complete_with_list;
 use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::AnswerKey;
 use crate::host::dispatch::Flow;
@@ -57,7 +57,7 @@ impl ResponseBuilder {
 impl LongList for ResponseBuilder {
     type Answer<'a> = DescribeLogDirsResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let (topic, indexes) = match &mut self.wanted.0 {
             Some(wanted) => match wanted.pop_first() {
                 Some((name, indexes)) => (host.state.catalog.by_name(&name), Some(indexes)),
@@ -73,19 +73,19 @@ impl LongList for ResponseBuilder {
             let partitions = self.partitions(topic, indexes.as_ref());
             left.spend(partitions.len() / PARTITIONS_PER_STEP);
             if !partitions.is_empty() {
-                told.push(&DescribeLogDirsTopic { name: Cow::Borrowed(&topic.name), partitions });
+                reported.push(&DescribeLogDirsTopic { name: Cow::Borrowed(&topic.name), partitions });
             }
         }
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> DescribeLogDirsResponse<'a> {
+    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> DescribeLogDirsResponse<'a> {
         let (total_bytes, usable_bytes) = host.kafka.disk.told();
         let result = DescribeLogDirsResult {
             total_bytes,
             usable_bytes,
             log_dir: host.kafka.data_dir.as_str().into(),
-            topics: Elements::Written(told),
+            topics: Elements::Written(reported),
             ..Default::default()
         };
         DescribeLogDirsResponse { results: vec![result], ..Default::default() }
@@ -94,7 +94,7 @@ impl LongList for ResponseBuilder {
 
 pub(super) fn kafka_describe_log_dirs(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeLogDirsRequest<'_> = context.decode()?;
@@ -156,11 +156,11 @@ mod tests {
         let mut ask = |topics| {
             let answer = client.ask(&DescribeLogDirsRequest { topics });
             let response: DescribeLogDirsResponse<'_> = answer.read();
-            let told = response.results[0].topics.iter().map(|topic| {
+            let reported = response.results[0].topics.iter().map(|topic| {
                 let sizes = topic.partitions.iter().map(|partition| partition.partition_size);
                 (topic.name.to_string(), sizes.collect::<Vec<_>>())
             });
-            told.collect::<Vec<_>>()
+            reported.collect::<Vec<_>>()
         };
         let size = 2 * sent.len() as i64;
         assert_eq!(ask(None), [("a".to_owned(), vec![0, 0, size]), ("b".to_owned(), vec![0])]);

@@ -15,7 +15,7 @@ use super::respond;
 use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::{PartitionRejection, Topic, Topics};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::partition_tasks::{ActiveProducerState, PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -23,7 +23,7 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_describe_producers(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeProducersRequest<'_> = context.decode()?;

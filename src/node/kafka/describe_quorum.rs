@@ -14,7 +14,7 @@ use super::brokers::brokers;
 use super::brokers::{Broker, Brokers, broker_id};
 use super::respond;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
@@ -25,7 +25,7 @@ const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn kafka_describe_quorum(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeQuorumRequest<'_> = context.decode()?;

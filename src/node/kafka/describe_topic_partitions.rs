@@ -24,7 +24,7 @@ use super::long_lists::{LongList, PARTITIONS_PER_STEP};
 use super::metadata::missing_topic;
 use super::needs::is_topic_permitted;
 use super::topics::{DENIED, NO_TOPIC};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::cluster::metadata_freshness::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
@@ -37,7 +37,7 @@ const PARTITIONS_MAX: u32 = 2_000;
 
 pub(super) fn kafka_describe_topic_partitions(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeTopicPartitionsRequest<'_> = context.decode()?;
@@ -58,7 +58,7 @@ pub(super) fn kafka_describe_topic_partitions(
         .cloned()
         .collect();
     let partitions_left = u32::try_from(request.response_partition_limit).unwrap_or(0);
-    let told = ResponseBuilder {
+    let reported = ResponseBuilder {
         from: context.from.clone(),
         names,
         denied,
@@ -68,7 +68,7 @@ pub(super) fn kafka_describe_topic_partitions(
         next: None,
         brokers: brokers(&host.state, &host.kafka, context.from),
     };
-    Ok(respond_with_list(host, context, told))
+    Ok(respond_with_list(host, context, reported))
 }
 
 fn described_partition(
@@ -112,7 +112,7 @@ struct ResponseBuilder {
 impl LongList for ResponseBuilder {
     type Answer<'a> = DescribeTopicPartitionsResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let name = match &mut self.names {
             _ if self.next.is_some() => None,
             Some(names) => names.pop_first(),
@@ -126,7 +126,7 @@ impl LongList for ResponseBuilder {
         }
         if self.denied.contains(&name) {
             let name = Some(Cow::Owned(name));
-            told.push(&DescribeTopicPartitionsResponseTopic {
+            reported.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: DENIED,
                 name,
                 ..Default::default()
@@ -135,7 +135,7 @@ impl LongList for ResponseBuilder {
         }
         let topic_authorized_operations = sight.operations(Resource::topic(&name));
         let Some(topic) = host.state.topic_named(&name) else {
-            told.push(&DescribeTopicPartitionsResponseTopic {
+            reported.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: missing_topic(host, &name, None),
                 name: Some(Cow::Owned(name)),
                 topic_authorized_operations,
@@ -149,7 +149,7 @@ impl LongList for ResponseBuilder {
             left.spend(count as usize / PARTITIONS_PER_STEP);
             let described = topic.partition_ids().skip(first as usize).take(count as usize);
             let is_recent = host.state.knowledge() == MetadataFreshness::Recent;
-            told.push(&DescribeTopicPartitionsResponseTopic {
+            reported.push(&DescribeTopicPartitionsResponseTopic {
                 error_code: KafkaError::None,
                 name: Some(Cow::Borrowed(&topic.name)),
                 topic_id: if is_recent { topic.id } else { NO_TOPIC },
@@ -167,13 +167,17 @@ impl LongList for ResponseBuilder {
         true
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> DescribeTopicPartitionsResponse<'a> {
+    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeTopicPartitionsResponse<'a> {
         let cursor = |(name, index): (String, u32)| NextCursor {
             topic_name: Cow::Owned(name),
             partition_index: index.cast_signed(),
         };
         let next_cursor = self.next.clone().map(cursor);
-        DescribeTopicPartitionsResponse { topics: Elements::Written(told), next_cursor, ..Default::default() }
+        DescribeTopicPartitionsResponse {
+            topics: Elements::Written(reported),
+            next_cursor,
+            ..Default::default()
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as W
 use super::needs::is_permitted;
 use super::response_context::SavedRequest;
 use super::transactions::{ID_DENIED, code_of};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -21,7 +21,7 @@ use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_describe_transactions(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: DescribeTransactionsRequest<'_> = context.decode()?;
@@ -46,30 +46,30 @@ pub(super) fn kafka_describe_transactions(
 }
 
 /// Builds the response. An empty description means that the client is not authorized for that id.
-pub(super) fn response(ids: &[String], answers: Vec<Answer>) -> DescribeTransactionsResponse<'_> {
-    let told = ids.iter().zip(answers).map(|(id, answer)| {
-        let state = match answer {
+pub(super) fn response(ids: &[String], responses: Vec<Answer>) -> DescribeTransactionsResponse<'_> {
+    let reported = ids.iter().zip(responses).map(|(id, response)| {
+        let state = match response {
             Answer::Described(mut one) => one.pop().map(described).ok_or(ID_DENIED),
-            answer => Err(code_of(&answer, true)),
+            response => Err(code_of(&response, true)),
         };
         let state = state.unwrap_or_else(|error_code| TransactionState { error_code, ..Default::default() });
         TransactionState { transactional_id: id.into(), ..state }
     });
-    DescribeTransactionsResponse { transaction_states: told.collect(), ..Default::default() }
+    DescribeTransactionsResponse { transaction_states: reported.collect(), ..Default::default() }
 }
 
-fn described<'a>(told: TransactionDescription) -> TransactionState<'a> {
+fn described<'a>(reported: TransactionDescription) -> TransactionState<'a> {
     let topic = |topic: TransactionTopic| TopicData {
         topic: topic.name.into(),
         partitions: topic.partitions.iter().map(|index| index.get().cast_signed()).collect(),
     };
     TransactionState {
-        transaction_state: told.state.into(),
-        transaction_timeout_ms: told.timeout_ms.cast_signed(),
-        transaction_start_time_ms: told.started.get(),
-        producer_id: told.holder.producer.get(),
-        producer_epoch: told.holder.epoch.get(),
-        topics: told.topics.into_iter().map(topic).collect(),
+        transaction_state: reported.state.into(),
+        transaction_timeout_ms: reported.timeout_ms.cast_signed(),
+        transaction_start_time_ms: reported.started.get(),
+        producer_id: reported.holder.producer.get(),
+        producer_epoch: reported.holder.epoch.get(),
+        topics: reported.topics.into_iter().map(topic).collect(),
         ..Default::default()
     }
 }

@@ -18,8 +18,8 @@ use ringmain_wire::kafka::elect_leaders::{
 use super::errors::Refused;
 use super::errors::map_unknown_topic;
 use super::respond;
-use super::response_context::{Form, SavedRequest};
-use super::{Asked, Closing};
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::{Clients, ShardState};
@@ -36,7 +36,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct PendingElection {
     key: AnswerKey,
-    form: Form,
+    form: ResponseContext,
     outcomes: Outcomes,
     change: PendingChange,
     until: Mono,
@@ -50,7 +50,7 @@ fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
 }
 
 /// Rejects an unauthorized request with an error for each partition, because version 0 has no top-level error code.
-pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: ElectLeadersRequest<'_> = asked.decode()?;
     let Refused { code, message } = Refused::denied(Kind::Cluster);
     let refused = |&partition_id: &i32| PartitionResult {
@@ -70,7 +70,7 @@ pub(super) fn refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, C
 
 pub(super) fn kafka_elect_leaders(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ElectLeadersRequest<'_> = asked.decode()?;
@@ -224,7 +224,7 @@ mod tests {
         let answer = client.ask(&request);
         let response: ElectLeadersResponse<'_> = answer.read();
         let results = response.replica_election_results[0].partition_result.iter();
-        let told = results.filter_map(|part| part.error_message.as_deref());
-        assert!(told.map(str::len).sum::<usize>() < name.len());
+        let reported = results.filter_map(|part| part.error_message.as_deref());
+        assert!(reported.map(str::len).sum::<usize>() < name.len());
     }
 }

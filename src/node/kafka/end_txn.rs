@@ -10,7 +10,7 @@ use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -21,7 +21,7 @@ pub(super) const VERSION_OF_EPOCHS: i16 = 5;
 
 pub(super) fn kafka_end_txn(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let EndTxnRequest { transactional_id: id, producer_id, producer_epoch, committed } = context.decode()?;
@@ -39,15 +39,15 @@ pub(super) fn kafka_end_txn(
     Ok(kafka_forward_to_transaction(host, context, SavedRequest::EndTxn, routed))
 }
 
-pub(super) fn response(version: i16, answer: &Answer) -> EndTxnResponse {
-    match answer {
+pub(super) fn response(version: i16, response: &Answer) -> EndTxnResponse {
+    match response {
         Answer::Holder(holder) if version >= VERSION_OF_EPOCHS => EndTxnResponse {
             producer_id: holder.producer.get(),
             producer_epoch: holder.epoch.get(),
             ..Default::default()
         },
-        answer => EndTxnResponse {
-            error_code: code_of(answer, version >= VERSION_OF_FENCING),
+        response => EndTxnResponse {
+            error_code: code_of(response, version >= VERSION_OF_FENCING),
             ..Default::default()
         },
     }

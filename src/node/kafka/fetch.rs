@@ -24,7 +24,7 @@ use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::requested_topic_by_id;
 use super::topics::{PartitionRejection, Topic, Topics};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -40,7 +40,7 @@ pub(super) const fn isolation(level: i8) -> Isolation {
 
 pub(super) fn kafka_fetch(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     if !host.clients.can_fetch(context.from.connection) {
@@ -199,12 +199,12 @@ mod tests {
     /// Returns the error, high watermark and base offsets of each partition.
     fn fetched(response: &FetchResponse<'_>) -> Vec<(KafkaError, i64, Vec<i64>)> {
         let parts = response.responses.iter().flat_map(|topic| &topic.partitions);
-        let told = |part: &PartitionData<'_>| {
+        let reported = |part: &PartitionData<'_>| {
             let Records::Within(records) = part.records else { panic!("{part:?}") };
             let bases = Batches::new(records).map(|batch| batch.unwrap().0.base_offset.get());
             (part.error_code, part.high_watermark, bases.collect())
         };
-        parts.map(told).collect()
+        parts.map(reported).collect()
     }
 
     #[test]
@@ -219,13 +219,13 @@ mod tests {
         let id = client.node.shard(0).catalog().by_name("orders").unwrap().id;
         for version in 4..=18 {
             let (name, id) = if version < VERSION_WITH_IDS { ("orders", NO_TOPIC) } else { ("", id) };
-            let answer = client.ask_shard(1, version, &request(name, id, &[(2, 3), (0, 0), (1, 4)]));
+            let response = client.ask_shard(1, version, &request(name, id, &[(2, 3), (0, 0), (1, 4)]));
             let expected = [
                 (KafkaError::None, 6, vec![2, 4]),
                 (KafkaError::None, 2, vec![0]),
                 (KafkaError::None, 4, vec![]),
             ];
-            assert_eq!(fetched(&answer.read()), expected, "version {version}");
+            assert_eq!(fetched(&response.read()), expected, "version {version}");
         }
     }
 
@@ -238,14 +238,14 @@ mod tests {
         client.send(connection, 12, &wanted);
         assert!(client.answer(connection, 12).is_none());
         client.produce("orders", 1, &batch(5, &["a"]));
-        let answer = client.answer(connection, 12).expect("there is something");
-        assert_eq!(fetched(&answer.read())[1], (KafkaError::None, 1, vec![0]));
+        let response = client.answer(connection, 12).expect("there is something");
+        assert_eq!(fetched(&response.read())[1], (KafkaError::None, 1, vec![0]));
         client.send(connection, 12, &request("orders", NO_TOPIC, &[(0, 0)]));
         client.node.pass(Duration::from_millis(499));
         assert!(client.answer(connection, 12).is_none());
         client.node.pass(Duration::from_millis(1));
-        let answer = client.answer(connection, 12).expect("its time is over");
-        assert_eq!(fetched(&answer.read()), [(KafkaError::None, 0, vec![])]);
+        let response = client.answer(connection, 12).expect("its time is over");
+        assert_eq!(fetched(&response.read()), [(KafkaError::None, 0, vec![])]);
     }
 
     #[test]
@@ -265,8 +265,8 @@ mod tests {
             assert!(client.answer(connection, 12).is_none(), "{index} batches of 8");
             client.produce("orders", index, &sent);
         }
-        let answer = client.answer(connection, 12).expect("all of it is there");
-        assert!(fetched(&answer.read()).iter().all(|(.., bases)| *bases == [0]));
+        let response = client.answer(connection, 12).expect("all of it is there");
+        assert!(fetched(&response.read()).iter().all(|(.., bases)| *bases == [0]));
     }
 
     #[test]
@@ -278,8 +278,8 @@ mod tests {
         let parts: Vec<(i32, i64)> = (0..8).map(|index| (index, 0)).collect();
         let mut batches = |max_bytes| {
             let wanted = KafkaRequest { max_bytes, ..request("orders", NO_TOPIC, &parts) };
-            let answer = client.ask_shard(0, 12, &wanted);
-            fetched(&answer.read()).iter().map(|(.., bases)| bases.len()).collect::<Vec<_>>()
+            let response = client.ask_shard(0, 12, &wanted);
+            fetched(&response.read()).iter().map(|(.., bases)| bases.len()).collect::<Vec<_>>()
         };
         assert_eq!(batches(4_000), [1, 1, 1, 0, 0, 0, 0, 0]);
         assert_eq!(batches(10), [0, 0, 0, 1, 0, 0, 0, 0], "the next one has its turn");
@@ -297,8 +297,8 @@ mod tests {
         wanted.max_bytes = 2_000_000;
         wanted.topics[0].partitions.iter_mut().for_each(|part| part.partition_max_bytes = i32::MAX);
         // A new connection starts with small responses.
-        let answers = (0..6).map(|_| fetched(&client.ask_shard(0, 12, &wanted).read())[3].2.len());
-        let batches: Vec<usize> = answers.collect();
+        let responses = (0..6).map(|_| fetched(&client.ask_shard(0, 12, &wanted).read())[3].2.len());
+        let batches: Vec<usize> = responses.collect();
         assert_eq!(batches.last(), Some(&19), "{batches:?}");
     }
 
@@ -317,8 +317,8 @@ mod tests {
         assert!(waiting.iter().all(|&connection| client.answer(connection, 12).is_none()));
         client.produce("orders", 1, &batch(5, &["a"]));
         for connection in waiting {
-            let answer = client.answer(connection, 12).expect("there is something");
-            assert_eq!(fetched(&answer.read())[1], (KafkaError::None, 1, vec![0]));
+            let response = client.answer(connection, 12).expect("there is something");
+            assert_eq!(fetched(&response.read())[1], (KafkaError::None, 1, vec![0]));
         }
     }
 
@@ -329,10 +329,10 @@ mod tests {
         client.create("orders", partitions);
         client.produce("orders", partitions - 1, &batch(5, &["a"]));
         let parts: Vec<(i32, i64)> = (0..partitions).map(|index| (index, 0)).collect();
-        let answer = client.ask_shard(0, 12, &request("orders", NO_TOPIC, &parts));
-        let told = fetched(&answer.read());
-        assert_eq!(told.len(), parts.len());
-        assert_eq!(told.last(), Some(&(KafkaError::None, 1, vec![0])));
+        let response = client.ask_shard(0, 12, &request("orders", NO_TOPIC, &parts));
+        let reported = fetched(&response.read());
+        assert_eq!(reported.len(), parts.len());
+        assert_eq!(reported.last(), Some(&(KafkaError::None, 1, vec![0])));
     }
 
     #[test]
@@ -361,7 +361,7 @@ mod tests {
         assert_eq!(code(13, "", id, (7, 0)), KafkaError::UnknownTopicOrPartition);
         assert_eq!(code(13, "", id, (0, 1)), KafkaError::OffsetOutOfRange);
         let session = KafkaRequest { session_id: 5, session_epoch: 1, ..request("", id, &[(0, 0)]) };
-        let answer = client.ask(&session);
-        assert_eq!(answer.read::<FetchResponse<'_>>().error_code, KafkaError::FetchSessionIdNotFound);
+        let response = client.ask(&session);
+        assert_eq!(response.read::<FetchResponse<'_>>().error_code, KafkaError::FetchSessionIdNotFound);
     }
 }

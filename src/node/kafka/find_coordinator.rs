@@ -13,7 +13,7 @@ use super::brokers::brokers;
 use super::brokers::{Broker, Brokers};
 use super::needs::is_permitted;
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -27,7 +27,7 @@ const TRANSACTION: i8 = 1;
 
 pub(super) fn kafka_find_coordinator(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: FindCoordinatorRequest<'_> = context.decode()?;
@@ -65,7 +65,7 @@ pub(super) fn kafka_find_coordinator(
 
 fn coordinator<'a>(
     authorizer: Authorizer<'_>,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     key_type: i8,
     key: &str,
     brokers: &'a Brokers,

@@ -11,9 +11,10 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 use super::client_authorizer::ClientAuthorizer;
 use super::client_authorizer::sight;
 use super::needs::is_permitted;
-use super::response_context::{Form, SavedRequest};
+use super::response_context::{ResponseContext, SavedRequest};
 use super::{
-    Asked, Closing, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch, sync_group,
+    Closing, IncomingRequest, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch,
+    sync_group,
 };
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -67,7 +68,7 @@ pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
 /// Forwards a request to the group coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_forward_to_group(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     kept: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
@@ -79,7 +80,7 @@ pub(super) fn kafka_forward_to_group(
 /// Returns an error if the client is not authorized for the group.
 pub(super) fn refuse_group(
     authorizer: Authorizer<'_>,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     group: &str,
 ) -> Option<GroupError> {
     (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
@@ -89,7 +90,7 @@ pub(super) fn refuse_group(
 pub(super) fn kafka_forward_unless_refused(
     host: &mut ShardHost,
     refusal: Option<GroupError>,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     kept: SavedRequest,
     request: Request,
     effects: &mut Effects<Mail>,
@@ -111,10 +112,10 @@ pub(super) fn kafka_forward_unless_refused(
     Ok(Flow::Next)
 }
 
-impl Form {
+impl ResponseContext {
     /// Encodes the coordinator's response, limited to what the client is authorized to see.
-    pub(crate) fn encode_group_response(self, answer: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
-        match (&self.kept, answer) {
+    pub(crate) fn encode_group_response(self, response: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
+        match (&self.kept, response) {
             (SavedRequest::Member, Answer::Join(joined)) => {
                 self.encode(&join_group::response(self.version, joined.as_ref()))
             }
@@ -141,7 +142,7 @@ impl Form {
                 let seen = offset_fetch::Seen { sight, names_topics };
                 self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
             }
-            (kept, answer) => unreachable!("{answer:?} is no answer to {kept:?}"),
+            (kept, response) => unreachable!("{response:?} is no answer to {kept:?}"),
         }
     }
 }

@@ -7,14 +7,14 @@ use ringmain_wire::kafka::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_heartbeat(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: HeartbeatRequest<'_> = context.decode()?;

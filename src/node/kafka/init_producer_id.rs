@@ -15,7 +15,7 @@ use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{self, ID_DENIED, incarnation};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -28,7 +28,7 @@ const VERSION_OF_KAFKAJS: i16 = 1;
 
 pub(super) fn kafka_init_producer_id(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: InitProducerIdRequest<'_> = context.decode()?;
@@ -82,10 +82,10 @@ pub(super) fn response(producer: Result<ProducerId, &Refusal>) -> InitProducerId
 }
 
 /// Builds the response from the transaction coordinator's result.
-pub(super) fn of_coordinator(version: i16, answer: &Answer) -> InitProducerIdResponse {
-    let holder = if let Answer::Holder(holder) = answer { *holder } else { incarnation(-1, -1) };
+pub(super) fn of_coordinator(version: i16, response: &Answer) -> InitProducerIdResponse {
+    let holder = if let Answer::Holder(holder) = response { *holder } else { incarnation(-1, -1) };
     InitProducerIdResponse {
-        error_code: transactions::code_of(answer, version >= VERSION_OF_FENCING),
+        error_code: transactions::code_of(response, version >= VERSION_OF_FENCING),
         producer_id: holder.producer.get(),
         producer_epoch: holder.epoch.get(),
         ..Default::default()

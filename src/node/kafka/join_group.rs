@@ -12,7 +12,7 @@ use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
 use super::response_context::SavedRequest;
 use super::settings::client_host;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -26,7 +26,7 @@ const VERSION_OF_SKIP_ASSIGNMENT: i16 = 9;
 
 pub(super) fn kafka_join_group(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: JoinGroupRequest<'_> = context.decode()?;

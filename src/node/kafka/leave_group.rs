@@ -7,7 +7,7 @@ use ringmain_wire::kafka::leave_group::{LeaveGroupRequest, LeaveGroupResponse, M
 use super::groups::kafka_forward_to_group;
 use super::groups::{code, codes};
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -17,7 +17,7 @@ const VERSION_OF_BATCHING: i16 = 3;
 
 pub(super) fn kafka_leave_group(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: LeaveGroupRequest<'_> = context.decode()?;

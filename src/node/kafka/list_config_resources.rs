@@ -16,7 +16,7 @@ use super::describe_configs::{BROKER, GROUP, TOPIC};
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -28,7 +28,7 @@ const VERSION_OF_RESOURCE_TYPES: i16 = 1;
 
 pub(super) fn kafka_list_config_resources(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ListConfigResourcesRequest = context.decode()?;
@@ -57,9 +57,9 @@ pub(super) fn kafka_list_config_resources(
         let groups = host.state.catalog.groups_with_settings();
         others.extend(groups.into_iter().map(|group| resource(group.to_owned().into(), GROUP)));
     }
-    let told =
+    let reported =
         ResponseBuilder { topics: is_wanted(TOPIC).then(TopicCursor::new), others: others.into_iter() };
-    Ok(respond_with_list(host, context, told))
+    Ok(respond_with_list(host, context, reported))
 }
 
 /// The state of a response that is built incrementally.
@@ -74,16 +74,16 @@ struct ResponseBuilder {
 impl LongList for ResponseBuilder {
     type Answer<'a> = ListConfigResourcesResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         left.spend(1);
         let topic = self.topics.as_mut().and_then(|topics| topics.next(&host.state.catalog));
         let topic = topic.map(|topic| resource(topic.name.as_str().into(), TOPIC));
         let next = topic.or_else(|| self.others.next());
-        next.map(|next| told.push(&next)).is_some()
+        next.map(|next| reported.push(&next)).is_some()
     }
 
-    fn answer<'a>(&self, _host: &'a ShardHost, told: Written) -> ListConfigResourcesResponse<'a> {
-        ListConfigResourcesResponse { config_resources: Elements::Written(told), ..Default::default() }
+    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> ListConfigResourcesResponse<'a> {
+        ListConfigResourcesResponse { config_resources: Elements::Written(reported), ..Default::default() }
     }
 }
 
@@ -104,8 +104,9 @@ mod tests {
             let request = ListConfigResourcesRequest { resource_types: kinds.to_vec() };
             let answer = client.ask_shard(0, version, &request);
             let response: ListConfigResourcesResponse<'_> = answer.read();
-            let told = response.config_resources.iter().map(|resource| resource.resource_name.to_string());
-            (response.error_code, told.collect::<Vec<_>>().join(" "))
+            let reported =
+                response.config_resources.iter().map(|resource| resource.resource_name.to_string());
+            (response.error_code, reported.collect::<Vec<_>>().join(" "))
         };
         assert_eq!(ask(1, &[]), (KafkaError::None, "orders 1".to_owned()));
         assert_eq!(ask(1, &[BROKER, 16]), (KafkaError::None, "1".to_owned()));

@@ -7,8 +7,8 @@ use ringmain_wire::kafka::{Elements, Written};
 
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
-use super::response_context::{Form, SavedRequest};
-use super::{Asked, Closing};
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -25,7 +25,7 @@ pub(super) struct Filter {
 
 pub(super) fn kafka_list_groups(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ListGroupsRequest<'_> = context.decode()?;
@@ -39,7 +39,7 @@ pub(super) fn kafka_list_groups(
     kafka_forward_to_group(host, context, SavedRequest::ListGroups(filter), all, effects)
 }
 
-impl Form {
+impl ResponseContext {
     /// Adds the next group, in name order, to the response if it passes the filters.
     pub(crate) fn list(&mut self, group: &GroupSummary) {
         let SavedRequest::ListGroups(Filter { states, types, encoded }) = &mut self.kept else {

@@ -12,7 +12,7 @@ use super::offset_lookup::look_up_offsets;
 use super::offset_lookup::{Place, Sought};
 use super::response_context::SavedRequest;
 use super::topics::{PartitionRejection, Topic, Topics};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, Position};
 use crate::host::ShardHost;
@@ -21,13 +21,13 @@ use crate::host::mail::Mail;
 
 pub(super) fn kafka_list_offsets(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     look_up_offsets(host, context, read, SavedRequest::ListOffsets, effects)
 }
 
-fn read(context: &Asked<'_>) -> Result<Sought, Closing> {
+fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
     let request: ListOffsetsRequest<'_> = context.decode()?;
     let lookup = |part: ListOffsetsPartition| Place {
         partition: part.partition_index,

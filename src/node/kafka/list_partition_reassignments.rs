@@ -12,13 +12,13 @@ use ringmain_wire::kafka::list_partition_reassignments::{
 
 use super::brokers::broker_id;
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::dispatch::Flow;
 use crate::host::views::RequestContext;
 
 pub(super) fn kafka_list_partition_reassignments(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     let request: ListPartitionReassignmentsRequest<'_> = asked.decode()?;
     if context.state.refuse_to_list().is_some() {

@@ -15,7 +15,7 @@ use ringmain_wire::peer::TransactionReply as Answer;
 use super::respond;
 use super::response_context::SavedRequest;
 use super::transactions::code_of;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -37,7 +37,7 @@ pub(super) struct Filter {
 
 pub(super) fn kafka_list_transactions(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ListTransactionsRequest<'_> = context.decode()?;
@@ -76,10 +76,10 @@ impl Filter {
             && self.pattern.as_ref().is_none_or(|pattern| pattern.is_match(&description.id))
     }
 
-    pub(super) fn response(&self, answers: Vec<Answer>) -> ListTransactionsResponse<'_> {
+    pub(super) fn response(&self, responses: Vec<Answer>) -> ListTransactionsResponse<'_> {
         let mut transaction_states = Vec::new();
-        for answer in answers {
-            match answer {
+        for response in responses {
+            match response {
                 Answer::Described(all) => {
                     transaction_states.extend(
                         all.into_iter().filter(|description| self.accepts(description)).map(|description| {
@@ -92,9 +92,9 @@ impl Filter {
                     );
                 }
                 Answer::Refused(Code::NotLeader, _) => {}
-                answer => {
+                response => {
                     return ListTransactionsResponse {
-                        error_code: code_of(&answer, true),
+                        error_code: code_of(&response, true),
                         ..Default::default()
                     };
                 }

@@ -5,7 +5,7 @@ use core::fmt::Debug;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_wire::kafka::{RequestHeader, Response, Written};
 
-use super::Asked;
+use super::IncomingRequest;
 use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
 use crate::host::dispatch::Flow;
@@ -64,7 +64,11 @@ impl<L: LongList> IncrementalResponse for ListResponseBuilder<L> {
 }
 
 /// Responds to a request with a list.
-pub(super) fn respond_with_list(host: &mut ShardHost, context: &Asked<'_>, list: impl LongList) -> Flow {
+pub(super) fn respond_with_list(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    list: impl LongList,
+) -> Flow {
     let RequestHeader { version, correlation_id, .. } = context.header;
     host.respond_incrementally(context.from, ListResponseBuilder::new(version, correlation_id, list))
 }

@@ -16,7 +16,7 @@ use super::metadata_listing::{Topics, Wanted};
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::topics::NO_TOPIC;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -24,7 +24,7 @@ use crate::host::views::Authorizer;
 
 pub(super) fn kafka_metadata(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: MetadataRequest<'_> = context.decode()?;
@@ -98,7 +98,7 @@ pub(super) fn kafka_metadata(
 }
 
 /// Removes and returns the topics that the client is not authorized to describe.
-fn take_denied(authorizer: Authorizer<'_>, context: &Asked<'_>, topics: &mut Topics) -> Topics {
+fn take_denied(authorizer: Authorizer<'_>, context: &IncomingRequest<'_>, topics: &mut Topics) -> Topics {
     let is_hidden = |id: &TopicId| {
         authorizer
             .state
@@ -115,7 +115,7 @@ fn take_denied(authorizer: Authorizer<'_>, context: &Asked<'_>, topics: &mut Top
 /// Removes and returns the missing topics that the client is not authorized to create.
 fn take_creation_denied(
     authorizer: Authorizer<'_>,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     topics: &mut Topics,
 ) -> BTreeSet<String> {
     // Other nodes may know a topic that is missing here. The client will retry.
@@ -182,7 +182,7 @@ mod tests {
     use crate::host::testing::{TestNode, config};
     use crate::kafka::describe_configs::TOPIC;
     use crate::kafka::long_lists::LongList;
-    use crate::kafka::metadata_listing::Told;
+    use crate::kafka::metadata_listing::PartialResponse;
     use crate::kafka::testing::Client;
 
     /// Returns the error, name and partition count of each topic.
@@ -195,11 +195,11 @@ mod tests {
         let response: MetadataResponse<'_> = answer.read();
         assert_eq!(response.brokers[0].host, "127.0.0.1");
         assert_eq!(response.brokers[0].port, 9092);
-        let told = |topic: MetadataResponseTopic<'_>| {
+        let reported = |topic: MetadataResponseTopic<'_>| {
             let name = topic.name.map(Cow::into_owned).unwrap_or_default();
             (topic.error_code, name, topic.partitions.len())
         };
-        response.topics.into_iter().map(told).collect()
+        response.topics.into_iter().map(reported).collect()
     }
 
     fn request<'a>(names: &[&'a str], allow_auto_topic_creation: bool) -> MetadataRequest<'a> {
@@ -346,10 +346,10 @@ mod tests {
             cluster_operations: false,
             created: Vec::new(),
         };
-        let mut list = Told::new(&host.state, &host.kafka, wanted, Vec::new());
-        let mut told = Written::new(Api::Metadata, 12);
-        while list.encode_next(host, &mut told, &mut Allowance::new(1)) {}
-        list.answer(host, told).brokers.iter().map(|broker| broker.node_id).collect()
+        let mut list = PartialResponse::new(&host.state, &host.kafka, wanted, Vec::new());
+        let mut reported = Written::new(Api::Metadata, 12);
+        while list.encode_next(host, &mut reported, &mut Allowance::new(1)) {}
+        list.answer(host, reported).brokers.iter().map(|broker| broker.node_id).collect()
     }
 
     #[test]

@@ -71,7 +71,7 @@ impl Topics {
 
 /// The state of a Metadata response that is built incrementally.
 #[derive(Debug)]
-pub(super) struct Told {
+pub(super) struct PartialResponse {
     /// The client that the response is for.
     from: Requester,
     left: Left,
@@ -93,7 +93,7 @@ enum Left {
     Requested(Topics),
 }
 
-impl Told {
+impl PartialResponse {
     /// Starts the response, once the missing topics have been created or their creation has failed.
     pub(super) fn new(
         state: &ShardState,
@@ -176,10 +176,10 @@ impl Told {
         authorizer: Authorizer<'_>,
         topic: &'a Topic,
     ) -> MetadataResponseTopic<'a> {
-        let told = self.encode_topic(authorizer, topic);
+        let reported = self.encode_topic(authorizer, topic);
         match authorizer.state.knowledge() {
-            MetadataFreshness::Recent => told,
-            knowledge => without_id(told, knowledge, matches!(self.left, Left::All(_))),
+            MetadataFreshness::Recent => reported,
+            knowledge => without_id(reported, knowledge, matches!(self.left, Left::All(_))),
         }
     }
 
@@ -219,27 +219,27 @@ impl Told {
     }
 }
 
-impl LongList for Told {
+impl LongList for PartialResponse {
     type Answer<'a> = MetadataResponse<'a>;
 
-    fn encode_next(&mut self, host: &ShardHost, told: &mut Written, left: &mut Allowance) -> bool {
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
         let Some(topic) = self.next(host) else { return false };
         left.spend(1);
         if let Some(topic) = topic {
             left.spend(topic.partitions.len() / PARTITIONS_PER_STEP);
-            told.push(&topic);
+            reported.push(&topic);
         }
         true
     }
 
-    fn answer<'a>(&self, host: &'a ShardHost, told: Written) -> MetadataResponse<'a> {
+    fn answer<'a>(&self, host: &'a ShardHost, reported: Written) -> MetadataResponse<'a> {
         let broker = |broker: &Broker| MetadataResponseBroker {
             node_id: broker.id,
             host: broker.host.clone(),
             port: broker.port,
             rack: broker.rack.clone(),
         };
-        let others = if told.count() > 0 {
+        let others = if reported.count() > 0 {
             fallback_brokers(&host.state, self.from.listener).filter(|_| !self.leads_any)
         } else {
             // This node may still learn of topics from the other nodes. Given an empty list, a consumer that subscribes by pattern would
@@ -252,7 +252,7 @@ impl LongList for Told {
             brokers: others.as_ref().unwrap_or(&self.brokers).iter().map(broker).collect(),
             cluster_id: Some(kafka_cluster_id(&host.state).into()),
             controller_id: if others.is_some() { -1 } else { controller_id(&host.state, &self.brokers) },
-            topics: Elements::Written(told),
+            topics: Elements::Written(reported),
             cluster_authorized_operations: if self.cluster_operations {
                 sight(host.authorizer(), &self.from).cluster_operations()
             } else {
@@ -266,20 +266,20 @@ impl LongList for Told {
 /// Removes the topic id while other nodes may have a different topic of the same name: some clients keep the first id they see until they
 /// exit. Leaders are reported only if there is no other node left for the client to query.
 fn without_id(
-    mut told: MetadataResponseTopic<'_>,
+    mut reported: MetadataResponseTopic<'_>,
     knowledge: MetadataFreshness,
     is_listed: bool,
 ) -> MetadataResponseTopic<'_> {
-    told.topic_id = NO_TOPIC;
+    reported.topic_id = NO_TOPIC;
     if knowledge != MetadataFreshness::Alone {
-        for partition in &mut told.partitions {
+        for partition in &mut reported.partitions {
             (partition.error_code, partition.leader_id) = (KafkaError::LeaderNotAvailable, -1);
         }
     }
-    let has_leader = told.partitions.iter().any(|partition| partition.leader_id >= 0);
+    let has_leader = reported.partitions.iter().any(|partition| partition.leader_id >= 0);
     // A consumer that subscribes by pattern would drop a listed topic that has an error.
     if !has_leader && !is_listed {
-        told.error_code = KafkaError::LeaderNotAvailable;
+        reported.error_code = KafkaError::LeaderNotAvailable;
     }
-    told
+    reported
 }

@@ -110,7 +110,7 @@ use offset_lookup::SuspendedLookups;
 pub use crate::host::disk_space::DiskSpaceGauge;
 pub use crate::host::kafka_settings::KafkaSettings;
 pub(crate) use client_authorizer::ClientAuthorizer;
-pub(crate) use response_context::Form;
+pub(crate) use response_context::ResponseContext;
 
 /// Kafka requests that are handled over several iterations of the event loop.
 #[derive(Debug, Default)]
@@ -122,7 +122,7 @@ pub(crate) struct KafkaWork {
 }
 
 /// A Kafka request that is being processed.
-struct Asked<'a> {
+struct IncomingRequest<'a> {
     now: Now,
     from: &'a Requester,
     header: RequestHeader<'a>,
@@ -131,7 +131,7 @@ struct Asked<'a> {
     needs: RequiredAcls,
 }
 
-impl Asked<'_> {
+impl IncomingRequest<'_> {
     fn decode<'a, T: Request<'a>>(&'a self) -> Result<T, Closing> {
         T::decode_repaired(self.body, self.header.version, &self.repaired).map_err(Closing::Malformed)
     }
@@ -259,7 +259,8 @@ fn handle_kafka_frame(
     if host.state.has_quotas() {
         host.clients.set_client_id(from.connection, &header.client_id);
     }
-    let asked = Asked { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
+    let asked =
+        IncomingRequest { now, from, header, body, repaired: RepairedTexts::default(), needs: row.needs };
     if !row.versions.contains(&asked.header.version) {
         return refuse_version(&mut host.clients, &asked, row);
     }
@@ -272,7 +273,7 @@ fn handle_kafka_frame(
 }
 
 /// Responds to a request immediately.
-fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &Asked<'_>, response: &T) -> Flow {
+fn respond<'a, T: Response<'a>>(clients: &mut Clients, asked: &IncomingRequest<'_>, response: &T) -> Flow {
     let RequestHeader { correlation_id, version, .. } = asked.header;
     clients.respond_immediately(asked.from.connection, response.encode(correlation_id, version).into_bytes());
     Flow::Next

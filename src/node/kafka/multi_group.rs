@@ -17,8 +17,10 @@ use ringmain_wire::kafka::{Api, Elements, Written};
 use super::client_authorizer::ClientAuthorizer;
 use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
-use super::response_context::{Form, SavedRequest};
-use super::{Asked, Closing, consumer_group_describe, delete_groups, describe_groups, offset_fetch};
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{
+    Closing, IncomingRequest, consumer_group_describe, delete_groups, describe_groups, offset_fetch,
+};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -66,7 +68,7 @@ struct InFlightGroup {
 /// Queries the coordinator of each of these groups.
 pub(super) fn kafka_query_groups(
     host: &mut ShardHost,
-    queried: &Asked<'_>,
+    queried: &IncomingRequest<'_>,
     wish: Wish,
     includes_operations: bool,
     groups: impl Iterator<Item = String>,
@@ -109,13 +111,13 @@ impl SeveralGroups {
         }
     }
 
-    fn tell(&mut self, version: i16, answer: &Answer, judge: AclEvaluator<'_>) {
+    fn tell(&mut self, version: i16, response: &Answer, judge: AclEvaluator<'_>) {
         let queried = self.under_way.pop_front().expect("only what was asked is answered");
         let InFlightGroup { group, names_topics } = queried;
         let sight = ClientAuthorizer::new(judge, &self.from);
         let operations =
             || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
-        match answer {
+        match response {
             Answer::Describe(described) => {
                 self.told.push(&describe_groups::described(version, &group, described.as_ref(), operations));
             }
@@ -135,7 +137,7 @@ impl SeveralGroups {
     }
 }
 
-impl Form {
+impl ResponseContext {
     fn multi_group_request(&mut self) -> &mut SeveralGroups {
         match &mut self.kept {
             SavedRequest::SeveralGroups(groups) => groups,
@@ -163,9 +165,9 @@ impl Form {
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn record_group_response(&mut self, answer: &Answer, judge: AclEvaluator<'_>) {
+    pub(crate) fn record_group_response(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
         let version = self.version;
-        self.multi_group_request().tell(version, answer, judge);
+        self.multi_group_request().tell(version, response, judge);
     }
 
     /// Encodes the response once all groups have been added.

@@ -14,14 +14,14 @@ use ringmain_wire::kafka::list_partition_reassignments::ListPartitionReassignmen
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::respond;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// Responds to a client that is not authorized to use an API at all.
-pub(super) type DenialHandler = fn(&mut Clients, &Asked<'_>) -> Result<Flow, Closing>;
+pub(super) type DenialHandler = fn(&mut Clients, &IncomingRequest<'_>) -> Result<Flow, Closing>;
 
 /// The ACLs that an API requires.
 #[derive(Clone, Copy, Debug)]
@@ -74,7 +74,11 @@ impl RequiredAcls {
 }
 
 /// Returns whether the client is authorized to make this request on `resource`.
-pub(super) fn is_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, resource: Resource<'_>) -> bool {
+pub(super) fn is_permitted(
+    authorizer: Authorizer<'_>,
+    context: &IncomingRequest<'_>,
+    resource: Resource<'_>,
+) -> bool {
     has_required_acls(authorizer, context.needs, context.from, &context.header.api, resource)
 }
 
@@ -100,7 +104,11 @@ pub(super) fn has_required_acls(
 }
 
 /// Returns whether the client is authorized to make this request on the topic `name`.
-pub(super) fn is_topic_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>, name: &str) -> bool {
+pub(super) fn is_topic_permitted(
+    authorizer: Authorizer<'_>,
+    context: &IncomingRequest<'_>,
+    name: &str,
+) -> bool {
     is_permitted(authorizer, context, Resource::topic(name))
 }
 
@@ -108,7 +116,7 @@ pub(super) fn is_topic_permitted(authorizer: Authorizer<'_>, context: &Asked<'_>
 macro_rules! refuse_with {
     ($($refuse:ident: $response:ident,)+) => {
         $(
-            pub(super) fn $refuse(clients: &mut Clients, asked: &Asked<'_>) -> Result<Flow, Closing> {
+            pub(super) fn $refuse(clients: &mut Clients, asked: &IncomingRequest<'_>) -> Result<Flow, Closing> {
                 let error_code = KafkaError::ClusterAuthorizationFailed;
                 Ok(respond(clients, asked, &$response { error_code, ..Default::default() }))
             }

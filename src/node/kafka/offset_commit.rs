@@ -16,14 +16,14 @@ use super::needs::is_topic_permitted;
 use super::respond;
 use super::response_context::SavedRequest;
 use super::topics::DENIED;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_offset_commit(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: OffsetCommitRequest<'_> = context.decode()?;

@@ -15,14 +15,14 @@ use super::groups::{Named, Results, code};
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
 use super::topics::DENIED;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_offset_delete(
     host: &mut ShardHost,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: OffsetDeleteRequest<'_> = asked.decode()?;

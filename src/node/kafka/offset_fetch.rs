@@ -19,7 +19,7 @@ use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
 use super::response_context::SavedRequest;
 use super::topics::DENIED;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -31,7 +31,7 @@ const VERSION_OF_BATCHING: i16 = 8;
 
 pub(super) fn kafka_offset_fetch(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: OffsetFetchRequest<'_> = context.decode()?;
@@ -64,9 +64,9 @@ pub(super) fn kafka_offset_fetch(
         wants_stable || group.topics.is_some() || group.member_id.is_some()
     };
     let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
-    let wish = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
+    let action = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
     let groups = request.groups.iter().map(|group| group.group_id.to_owned());
-    kafka_query_groups(host, context, wish, false, groups, effects)
+    kafka_query_groups(host, context, action, false, groups, effects)
 }
 
 /// Collects the partitions by topic, without duplicates.

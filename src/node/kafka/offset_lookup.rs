@@ -18,7 +18,7 @@ use super::brokers::remote_leader_lookup;
 use super::response_context::SavedRequest;
 use super::topics::requested_topic;
 use super::topics::{NO_TOPIC, Seen, Topics};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::{OffsetLookup, Position};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -85,7 +85,12 @@ impl Sought {
     }
 
     /// Resolves the next partitions as far as the allowance permits. Returns whether all are resolved.
-    fn go_on(&mut self, authorizer: Authorizer<'_>, context: &Asked<'_>, left: &mut Allowance) -> bool {
+    fn go_on(
+        &mut self,
+        authorizer: Authorizer<'_>,
+        context: &IncomingRequest<'_>,
+        left: &mut Allowance,
+    ) -> bool {
         let remote_leader_lookup = remote_leader_lookup(authorizer.state);
         while left.is_left() {
             if let Some(Place { partition: index, leader_epoch, position }) = self.lookups.next() {
@@ -128,8 +133,8 @@ impl Sought {
 /// response context.
 pub(super) fn look_up_offsets(
     host: &mut ShardHost,
-    context: &Asked<'_>,
-    read: impl FnOnce(&Asked<'_>) -> Result<Sought, Closing>,
+    context: &IncomingRequest<'_>,
+    read: impl FnOnce(&IncomingRequest<'_>) -> Result<Sought, Closing>,
     keep: fn(Topics) -> SavedRequest,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
@@ -205,9 +210,9 @@ mod tests {
         );
 
         client.node.pass(Duration::ZERO);
-        let told = codes(&mut client, patient).unwrap();
-        let of = |code| (0..told.len()).filter(|&place| told[place] == code).collect::<Vec<_>>();
-        assert_eq!(told.len(), names.len());
+        let reported = codes(&mut client, patient).unwrap();
+        let of = |code| (0..reported.len()).filter(|&place| reported[place] == code).collect::<Vec<_>>();
+        assert_eq!(reported.len(), names.len());
         assert_eq!(of(KafkaError::InvalidRequest), [7, names.len() - 2], "it stands there twice");
         assert_eq!(of(KafkaError::UnknownTopicOrPartition), [names.len() - 1]);
         assert_eq!(

@@ -134,10 +134,10 @@ fn records_of_a_topic_that_may_be_deleted_are_not_read_again() {
     let topics = vec![ListOffsetsTopic { name: "orders", partitions }];
     let list = ListOffsetsRequest { topics, ..Default::default() };
     let codes = |client: &mut Client| {
-        let answer = client.ask(&fetch);
-        let fetched: FetchResponse<'_> = answer.read();
-        let answer = client.ask(&list);
-        let listed: ListOffsetsResponse<'_> = answer.read();
+        let response = client.ask(&fetch);
+        let fetched: FetchResponse<'_> = response.read();
+        let response = client.ask(&list);
+        let listed: ListOffsetsResponse<'_> = response.read();
         [fetched.responses[0].partitions[0].error_code, listed.topics[0].partitions[0].error_code]
     };
     lose_controller(&mut client);

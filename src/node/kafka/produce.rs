@@ -23,7 +23,7 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::transactions::ID_DENIED;
 use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::data::produce::is_too_large;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart, RefusedRecord};
 use crate::host::ShardHost;
@@ -42,7 +42,7 @@ pub(super) const VERSION_OF_ENROLLING: i16 = 12;
 
 pub(super) fn kafka_produce(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ProduceRequest<'_> = context.decode()?;
@@ -108,7 +108,12 @@ pub(super) fn kafka_produce(
 }
 
 /// Ensures that a batch rejected before it reaches its partition's shard is not overtaken by later batches of the same producer.
-fn keep_order(data: &mut DataPath, context: &Asked<'_>, topics: &mut Topics, request: &ProduceRequest<'_>) {
+fn keep_order(
+    data: &mut DataPath,
+    context: &IncomingRequest<'_>,
+    topics: &mut Topics,
+    request: &ProduceRequest<'_>,
+) {
     let parts = request
         .topic_data
         .iter()
@@ -123,7 +128,12 @@ fn keep_order(data: &mut DataPath, context: &Asked<'_>, topics: &mut Topics, req
 }
 
 /// Completes a request that has no batch left to append.
-fn respond_all_refused(host: &mut ShardHost, context: &Asked<'_>, acks: Acks, topics: &Topics) -> Flow {
+fn respond_all_refused(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    acks: Acks,
+    topics: &Topics,
+) -> Flow {
     // Leadership may have moved to another node since the request began to wait for capacity.
     host.data.congestion.forget(context.from.connection);
     host.charge_produced(context.now.mono, context.from.connection, context.body.len());
@@ -143,7 +153,7 @@ pub(super) fn close_for_refused(clients: &mut Clients, id: ConnectionId) {
 }
 
 /// Returns the transactional producer, if the request has a transactional id.
-pub(super) fn sender_of(context: &Asked<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
+pub(super) fn sender_of(context: &IncomingRequest<'_>, request: &ProduceRequest<'_>) -> Option<Sender> {
     let version = context.header.version;
     request.transactional_id.map(|id| Sender {
         id: id.into(),
@@ -368,13 +378,13 @@ mod tests {
         assert_eq!(send(0, 0).0, KafkaError::InvalidProducerEpoch);
     }
 
-    /// Builds a batch of these records whose header claims a record count of `told`.
-    fn miscounted(codec: Codec, values: &[&str], told: i32) -> Vec<u8> {
+    /// Builds a batch of these records whose header claims a record count of `reported`.
+    fn miscounted(codec: Codec, values: &[&str], reported: i32) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
         values.iter().for_each(|value| builder.append(TimestampMs(5), None, Some(value.as_bytes()), &[]));
         let mut batch = builder.finish().unwrap().to_vec();
-        batch[23..27].copy_from_slice(&(told - 1).to_be_bytes());
-        batch[57..61].copy_from_slice(&told.to_be_bytes());
+        batch[23..27].copy_from_slice(&(reported - 1).to_be_bytes());
+        batch[57..61].copy_from_slice(&reported.to_be_bytes());
         // Recomputes the checksum.
         stamp_max_timestamp(&mut batch, TimestampMs(5));
         batch

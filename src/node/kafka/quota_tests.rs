@@ -54,9 +54,9 @@ fn served(
     let (mut served, mut has_response) = ([0; 4], [true; 4]);
     for _ in 0..400 {
         for (place, &connection) in connections.iter().enumerate() {
-            let answer = ask(client, connection, has_response[place]);
-            has_response[place] = answer.is_some();
-            served[place] += u32::from(answer == Some(true));
+            let response = ask(client, connection, has_response[place]);
+            has_response[place] = response.is_some();
+            served[place] += u32::from(response == Some(true));
         }
         client.node.pass(STEP);
     }

@@ -11,15 +11,16 @@ use ringmain_wire::kafka::Api;
 
 use super::needs::{self, RequiredAcls};
 use super::{
-    Asked, Closing, acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas, alter_configs,
-    alter_partition_reassignments, alter_replica_log_dirs, api_versions, consumer_group_describe,
-    consumer_group_heartbeat, create_partitions, create_topics, delete_groups, delete_records, delete_topics,
-    describe_client_quotas, describe_cluster, describe_configs, describe_groups, describe_log_dirs,
-    describe_producers, describe_quorum, describe_topic_partitions, describe_transactions, elect_leaders,
-    end_txn, fetch, find_coordinator, heartbeat, incremental_alter_configs, init_producer_id, join_group,
-    leave_group, list_config_resources, list_groups, list_offsets, list_partition_reassignments,
-    list_transactions, metadata, offset_commit, offset_delete, offset_fetch, offset_for_leader_epoch,
-    produce, sasl, sync_group, txn_offset_commit, users, write_txn_markers,
+    Closing, IncomingRequest, acls, add_offsets_to_txn, add_partitions_to_txn, alter_client_quotas,
+    alter_configs, alter_partition_reassignments, alter_replica_log_dirs, api_versions,
+    consumer_group_describe, consumer_group_heartbeat, create_partitions, create_topics, delete_groups,
+    delete_records, delete_topics, describe_client_quotas, describe_cluster, describe_configs,
+    describe_groups, describe_log_dirs, describe_producers, describe_quorum, describe_topic_partitions,
+    describe_transactions, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
+    incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
+    list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
+    offset_fetch, offset_for_leader_epoch, produce, sasl, sync_group, txn_offset_commit, users,
+    write_txn_markers,
 };
 use crate::host::ShardHost;
 use crate::host::audit::Impact::{self, Audited, ReadOnly, Traffic};
@@ -27,7 +28,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 /// Handles a request. Only handlers that start asynchronous work take the whole host; the others are wrapped in `with_context!`.
-type Handler = fn(&mut ShardHost, &Asked<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;
+type Handler = fn(&mut ShardHost, &IncomingRequest<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;
 
 /// Makes a [`Handler`] from a function that receives only a [`RequestContext`](crate::host::views::RequestContext), and the effects if it
 /// names them. Unlike an enum of handler kinds, this adds no branch to the dispatch of produce and fetch requests.

@@ -22,7 +22,7 @@ use super::long_lists::complete_with_list;
 use super::multi_group::SeveralGroups;
 use super::topics::Topics;
 use super::{
-    Asked, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
+    IncomingRequest, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
     list_transactions, metadata_listing, users, write_txn_markers,
 };
 use crate::data::list_offsets::Listed;
@@ -34,7 +34,7 @@ use crate::host::stats::ShardReports;
 
 /// The parts of a Kafka request that its response depends on.
 #[derive(Debug)]
-pub(crate) struct Form {
+pub(crate) struct ResponseContext {
     pub(super) version: i16,
     pub(super) correlation_id: i32,
     pub(super) kept: SavedRequest,
@@ -97,18 +97,18 @@ pub(super) enum SavedRequest {
     Nothing,
 }
 
-impl Asked<'_> {
+impl IncomingRequest<'_> {
     /// Returns the response context for this request, with `kept` as its saved state.
-    pub(super) fn keep(&self, kept: SavedRequest) -> crate::host::reply::Form {
-        crate::host::reply::Form::Kafka(self.form(kept))
+    pub(super) fn keep(&self, kept: SavedRequest) -> crate::host::reply::ResponseContext {
+        crate::host::reply::ResponseContext::Kafka(self.form(kept))
     }
 
-    pub(super) fn form(&self, kept: SavedRequest) -> Form {
-        Form { version: self.header.version, correlation_id: self.header.correlation_id, kept }
+    pub(super) fn form(&self, kept: SavedRequest) -> ResponseContext {
+        ResponseContext { version: self.header.version, correlation_id: self.header.correlation_id, kept }
     }
 }
 
-impl Form {
+impl ResponseContext {
     pub(super) fn encode<'a, T: Response<'a>>(&self, response: &T) -> Bytes {
         response.encode(self.correlation_id, self.version).into_bytes()
     }
@@ -166,7 +166,7 @@ impl Form {
 pub(crate) fn respond_with_kafka_reports(
     host: &mut ShardHost,
     key: AnswerKey,
-    mut form: Form,
+    mut form: ResponseContext,
     reports: ShardReports,
 ) {
     match form.take_saved_request() {
@@ -187,21 +187,22 @@ pub(crate) fn respond_with_kafka_reports(
 pub(crate) fn respond_with_kafka_decisions(
     host: &mut ShardHost,
     key: AnswerKey,
-    form: Form,
+    form: ResponseContext,
     decisions: Vec<Decision>,
 ) {
-    let Form { version, correlation_id, kept } = form;
+    let ResponseContext { version, correlation_id, kept } = form;
     let kept = match kept {
         SavedRequest::Metadata(wanted) => {
-            let told = metadata_listing::Told::new(&host.state, &host.kafka, *wanted, decisions);
-            return complete_with_list(host, key, version, correlation_id, told);
+            let reported =
+                metadata_listing::PartialResponse::new(&host.state, &host.kafka, *wanted, decisions);
+            return complete_with_list(host, key, version, correlation_id, reported);
         }
         SavedRequest::CreateTopics(creating) => {
             return complete_with_list(host, key, version, correlation_id, creating.told(decisions));
         }
         kept => kept,
     };
-    let form = Form { version, correlation_id, kept };
+    let form = ResponseContext { version, correlation_id, kept };
     let throttle_time_ms = host.throttle_time_ms(key.connection);
     let bytes = match &form.kept {
         SavedRequest::DeleteTopics(deleting) => {

@@ -12,8 +12,8 @@ use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeRe
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 
 use super::respond;
-use super::response_context::{Form, SavedRequest};
-use super::{Asked, Closing};
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{Closing, IncomingRequest};
 use crate::host::components::AccessControl;
 use crate::host::connection::{AnswerKey, Connection};
 use crate::host::dispatch::Flow;
@@ -37,7 +37,7 @@ pub(super) const fn is_sasl_api(api: Api) -> bool {
 
 pub(super) fn kafka_sasl_handshake(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
         return Err(Closing::Unsupported);
@@ -65,7 +65,7 @@ pub(super) fn kafka_sasl_handshake(
 
 pub(super) fn kafka_sasl_authenticate(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     if context.access.login_manager.logins.demand == Demand::Off {
@@ -134,12 +134,12 @@ pub(super) fn handle_raw_sasl(
     message: &[u8],
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let answer = match context.continue_login(now, from, message) {
-        Ok(Step::Challenge(answer) | Step::Known(_, answer)) => length_prefixed(answer.as_bytes()),
+    let response = match context.continue_login(now, from, message) {
+        Ok(Step::Challenge(response) | Step::Known(_, response)) => length_prefixed(response.as_bytes()),
         Ok(Step::Check(check)) => {
             let kept = SavedRequest::Login { is_raw_sasl: true };
-            let form = Form { version: 0, correlation_id: 0, kept };
-            context.check_password(from, reply::Form::Kafka(form), check, effects);
+            let form = ResponseContext { version: 0, correlation_id: 0, kept };
+            context.check_password(from, reply::ResponseContext::Kafka(form), check, effects);
             return Flow::Next;
         }
         // Raw SASL has no way to report an error.
@@ -148,7 +148,7 @@ pub(super) fn handle_raw_sasl(
             return Flow::Next;
         }
     };
-    context.clients.respond_immediately(from.connection, answer);
+    context.clients.respond_immediately(from.connection, response);
     Flow::Next
 }
 
@@ -157,7 +157,7 @@ pub(crate) fn complete_kafka_login(
     host: &mut ShardHost,
     now: Mono,
     key: AnswerKey,
-    form: Form,
+    form: ResponseContext,
     known: Result<(), Refusal>,
 ) {
     let SavedRequest::Login { is_raw_sasl } = form.kept else { unreachable!("only logins wait for that") };
@@ -228,8 +228,8 @@ mod tests {
 
     fn choose(client: &mut Client, connection: ConnectionId, version: i16, mechanism: &str) -> KafkaError {
         client.send(connection, version, &SaslHandshakeRequest { mechanism });
-        let answer = client.answer(connection, version).expect("it is answered at once");
-        answer.read::<SaslHandshakeResponse<'_>>().error_code
+        let response = client.answer(connection, version).expect("it is answered at once");
+        response.read::<SaslHandshakeResponse<'_>>().error_code
     }
 
     fn say(client: &mut Client, connection: ConnectionId, auth_bytes: &[u8]) -> Result<Vec<u8>, KafkaError> {
@@ -265,8 +265,8 @@ mod tests {
     #[test]
     fn clients_are_served_once_they_have_logged_in() {
         let mut client = client();
-        let stranger = client.node.connect(0, Listener::Kafka);
-        assert!(!is_served(&mut client, stranger) && client.node.is_closed(stranger));
+        let unauthenticated = client.node.connect(0, Listener::Kafka);
+        assert!(!is_served(&mut client, unauthenticated) && client.node.is_closed(unauthenticated));
         let known = client.node.connect(0, Listener::Kafka);
         assert_eq!(scram(&mut client, known, "ann", "pencil"), Ok(()));
         assert!(is_served(&mut client, known));
@@ -303,7 +303,9 @@ mod tests {
     }
 
     fn result(client: &mut Client, connection: ConnectionId) -> Option<KafkaError> {
-        client.answer(connection, 2).map(|answer| answer.read::<SaslAuthenticateResponse<'_>>().error_code)
+        client
+            .answer(connection, 2)
+            .map(|response| response.read::<SaslAuthenticateResponse<'_>>().error_code)
     }
 
     #[test]
@@ -403,8 +405,8 @@ mod tests {
         let connection = client.node.connect(0, Listener::KafkaTls);
         assert_eq!(choose(&mut client, connection, 1, "PLAIN"), KafkaError::None);
         client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: b"\0ann\0pencil" });
-        let answer = client.answer(connection, 2).unwrap();
-        assert_eq!(answer.read::<SaslAuthenticateResponse<'_>>().session_lifetime_ms, 60_000);
+        let response = client.answer(connection, 2).unwrap();
+        assert_eq!(response.read::<SaslAuthenticateResponse<'_>>().session_lifetime_ms, 60_000);
     }
 
     #[test]

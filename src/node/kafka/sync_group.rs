@@ -8,14 +8,14 @@ use ringmain_wire::kafka::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use super::groups::code_of;
 use super::groups::kafka_forward_to_group;
 use super::response_context::SavedRequest;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 
 pub(super) fn kafka_sync_group(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: SyncGroupRequest<'_> = context.decode()?;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
-use super::Asked;
+use super::IncomingRequest;
 use super::brokers::Broker;
 use super::follower_fetch::ServingReplica;
 use super::needs::is_topic_permitted;
@@ -234,7 +234,7 @@ impl Seen {
 /// Resolves and authorizes a topic that a request identifies by name.
 pub(super) fn requested_topic(
     authorizer: Authorizer<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     name: impl Into<String>,
     partitions: Vec<i32>,
 ) -> Topic {
@@ -247,7 +247,7 @@ pub(super) fn requested_topic(
 /// Resolves and authorizes a topic that a request identifies by id.
 pub(super) fn requested_topic_by_id(
     authorizer: Authorizer<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
     id: TopicId,
     partitions: Vec<i32>,
 ) -> Topic {

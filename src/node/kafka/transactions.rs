@@ -8,8 +8,8 @@ use ringmain_wire::kafka::add_offsets_to_txn::AddOffsetsToTxnResponse;
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code};
 use ringmain_wire::peer::TransactionReply as Answer;
 
-use super::response_context::{Form, SavedRequest};
-use super::{Asked, Closing, describe_transactions, end_txn, init_producer_id, write_txn_markers};
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{Closing, IncomingRequest, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::dispatch::Flow;
@@ -29,7 +29,7 @@ pub(super) const fn incarnation(producer: i64, epoch: i16) -> Incarnation {
 /// Returns whether a client is authorized to produce with a transactional id.
 pub(super) fn is_transactional_id_authorized(
     authorizer: Authorizer<'_>,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     id: &str,
 ) -> bool {
     authorizer.permits(context.from, &context.header.api, Operation::Write, Resource::transactional_id(id))
@@ -41,7 +41,7 @@ pub(super) fn is_transactional_id_authorized(
 pub(super) fn check_versions(
     state: &ShardState,
     clients: &Clients,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
 ) -> Result<(), Closing> {
     let is_outdated =
         clients.connections.get(&context.from.connection).is_some_and(|it| it.has_older_versions);
@@ -51,7 +51,7 @@ pub(super) fn check_versions(
 /// Forwards a request to the transaction coordinator. The client gets its response once the coordinator has responded.
 pub(super) fn kafka_forward_to_transaction(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     kept: SavedRequest,
     routed: RoutedRequest,
 ) -> Flow {
@@ -59,34 +59,36 @@ pub(super) fn kafka_forward_to_transaction(
 }
 
 /// Returns the Kafka error code that makes a client react correctly to a coordinator's response.
-pub(super) fn code_of(answer: &Answer, knows_fencing: bool) -> KafkaError {
-    match answer {
+pub(super) fn code_of(response: &Answer, knows_fencing: bool) -> KafkaError {
+    match response {
         Answer::Refused(Code::Fenced, _) if !knows_fencing => KafkaError::InvalidProducerEpoch,
         Answer::Refused(code, _) => KafkaError::from_number(code.number().cast_signed()),
         _ => KafkaError::None,
     }
 }
 
-impl Form {
+impl ResponseContext {
     /// Encodes the response from the results of coordinators or partition leaders.
-    pub(crate) fn transactions(self, answers: Vec<Answer>) -> Bytes {
+    pub(crate) fn transactions(self, responses: Vec<Answer>) -> Bytes {
         let version = self.version;
-        let code = || code_of(&answers[0], version >= VERSION_OF_FENCING);
+        let code = || code_of(&responses[0], version >= VERSION_OF_FENCING);
         match &self.kept {
-            SavedRequest::ProducerId => self.encode(&init_producer_id::of_coordinator(version, &answers[0])),
+            SavedRequest::ProducerId => {
+                self.encode(&init_producer_id::of_coordinator(version, &responses[0]))
+            }
             SavedRequest::AddPartitions(topics) => self.encode(&topics.added(code())),
             SavedRequest::AddOffsets => {
                 self.encode(&AddOffsetsToTxnResponse { error_code: code(), ..Default::default() })
             }
-            SavedRequest::EndTxn => self.encode(&end_txn::response(version, &answers[0])),
+            SavedRequest::EndTxn => self.encode(&end_txn::response(version, &responses[0])),
             SavedRequest::TxnOffsetCommit(named) => {
-                self.encode(&named.encode_txn_rejected(version, &answers[0]))
+                self.encode(&named.encode_txn_rejected(version, &responses[0]))
             }
-            SavedRequest::Markers(markers) => self.encode(&write_txn_markers::response(markers, &answers)),
+            SavedRequest::Markers(markers) => self.encode(&write_txn_markers::response(markers, &responses)),
             SavedRequest::DescribeTransactions(ids) => {
-                self.encode(&describe_transactions::response(ids, answers))
+                self.encode(&describe_transactions::response(ids, responses))
             }
-            SavedRequest::ListTransactions(filter) => self.encode(&filter.response(answers)),
+            SavedRequest::ListTransactions(filter) => self.encode(&filter.response(responses)),
             kept => unreachable!("nothing about transactions is asked by {kept:?}"),
         }
     }

@@ -20,7 +20,7 @@ use super::topics::DENIED;
 use super::transactions::check_versions;
 use super::transactions::is_transactional_id_authorized;
 use super::transactions::{ID_DENIED, code_of, incarnation};
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -33,7 +33,7 @@ pub(super) const VERSION_OF_ENROLLING: i16 = 5;
 
 pub(super) fn kafka_txn_offset_commit(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: TxnOffsetCommitRequest<'_> = context.decode()?;
@@ -97,12 +97,12 @@ impl Named {
     }
 
     /// Builds the response for a request that the transaction coordinator has not approved.
-    pub(super) fn encode_txn_rejected(&self, version: i16, answer: &Answer) -> TxnOffsetCommitResponse<'_> {
-        let code = match answer {
+    pub(super) fn encode_txn_rejected(&self, version: i16, response: &Answer) -> TxnOffsetCommitResponse<'_> {
+        let code = match response {
             Answer::Refused(Code::NotEnrolled, _) if version < ABORTABLE_VERSION_MIN => {
                 KafkaError::InvalidTxnState
             }
-            Answer::Refused(code, _) if !code.may_pass() => code_of(answer, false),
+            Answer::Refused(code, _) if !code.may_pass() => code_of(response, false),
             // The client has reached the right node and only needs to retry.
             _ => KafkaError::CoordinatorLoadInProgress,
         };

@@ -23,7 +23,7 @@ use super::errors::{Refused, code_of_decision};
 use super::respond;
 use super::response_context::SavedRequest;
 use super::topics::duplicates;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::dispatch::Flow;
@@ -38,7 +38,7 @@ pub(super) struct Changing(Vec<(String, Option<Refused>)>);
 type CredentialChange = (Mechanism, Option<Credentials>);
 
 /// Rejects an unauthorized request with an error for each user.
-pub(super) fn refuse(clients: &mut Clients, context: &Asked<'_>) -> Result<Flow, Closing> {
+pub(super) fn refuse(clients: &mut Clients, context: &IncomingRequest<'_>) -> Result<Flow, Closing> {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode()?;
     let deletions = request.deletions.iter().map(|deletion| deletion.name);
     let names = deletions.chain(request.upsertions.iter().map(|upsertion| upsertion.name));
@@ -50,7 +50,7 @@ pub(super) fn refuse(clients: &mut Clients, context: &Asked<'_>) -> Result<Flow,
 
 pub(super) fn kafka_describe_users(
     context: &mut RequestContext<'_>,
-    asked: &Asked<'_>,
+    asked: &IncomingRequest<'_>,
 ) -> Result<Flow, Closing> {
     let request: DescribeUserScramCredentialsRequest<'_> = asked.decode()?;
     let users = context.state.catalog.users();
@@ -93,7 +93,7 @@ pub(super) fn kafka_describe_users(
 
 pub(super) fn kafka_alter_users(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterUserScramCredentialsRequest<'_> = context.decode()?;

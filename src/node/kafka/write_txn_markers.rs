@@ -17,7 +17,7 @@ use super::needs::is_permitted;
 use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics};
 use super::transactions::code_of;
-use super::{Asked, Closing};
+use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
@@ -28,7 +28,7 @@ pub(super) type Markers = Vec<(i64, Topics)>;
 
 pub(super) fn kafka_write_txn_markers(
     host: &mut ShardHost,
-    context: &Asked<'_>,
+    context: &IncomingRequest<'_>,
     _effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: WriteTxnMarkersRequest<'_> = context.decode()?;
@@ -72,12 +72,12 @@ pub(super) fn kafka_write_txn_markers(
     ))
 }
 
-pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxnMarkersResponse<'a> {
-    let partition = |_: &Topic, partition_index, answer: Result<&Answer, PartitionRejection>| {
-        let error_code = match answer {
+pub(super) fn response<'a>(markers: &'a Markers, responses: &[Answer]) -> WriteTxnMarkersResponse<'a> {
+    let partition = |_: &Topic, partition_index, response: Result<&Answer, PartitionRejection>| {
+        let error_code = match response {
             Ok(Answer::Refused(Code::NotLeader, _)) => KafkaError::NotLeaderOrFollower,
             Ok(Answer::Refused(code, _)) if code.may_pass() => KafkaError::RequestTimedOut,
-            Ok(answer) => code_of(answer, false),
+            Ok(response) => code_of(response, false),
             Err(refused) => refused.code,
         };
         WritableTxnMarkerPartitionResult { partition_index, error_code }
@@ -86,10 +86,10 @@ pub(super) fn response<'a>(markers: &'a Markers, answers: &[Answer]) -> WriteTxn
         name: topic.response_name(),
         partitions,
     };
-    let mut answers = answers.iter();
+    let mut responses = responses.iter();
     let marker = |(producer_id, topics): &'a (i64, Topics)| WritableTxnMarkerResult {
         producer_id: *producer_id,
-        topics: topics.answers(&mut answers, partition, topic),
+        topics: topics.answers(&mut responses, partition, topic),
     };
     WriteTxnMarkersResponse { markers: markers.iter().map(marker).collect() }
 }

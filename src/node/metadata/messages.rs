@@ -70,8 +70,8 @@ impl ShardHost {
                 (0..self.state.identity.shards).map(ShardId).filter(|&to| to != self.state.identity.shard);
             others.for_each(|to| self.peers.metadata_outbox.push(to, MetadataMessage::ReserveReleased));
         }
-        for (to, letter) in self.peers.metadata_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Metadata { letter } });
+        for (to, envelope) in self.peers.metadata_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Metadata { letter: envelope } });
         }
     }
 
@@ -80,10 +80,10 @@ impl ShardHost {
         &mut self,
         now: Mono,
         from: ShardId,
-        letter: MailEnvelope<MetadataMessage>,
+        envelope: MailEnvelope<MetadataMessage>,
         effects: &mut Effects<Mail>,
     ) {
-        for message in self.peers.metadata_outbox.open(from, letter) {
+        for message in self.peers.metadata_outbox.open(from, envelope) {
             match message {
                 MetadataMessage::Apply { change } => {
                     self.apply(&change, effects);

@@ -86,7 +86,7 @@ impl ShardHost {
                 self.metadata_work.adjustments.push(*id, 0..partitions, false);
             }
             Change::DeleteTopic { id } => {
-                self.metadata_work.adjustments.left.retain(|part| part.topic != *id)
+                self.metadata_work.adjustments.left.retain(|part| part.topic != *id);
             }
             _ => {}
         }

@@ -11,7 +11,7 @@ use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
@@ -33,7 +33,7 @@ impl ShardHost {
     pub(crate) fn init_producer(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         effects: &mut Effects<Mail>,
     ) -> Flow {
         let needs_block =

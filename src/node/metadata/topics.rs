@@ -24,7 +24,7 @@ use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
 use crate::host::permissions::internal_topics::refuse_command;
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
@@ -49,7 +49,7 @@ impl ShardHost {
     pub(crate) fn submit_to_controller(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         commands: VecDeque<Command>,
         effects: &mut Effects<Mail>,
     ) -> Flow {

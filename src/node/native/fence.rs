@@ -5,7 +5,7 @@ use ringmain_wire::native::frame::{Api, Frame, decode};
 use ringmain_wire::native::hot::HotResponse;
 use ringmain_wire::native::layout::RecoverRequest;
 
-use super::Form;
+use super::ResponseContext;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
@@ -47,10 +47,12 @@ pub(super) fn fence_native(
         }
         // `cluster health` fails if this is refused, but a real response would reveal topics and keys, so it is empty.
         Api::HotPartitions => {
-            host.clients
-                .respond_immediately(from.connection, Form::of(frame).encode(&HotResponse::default()));
+            host.clients.respond_immediately(
+                from.connection,
+                ResponseContext::of(frame).encode(&HotResponse::default()),
+            );
         }
-        _ => host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&refusal)),
+        _ => host.clients.respond_immediately(from.connection, ResponseContext::of(frame).refuse(&refusal)),
     }
     true
 }

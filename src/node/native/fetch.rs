@@ -12,7 +12,7 @@ use ringmain_wire::native::messages::{
     FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::refuse;
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
@@ -56,10 +56,10 @@ pub(super) fn native_fetch(
         bytes_max: quota_bytes.min(request.bytes_max as usize),
         parts: parts.collect(),
     };
-    host.fetch(now, from, Form::of(frame).into(), request, effects)
+    host.fetch(now, from, ResponseContext::of(frame).into(), request, effects)
 }
 
-impl Form {
+impl ResponseContext {
     pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
         let native = |(part, _): &(FetchedPart, _)| NativePart {
             error: part.error.map_or(0, |reason| code_of(reason).number()),

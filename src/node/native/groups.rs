@@ -22,7 +22,7 @@ use ringmain_wire::native::groups::{
 use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::EnrolledCommit;
 
-use super::Form;
+use super::ResponseContext;
 use super::permissions::authorize_group_request;
 use super::refuse_body;
 use crate::groups::OriginalRequest;
@@ -50,7 +50,7 @@ pub(super) fn native_groups(
     if !authorize_group_request(&mut host.context(), from, frame, &ask) {
         return Flow::Next;
     }
-    let form = Form::of(frame);
+    let form = ResponseContext::of(frame);
     // If another node may coordinate the group, keep the original request for forwarding.
     let original = host
         .state
@@ -92,7 +92,7 @@ pub(crate) fn question(api: Api, body: &[u8]) -> Result<Option<Request>, FrameEr
     }))
 }
 
-impl Form {
+impl ResponseContext {
     /// Encodes a list of groups, sorted by name.
     pub(crate) fn listing(self, groups: Result<Vec<GroupListing>, GroupError>) -> Bytes {
         let (error, groups) = split(groups);
@@ -100,8 +100,8 @@ impl Form {
     }
 
     /// Encodes a coordinator's response. Every native request maps to exactly one group request.
-    pub(crate) fn encode_group_response(self, answer: Answer) -> Bytes {
-        match answer {
+    pub(crate) fn encode_group_response(self, response: Answer) -> Bytes {
+        match response {
             Answer::Join(joined) => self.encode(&joined_body(joined)),
             Answer::Sync(synced) => {
                 let (error, assignment) = split(synced.map(|Synced { assignment, .. }| assignment));

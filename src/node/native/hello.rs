@@ -155,8 +155,8 @@ mod tests {
         let connection = node.connect(0, Listener::Native);
         node.send(connection, &hello(PROTOCOL_VERSION + 1));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        assert_eq!(answer.header.error, ErrorCode::UnsupportedVersion.number());
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        assert_eq!(response.header.error, ErrorCode::UnsupportedVersion.number());
         assert!(node.is_closed(connection) && node.shard(0).clients.wrong_ports.told.is_empty());
     }
 }

@@ -6,7 +6,7 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::hot::{HotRequest, HotResponse, ShardHeat};
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -24,7 +24,7 @@ pub(super) fn native_hot(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, Form::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
+    host.stats(from, ResponseContext::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
 }
 
 /// Builds the response from the shards' reports, filtered to what the client may see.

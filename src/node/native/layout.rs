@@ -10,7 +10,7 @@ use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, PartitionMove, ReassignRequest, RecoverRequest,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::stats::native_query_first_shard;
 use super::topics::is_topic_list_incomplete;
@@ -101,14 +101,15 @@ pub(super) fn native_recover(
     };
     match cluster_id.map(|cluster_id| host.accept_loss(cluster_id)) {
         Some(Err(words)) => {
-            host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&invalid(words)));
+            host.clients
+                .respond_immediately(from.connection, ResponseContext::of(frame).refuse(&invalid(words)));
             return Flow::Next;
         }
         Some(Ok(())) => log_change(from, "loss of replaced disks accepted"),
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, Form::of(frame).into(), Question::Loss, &all, effects)
+    host.stats(from, ResponseContext::of(frame).into(), Question::Loss, &all, effects)
 }
 
 fn change_layout(
@@ -119,11 +120,14 @@ fn change_layout(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     match change {
-        Ok(change) => {
-            host.submit_to_controller(from, Form::of(frame).into(), [Command::Layout(change)].into(), effects)
-        }
+        Ok(change) => host.submit_to_controller(
+            from,
+            ResponseContext::of(frame).into(),
+            [Command::Layout(change)].into(),
+            effects,
+        ),
         Err(refusal) => {
-            host.clients.respond_immediately(from.connection, Form::of(frame).refuse(&refusal));
+            host.clients.respond_immediately(from.connection, ResponseContext::of(frame).refuse(&refusal));
             Flow::Next
         }
     }

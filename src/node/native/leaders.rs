@@ -58,13 +58,13 @@ mod tests {
         let request = MetadataRequest { topics: Some(vec!["nothing".to_owned(), "orders".to_owned()]) };
         node.send(connection, &frame::encode(Api::Leaders.number(), false, 0, 2, &request, 0));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        let answer: LeadersResponse = frame::decode(answer.body).unwrap();
-        let owners = answer.topics[1].partitions.iter().map(|partition| partition.shard);
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        let response: LeadersResponse = frame::decode(response.body).unwrap();
+        let owners = response.topics[1].partitions.iter().map(|partition| partition.shard);
         let leader = |shard| PartitionLeader { node: NodeId(1), shard, epoch: LeaderEpoch(3) };
         let leaders = TopicLeaders { partitions: owners.map(leader).collect() };
         assert_eq!(leaders.partitions.len(), 2);
-        assert_eq!(answer.leaders, [TopicLeaders::default(), leaders]);
-        assert!(answer.nodes.is_empty(), "{:?}", answer.nodes);
+        assert_eq!(response.leaders, [TopicLeaders::default(), leaders]);
+        assert!(response.nodes.is_empty(), "{:?}", response.nodes);
     }
 }

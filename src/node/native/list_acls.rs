@@ -5,7 +5,7 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
 
-use super::Form;
+use super::ResponseContext;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
 use crate::host::dispatch::Flow;
@@ -18,13 +18,16 @@ const ACLS_PER_STEP: usize = 4;
 /// A response that is being built.
 #[derive(Debug)]
 struct AclsBuilder {
-    form: Form,
+    form: ResponseContext,
     last: Option<Acl>,
     acls: Vec<AclEntry>,
 }
 
 pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.respond_incrementally(from, AclsBuilder { form: Form::of(frame), last: None, acls: Vec::new() })
+    host.respond_incrementally(
+        from,
+        AclsBuilder { form: ResponseContext::of(frame), last: None, acls: Vec::new() },
+    )
 }
 
 impl IncrementalResponse for AclsBuilder {

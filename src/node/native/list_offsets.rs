@@ -11,7 +11,7 @@ use ringmain_wire::native::messages::{
     TIMESTAMP_START,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::refuse;
 use crate::data::list_offsets::Listed;
@@ -51,10 +51,10 @@ pub(super) fn native_list_offsets(
             time => Position::Time(time),
         },
     });
-    host.list_offsets(from, Form::of(frame).into(), wanted.collect(), effects)
+    host.list_offsets(from, ResponseContext::of(frame).into(), wanted.collect(), effects)
 }
 
-impl Form {
+impl ResponseContext {
     pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
         let part = |listed: Listed| match listed {
             Ok(OffsetFound { offset, timestamp, leader_epoch }) => {

@@ -93,16 +93,16 @@ mod tests {
     ) -> Result<Vec<u8>, u16> {
         node.send(connection, &request(api, body, &[]));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
-        if answer.header.error == 0 { Ok(answer.body.to_vec()) } else { Err(answer.header.error) }
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        if response.header.error == 0 { Ok(response.body.to_vec()) } else { Err(response.header.error) }
     }
 
     fn log_in(node: &mut TestNode, connection: ConnectionId, password: &str) -> Result<(), u16> {
         let client = AwaitsChallenge::new(Mechanism::Sha256, "ann", password.as_bytes(), "nonce".to_owned());
         let mut say = |message: String| -> Result<Vec<u8>, u16> {
             let body = LoginRequest { mechanism: 1, message: message.into_bytes() };
-            let answer = ask(node, connection, Api::Login, &body)?;
-            Ok(frame::decode::<LoginResponse>(&answer).unwrap().message)
+            let response = ask(node, connection, Api::Login, &body)?;
+            Ok(frame::decode::<LoginResponse>(&response).unwrap().message)
         };
         let challenge = say(client.message())?;
         let (client, proof) = client.handle_challenge(&challenge).unwrap();

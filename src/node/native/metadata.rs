@@ -13,7 +13,7 @@ use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
 use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::leaders::topic_leaders;
 use super::topics::is_topic_list_incomplete;
@@ -35,7 +35,7 @@ const PARTITIONS_PER_STEP: usize = 8;
 /// A response that is being built.
 #[derive(Debug)]
 struct MetadataBuilder {
-    form: Form,
+    form: ResponseContext,
     from: Requester,
     left: RemainingTopics,
     topics: Vec<TopicMetadata>,
@@ -71,10 +71,10 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
         Some(names) => RemainingTopics::Named(names.into_iter().collect()),
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
-    let (form, asker) = (Form::of(frame), from.clone());
+    let (form, requester) = (ResponseContext::of(frame), from.clone());
     host.respond_incrementally(
         from,
-        MetadataBuilder { form, from: asker, left, topics, leaders, partitions: 0 },
+        MetadataBuilder { form, from: requester, left, topics, leaders, partitions: 0 },
     )
 }
 

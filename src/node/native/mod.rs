@@ -74,12 +74,12 @@ const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// The response context: the request fields that a response echoes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Form {
+pub(crate) struct ResponseContext {
     api: u16,
     correlation: u32,
 }
 
-impl Form {
+impl ResponseContext {
     /// Creates the context for a request that another node received from its client.
     pub(crate) const fn new(api: u16, correlation: u32) -> Self {
         Self { api, correlation }
@@ -106,8 +106,8 @@ impl Form {
     }
 }
 
-impl From<Form> for crate::host::reply::Form {
-    fn from(form: Form) -> Self {
+impl From<ResponseContext> for crate::host::reply::ResponseContext {
+    fn from(form: ResponseContext) -> Self {
         Self::Native(form)
     }
 }
@@ -282,7 +282,7 @@ fn refuse_body(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, error
 
 /// Responds to a request immediately.
 fn reply<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, response: &T) -> Flow {
-    let bytes = Form::of(frame).encode(response);
+    let bytes = ResponseContext::of(frame).encode(response);
     clients.respond_immediately(from.connection, bytes);
     Flow::Next
 }

@@ -78,17 +78,17 @@ fn is_refused(node: &mut TestNode, request: &[u8]) -> bool {
     let connection = greet(node);
     node.send(connection, request);
     let sent = node.take_sent(connection);
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
-    if answer.header.error != 0 {
-        let ErrorBody { message } = frame::decode(answer.body).unwrap();
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+    if response.header.error != 0 {
+        let ErrorBody { message } = frame::decode(response.body).unwrap();
         return message.starts_with(NOT_PERMITTED);
     }
-    let part = match Api::from_number(answer.header.api).unwrap() {
-        Api::Produce | Api::ProduceToLeader => body::<ProduceResponse>(&answer).parts[0].error,
-        Api::Fetch => body::<FetchResponse>(&answer).parts[0].error,
-        Api::ListOffsets => body::<ListOffsetsResponse>(&answer).parts[0].error,
-        Api::Metadata => body::<MetadataResponse>(&answer).topics[0].error,
-        Api::Leaders => body::<LeadersResponse>(&answer).topics[0].error,
+    let part = match Api::from_number(response.header.api).unwrap() {
+        Api::Produce | Api::ProduceToLeader => body::<ProduceResponse>(&response).parts[0].error,
+        Api::Fetch => body::<FetchResponse>(&response).parts[0].error,
+        Api::ListOffsets => body::<ListOffsetsResponse>(&response).parts[0].error,
+        Api::Metadata => body::<MetadataResponse>(&response).topics[0].error,
+        Api::Leaders => body::<LeadersResponse>(&response).topics[0].error,
         _ => 0,
     };
     part == ErrorCode::Unsupported.number()
@@ -341,15 +341,15 @@ fn lists_leave_out_what_may_not_be_seen() {
         node.take_sent(connection)
     };
     let sent = ask(request(Api::ListTopics, &ListTopicsRequest { internal: true }, &[]));
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    let topics = body::<ListTopicsResponse>(&answer).topics;
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    let topics = body::<ListTopicsResponse>(&response).topics;
     assert_eq!(topics.iter().map(|topic| topic.name.as_str()).collect::<Vec<_>>(), ["orders"]);
     let sent = ask(request(Api::Metadata, &MetadataRequest { topics: None }, &[]));
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    assert_eq!(body::<MetadataResponse>(&answer).topics.len(), 1);
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    assert_eq!(body::<MetadataResponse>(&response).topics.len(), 1);
     let sent = ask(request(Api::TopicSizes, &(), &[]));
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    let sizes = body::<TopicSizesResponse>(&answer).topics;
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    let sizes = body::<TopicSizesResponse>(&response).topics;
     assert_eq!(sizes.iter().map(|size| size.id).collect::<Vec<_>>(), [TOPIC]);
     let sent = ask(request(Api::ListGroups, &ListGroupsRequest::default(), &[]));
     assert!(frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().is_some());
@@ -366,8 +366,8 @@ fn superuser_needs_no_acl() {
         client.log_in(name.into());
         node.send(connection, &request(Api::ListUsers, &(), &[]));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        assert_eq!(answer.header.error == 0, name == "root", "{name}");
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        assert_eq!(response.header.error == 0, name == "root", "{name}");
     }
 }
 
@@ -390,9 +390,9 @@ fn shown_settings(node: &mut TestNode, request: &[u8]) -> Vec<String> {
     let connection = greet(node);
     node.send(connection, request);
     let sent = node.take_sent(connection);
-    let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-    assert_eq!(answer.header.error, 0);
-    body::<TopicDescription>(&answer).configs.into_iter().map(|entry| entry.key).collect()
+    let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+    assert_eq!(response.header.error, 0);
+    body::<TopicDescription>(&response).configs.into_iter().map(|entry| entry.key).collect()
 }
 
 #[test]

@@ -15,7 +15,7 @@ use ringmain_wire::native::messages::{
     ProducedPart as NativePart,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::refuse;
 use super::refuse_body;
 use crate::data::permissions::refuse_records;
@@ -46,8 +46,8 @@ pub(super) fn native_produce(
     };
     if request.acks == ACKS_CHECK_ONLY {
         let response = match write_authorization_error(host.authorizer(), from, request) {
-            Some(refusal) => Form::of(frame).refuse(&refusal),
-            None => Form::of(frame).produced(Vec::new()),
+            Some(refusal) => ResponseContext::of(frame).refuse(&refusal),
+            None => ResponseContext::of(frame).produced(Vec::new()),
         };
         host.clients.respond_immediately(from.connection, response);
         return Flow::Next;
@@ -66,14 +66,14 @@ pub(super) fn native_produce(
         let partition = PartitionId::new(TopicId(part.topic.0), index);
         Some(ProducePart { partition, order: Order::ByClient, sender: None, batch })
     });
-    let flow = host.produce(now, from, Some(Form::of(frame).into()), acks, parts, effects);
+    let flow = host.produce(now, from, Some(ResponseContext::of(frame).into()), acks, parts, effects);
     if flow == Flow::Next {
         host.charge_produced(now.mono, from.connection, frame.body.len() + frame.payload.len());
     }
     flow
 }
 
-impl Form {
+impl ResponseContext {
     pub(crate) fn produced(self, parts: Vec<ProducedPart>) -> Bytes {
         let part = |part: ProducedPart| match part.result {
             Ok(Appended { base_offset, log_start, duplicate }) => {

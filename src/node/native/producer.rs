@@ -9,7 +9,7 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::messages::{InitProducerRequest, InitProducerResponse};
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::refuse;
 use crate::host::ShardHost;
@@ -52,10 +52,10 @@ pub(super) fn native_init_producer(
         );
         return Flow::Next;
     }
-    host.init_producer(from, Form::of(frame).into(), effects)
+    host.init_producer(from, ResponseContext::of(frame).into(), effects)
 }
 
-impl Form {
+impl ResponseContext {
     pub(crate) fn producer(self, producer: Result<ProducerId, &Refusal>) -> Bytes {
         match producer {
             Ok(producer) => self.encode(&InitProducerResponse { producer, epoch: ProducerEpoch(0) }),

@@ -8,7 +8,7 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::refuse;
 use crate::host::ShardHost;
@@ -21,7 +21,7 @@ use crate::host::requester::Requester;
 /// A list response that is being built.
 #[derive(Debug)]
 struct QuotasBuilder {
-    form: Form,
+    form: ResponseContext,
     last: Option<Entity>,
     quotas: Vec<QuotaEntry>,
 }
@@ -36,7 +36,7 @@ pub(super) fn native_alter_quota(
     match AlterQuota::parse(&request) {
         Ok(alter) => {
             let commands = [Command::AlterQuota(alter)].into();
-            host.submit_to_controller(from, Form::of(frame).into(), commands, effects)
+            host.submit_to_controller(from, ResponseContext::of(frame).into(), commands, effects)
         }
         Err(problem) => {
             let header = frame.header;
@@ -54,7 +54,10 @@ pub(super) fn native_alter_quota(
 }
 
 pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
-    host.respond_incrementally(from, QuotasBuilder { form: Form::of(frame), last: None, quotas: Vec::new() })
+    host.respond_incrementally(
+        from,
+        QuotasBuilder { form: ResponseContext::of(frame), last: None, quotas: Vec::new() },
+    )
 }
 
 impl IncrementalResponse for QuotasBuilder {
@@ -146,11 +149,11 @@ mod tests {
                 assert_eq!(answer(&mut node, connection), Some(ErrorCode::None), "{key}");
             }
             node.send(connection, asked.last().unwrap());
-            let answers = [4, 1].map(|seconds| {
+            let responses = [4, 1].map(|seconds| {
                 node.pass(Duration::from_secs(seconds));
                 answer(&mut node, connection)
             });
-            assert_eq!(answers, [None, Some(ErrorCode::None)], "{key}");
+            assert_eq!(responses, [None, Some(ErrorCode::None)], "{key}");
         }
     }
 

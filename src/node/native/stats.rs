@@ -14,7 +14,7 @@ use ringmain_wire::native::messages::{
     DescribeTopicRequest, StagesResponse, StatsRequest, StatsResponse, TopicSize, TopicSizesResponse,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::hot::hot_partitions;
 use super::permissions::may;
@@ -48,7 +48,7 @@ pub(super) fn native_stats(
     }
     let is_stages = header.api == Api::Stages.number();
     let question = if is_stages { Question::Stages } else { Question::Stats };
-    host.stats(from, Form::of(frame).into(), question, &wanted, effects)
+    host.stats(from, ResponseContext::of(frame).into(), question, &wanted, effects)
 }
 
 /// Serves a cluster-wide query from the first shard.
@@ -56,10 +56,10 @@ pub(super) fn native_query_first_shard(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
-    question: Question,
+    request: Question,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    host.stats(from, Form::of(frame).into(), question, &[ShardId(0)], effects)
+    host.stats(from, ResponseContext::of(frame).into(), request, &[ShardId(0)], effects)
 }
 
 /// Serves a query for the disk usage of topics on this node.
@@ -70,7 +70,7 @@ pub(super) fn native_topic_sizes(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, Form::of(frame).into(), Question::Sizes, &all, effects)
+    host.stats(from, ResponseContext::of(frame).into(), Question::Sizes, &all, effects)
 }
 
 /// Sums the sizes by topic, for the topics that the client may see.
@@ -117,17 +117,17 @@ pub(super) fn native_describe_replicas(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, Form::of(frame).into(), Question::Replicas(topic), &all, effects)
+    host.stats(from, ResponseContext::of(frame).into(), Question::Replicas(topic), &all, effects)
 }
 
 pub(crate) fn native_reports(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: Form,
-    question: Question,
+    form: ResponseContext,
+    request: Question,
     reports: ShardReports,
 ) -> Bytes {
-    match question {
+    match request {
         Question::Cluster => form.encode(&reports.cluster),
         Question::Drivers => form.encode(&reports.drivers),
         Question::Layout { .. } => form.encode(&*reports.layout),

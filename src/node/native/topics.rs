@@ -17,7 +17,7 @@ use ringmain_wire::native::messages::{
     DeleteTopicResponse, DescribeTopicRequest, PartitionMetadata, TopicDescription, TopicMetadata,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::permissions::may;
 use super::permissions::may_create;
@@ -119,7 +119,7 @@ pub(super) fn native_alter_topic(
         return Flow::Next;
     }
     let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
-    host.submit_to_controller(from, Form::of(frame).into(), [command].into(), effects)
+    host.submit_to_controller(from, ResponseContext::of(frame).into(), [command].into(), effects)
 }
 
 pub(super) fn native_add_partitions(
@@ -168,7 +168,13 @@ fn change_partitions(
 ) -> Flow {
     let mut mutations = host.mutations(now, from, true);
     if mutations.admit(&host.state.catalog, &command) {
-        return host.submit_mutations(from, Form::of(frame).into(), [command].into(), &mutations, effects);
+        return host.submit_mutations(
+            from,
+            ResponseContext::of(frame).into(),
+            [command].into(),
+            &mutations,
+            effects,
+        );
     }
     host.throttling.note_refused();
     let problem = "the quota for creating and deleting partitions is used up; try again later, and see `ringmain quota list`";
@@ -187,7 +193,7 @@ fn change_partitions(
 pub(crate) fn native_decision(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: Form,
+    form: ResponseContext,
     decisions: Vec<Decision>,
 ) -> Bytes {
     match decisions.into_iter().next().expect("one was asked for") {
@@ -307,8 +313,8 @@ mod tests {
     fn ask<T: Body>(node: &mut TestNode, connection: ConnectionId, api: Api, body: &T) -> Option<ErrorCode> {
         node.send(connection, &frame::encode(api.number(), false, 0, 2, body, 0));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        ErrorCode::from_number(answer.header.error)
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        ErrorCode::from_number(response.header.error)
     }
 
     /// Creates a node in the given state: whether it has joined its cluster, which controller it is in contact with, and whether it has
@@ -360,13 +366,13 @@ mod tests {
     fn paused_node_does_not_deny_topics_created_during_the_pause() {
         let mut node = node_with(true, Some(NodeId(2)), true);
         let connection = greet(&mut node);
-        let told = [0, 1_000, 400, 400].map(|millis| {
+        let reported = [0, 1_000, 400, 400].map(|millis| {
             node.now.mono = node.now.mono + Duration::from_millis(millis);
             let body = DescribeTopicRequest { name: "orders".to_owned() };
             ask(&mut node, connection, Api::DescribeTopic, &body)
         });
         let (unknown, prompt_leader_resend) = (ErrorCode::UnknownTopicOrPartition, ErrorCode::NotLeader);
-        assert_eq!(told, [unknown, prompt_leader_resend, prompt_leader_resend, unknown].map(Some));
+        assert_eq!(reported, [unknown, prompt_leader_resend, prompt_leader_resend, unknown].map(Some));
     }
 
     #[test]
@@ -428,16 +434,16 @@ mod tests {
             host
         });
         let connection = greet(&mut node);
-        let wish = CreateTopicRequest {
+        let action = CreateTopicRequest {
             replication_factor: 0,
             validate_only: true,
             ..CreateTopicRequest::new("orders", 1)
         };
         let api = Api::CreateTopicWithReplicas.number();
-        node.send(connection, &frame::encode(api, false, 0, 2, &wish, 0));
+        node.send(connection, &frame::encode(api, false, 0, 2, &action, 0));
         let sent = node.take_sent(connection);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
-        let told: TopicDescription = frame::decode(answer.body).unwrap();
-        assert_eq!((told.replication_factor, node.shard(0).catalog().topics().count()), (3, 0));
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        let reported: TopicDescription = frame::decode(response.body).unwrap();
+        assert_eq!((reported.replication_factor, node.shard(0).catalog().topics().count()), (3, 0));
     }
 }

@@ -22,7 +22,7 @@ use super::permissions::authorize_group_request;
 use super::permissions::may;
 use super::permissions::refuse_unauthorized;
 use super::refuse;
-use super::{Form, groups};
+use super::{ResponseContext, groups};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::dispatch::Flow;
@@ -75,7 +75,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
         Some(id) => native_transaction_action(host, from, frame, &id, Wish::Describe),
         None => host.send_transaction_requests(
             from,
-            Form::of(frame).into(),
+            ResponseContext::of(frame).into(),
             host.state.address_all_coordinators(ForwardScope::Cluster, only_open),
             None,
         ),
@@ -94,7 +94,7 @@ fn native_transaction_action(
         return Flow::Next;
     }
     let request = host.address(ForwardScope::Cluster, id, action);
-    host.send_transaction_requests(from, Form::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, ResponseContext::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_produce_in_transaction(
@@ -129,7 +129,7 @@ pub(super) fn native_produce_in_transaction(
         push_back(host, now, from.connection, partition, frame.payload.len());
     }
     host.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
-    host.send_transaction_requests(from, Form::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, ResponseContext::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_commit_in_transaction(
@@ -151,20 +151,20 @@ pub(super) fn native_commit_in_transaction(
     let request = host.address_add_group(ForwardScope::Cluster, (&id, holder), &commit.from.group, false);
     host.send_transaction_requests(
         from,
-        Form::of(frame).into(),
+        ResponseContext::of(frame).into(),
         vec![request],
         Some(OffsetsToCommit { holder, commit, original }),
     )
 }
 
-impl Form {
+impl ResponseContext {
     /// Encodes the responses of coordinators or of a leader.
-    pub(crate) fn transactions(self, mut answers: Vec<Answer>) -> Bytes {
+    pub(crate) fn transactions(self, mut responses: Vec<Answer>) -> Bytes {
         if self.api == Api::ListTransactions.number() {
-            return self.listed_transactions(answers);
+            return self.listed_transactions(responses);
         }
         let nothing = TransactionResponse::default();
-        let response = match answers.pop() {
+        let response = match responses.pop() {
             Some(Answer::Holder(holder)) => TransactionResponse { holder, ..nothing },
             Some(Answer::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
             Some(Answer::Refused(code, message)) => {
@@ -179,9 +179,9 @@ impl Form {
         self.encode(&response)
     }
 
-    fn listed_transactions(self, answers: Vec<Answer>) -> Bytes {
+    fn listed_transactions(self, responses: Vec<Answer>) -> Bytes {
         let mut transactions = Vec::new();
-        for result in answers {
+        for result in responses {
             let code = match result {
                 Answer::Described(some) => {
                     transactions.extend(some);

@@ -15,7 +15,7 @@ use ringmain_wire::native::vouching::{
     CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
 };
 
-use super::Form;
+use super::ResponseContext;
 use super::decode;
 use super::login::told;
 use super::refuse;
@@ -136,7 +136,7 @@ pub(super) fn native_check_password(
         Ok("") if stamp.is_some() && context.state.may_lack_topics() => Err(Refusal::NotNow),
         Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
         Ok(password) => {
-            let form = Form::of(frame).into();
+            let form = ResponseContext::of(frame).into();
             context.check_callers_password(now, caller, form, (&user, password), effects)
         }
         Err(_) => Err(Refusal::Malformed),
@@ -148,7 +148,7 @@ pub(super) fn native_check_password(
     Flow::Next
 }
 
-impl Form {
+impl ResponseContext {
     /// Encodes the result of a password check for the gateway.
     pub(crate) fn encode_password_check(self, known: Result<Hidden, Refusal>) -> Bytes {
         match known {
@@ -201,8 +201,8 @@ mod tests {
     fn ask<T: Body>(node: &mut TestNode, from: ConnectionId, api: Api, body: &T) -> Result<(), ErrorCode> {
         node.send(from, &request(api, body, &[]));
         let sent = node.take_sent(from);
-        let (answer, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
-        match answer.header.error {
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().expect("it is answered");
+        match response.header.error {
             0 => Ok(()),
             error => Err(ErrorCode::from_number(error).unwrap()),
         }

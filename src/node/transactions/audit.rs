@@ -32,8 +32,8 @@ pub(super) fn describe(catalog: &Catalog, leader_request: &Errand) -> Option<Des
     }
 }
 
-pub(super) const fn outcome(answer: &Answer) -> Outcome {
-    match answer {
+pub(super) const fn outcome(response: &Answer) -> Outcome {
+    match response {
         Answer::Refused(Code::Unavailable | Code::NotLeader | Code::Busy, _) => Outcome::Unknown,
         Answer::Refused(..) => Outcome::Rejected,
         _ => Outcome::Done,

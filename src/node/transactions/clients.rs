@@ -28,7 +28,7 @@ use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
 use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::reply::{Form, Reply};
+use crate::host::reply::{Reply, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
@@ -81,10 +81,10 @@ impl Errand {
 
 impl ShardHost {
     /// Addresses an action to the coordinator of the transactional id `id`.
-    pub(crate) fn address(&mut self, reach: ForwardScope, id: &str, wish: Wish) -> RoutedRequest {
+    pub(crate) fn address(&mut self, reach: ForwardScope, id: &str, action: Wish) -> RoutedRequest {
         check_id(id)?;
         let Some(partition) = self.state.coordinator_partition(id) else {
-            return Err(match wish {
+            return Err(match action {
                 Wish::Init { .. } => self.request_transactions_topic(),
                 // The topic may be so new that this node does not know it yet.
                 Wish::Enrol { .. } | Wish::End { .. } if self.state.cluster.is_some() => {
@@ -97,7 +97,7 @@ impl ShardHost {
                 Wish::Abort | Wish::AbortOnly(_) | Wish::Describe => Code::UnknownId.into(),
             });
         };
-        Ok(Errand { partition, reach, question: Question::About(id.to_owned(), wish), batch: Bytes::new() })
+        Ok(Errand { partition, reach, question: Question::About(id.to_owned(), action), batch: Bytes::new() })
     }
 
     /// Addresses a request to the transaction coordinator to add the partition that stores `group` to the transaction, or only to check
@@ -123,7 +123,7 @@ impl ShardHost {
     pub(crate) fn send_transaction_requests(
         &mut self,
         from: &Requester,
-        form: Form,
+        form: ResponseContext,
         addressed_requests: Vec<RoutedRequest>,
         then: Option<OffsetsToCommit>,
     ) -> Flow {
@@ -141,8 +141,8 @@ impl ShardHost {
             self.respond_transactions(reply, Vec::new());
             return Flow::Next;
         }
-        let change = |question: &RoutedRequest| {
-            PendingChange::begin(self, from, || audit::describe(&self.state.catalog, question.as_ref().ok()?))
+        let change = |request: &RoutedRequest| {
+            PendingChange::begin(self, from, || audit::describe(&self.state.catalog, request.as_ref().ok()?))
         };
         let with_change = |offsets: OffsetsToCommit| {
             let change = PendingChange::begin(self, from, || describe_commit(&offsets.commit));
@@ -156,9 +156,9 @@ impl ShardHost {
             then: then.map(with_change),
         };
         let number = self.requests.insert(Waiting::Transactions(asking));
-        let tasks = addressed_requests.into_iter().enumerate().map(|(position, question)| match question {
+        let tasks = addressed_requests.into_iter().enumerate().map(|(position, request)| match request {
             Ok(leader_request) => Task::Ask(Origin::Client(number, position), leader_request),
-            Err(answer) => Task::Answer(Origin::Client(number, position), answer),
+            Err(response) => Task::Answer(Origin::Client(number, position), response),
         });
         self.transactions.tasks.extend(tasks);
         Flow::Next
@@ -169,14 +169,14 @@ impl ShardHost {
         now: Now,
         number: RequestNumber,
         position: usize,
-        answer: Answer,
+        response: Answer,
         effects: &mut Effects<Mail>,
     ) {
         let Some(Waiting::Transactions(asking)) = self.requests.get_mut(number) else {
             unreachable!("a question about a transaction was answered twice");
         };
-        self.access.audit.finish(core::mem::take(&mut asking.changes[position]), audit::outcome(&answer));
-        asking.responses[position] = answer;
+        self.access.audit.finish(core::mem::take(&mut asking.changes[position]), audit::outcome(&response));
+        asking.responses[position] = response;
         asking.missing -= 1;
         if asking.missing == 0
             && let Some(Waiting::Transactions(RequestKind { reply, responses, then, .. })) =
@@ -206,7 +206,7 @@ impl ShardHost {
     ) {
         let OffsetsToCommit { holder, commit, original } = offsets;
         let original = match (&reply.form, original) {
-            (&Form::Native(form), Some(commit)) => {
+            (&ResponseContext::Native(form), Some(commit)) => {
                 let whole =
                     frame::encode(form.api(), false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
                 Some(OriginalRequest { form, body: whole.slice(frame::HEADER_BYTES..) })

@@ -109,13 +109,13 @@ impl ShardHost {
                 id: topic.id,
                 partitions: vec![partition.index],
             }];
-            let (wish, origin) = (
+            let (action, origin) = (
                 Wish::Enrol { holder, topics, only_checks: !sender.adds_partitions },
                 Origin::Gate((partition, holder)),
             );
-            let task = match self.address(ForwardScope::Cluster, &sender.id, wish) {
+            let task = match self.address(ForwardScope::Cluster, &sender.id, action) {
                 Ok(leader_request) => Task::Ask(origin, leader_request),
-                Err(answer) => Task::Answer(origin, answer),
+                Err(response) => Task::Answer(origin, response),
             };
             self.transactions.tasks.push_back(task);
         }
@@ -137,7 +137,7 @@ impl ShardHost {
         &mut self,
         now: Now,
         key: GateKey,
-        answer: &Answer,
+        response: &Answer,
         effects: &mut Effects<Mail>,
     ) {
         let (partition, _) = key;
@@ -146,14 +146,14 @@ impl ShardHost {
         {
             self.transactions.gates.bytes -= bytes;
             self.trace_received(received);
-            let result = if let &Answer::Enrolled(position) = answer {
+            let result = if let &Answer::Enrolled(position) = response {
                 let terms = (order, Within::Transaction(Some(position)));
                 let begun = self.produce_in_transaction(now, partition, terms, &batch, ticket);
                 begun.append_time.into_iter().for_each(|time| self.note_append_time(ticket, time));
                 begun.result
             } else {
                 self.data.refusals.record_partition_refusal(now.mono, partition, &batch);
-                Some(Err(refusal(answer, can_abort)))
+                Some(Err(refusal(response, can_abort)))
             };
             result.into_iter().for_each(|result| self.complete(now.mono, ticket, result, effects));
         }
@@ -171,8 +171,8 @@ impl ShardState {
 }
 
 /// Returns the error for a producer whose coordinator has not confirmed the partition.
-fn refusal(answer: &Answer, can_abort: bool) -> PartError {
-    let code = if let Answer::Refused(code, _) = answer { *code } else { Code::Unavailable };
+fn refusal(response: &Answer, can_abort: bool) -> PartError {
+    let code = if let Answer::Refused(code, _) = response { *code } else { Code::Unavailable };
     let reason = match code {
         Code::Fenced => Reason::ProducerFenced,
         Code::UnknownProducer => Reason::UnknownTransaction,

@@ -178,8 +178,11 @@ impl Transactions {
         self.answer(origin, answer);
     }
 
-    fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, question: Question) {
-        self.tasks.push_back(Task::Ask(origin, Errand { partition, reach, question, batch: Bytes::new() }));
+    fn ask(&mut self, origin: Origin, partition: PartitionId, reach: ForwardScope, request: Question) {
+        self.tasks.push_back(Task::Ask(
+            origin,
+            Errand { partition, reach, question: request, batch: Bytes::new() },
+        ));
     }
 
     /// Registers a waiting requester and returns its number.

@@ -31,15 +31,16 @@ impl ShardHost {
         now: Mono,
         log: PartitionId,
         number: u64,
-        answer: Answer,
+        response: Answer,
     ) {
-        if !matches!(&answer, Answer::Refused(code, _) if !code.may_pass()) {
-            return self.transactions.respond_by_number(number, answer);
+        if !matches!(&response, Answer::Refused(code, _) if !code.may_pass()) {
+            return self.transactions.respond_by_number(number, response);
         }
-        if let Some(Released { answer: Refusal::ByCoordinator(number, answer), holds }) =
-            self.hold_refusal(now, log, Refusal::ByCoordinator(number, answer))
+        if let Some(Released { answer: Refusal::ByCoordinator(number, response), holds }) =
+            self.hold_refusal(now, log, Refusal::ByCoordinator(number, response))
         {
-            self.transactions.respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
+            self.transactions
+                .respond_by_number(number, if holds { response } else { Code::NotLeader.into() });
         }
     }
 
@@ -74,16 +75,16 @@ impl ShardHost {
     /// Sends the held rejections whose wait is over.
     pub(super) fn poll_transaction_refusals(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let is_closing = self.transactions.is_closing;
-        for Released { answer, holds } in self.transactions.refusals.release(
+        for Released { answer: response, holds } in self.transactions.refusals.release(
             now,
             self.state.cluster.as_ref(),
             &self.state.store,
             is_closing,
         ) {
-            match answer {
-                Refusal::ByCoordinator(number, answer) => {
+            match response {
+                Refusal::ByCoordinator(number, response) => {
                     self.transactions
-                        .respond_by_number(number, if holds { answer } else { Code::NotLeader.into() });
+                        .respond_by_number(number, if holds { response } else { Code::NotLeader.into() });
                 }
                 Refusal::OfBatch(ticket, reason) => {
                     self.complete(

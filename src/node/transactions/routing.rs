@@ -52,8 +52,8 @@ impl ShardHost {
         self.create_queued_partitions([partition]);
         match (self.state.remote_leader(partition), leader_request.reach) {
             (Ok(None), _) => match leader_request.question {
-                Question::About(id, wish) => {
-                    self.submit_to_transaction_slot(now, origin, partition, (&id, wish), effects);
+                Question::About(id, action) => {
+                    self.submit_to_transaction_slot(now, origin, partition, (&id, action), effects);
                 }
                 Question::List { only_open } => {
                     let listed =
@@ -62,11 +62,11 @@ impl ShardHost {
                 }
                 Question::Mark(marker) => self.write_marker(now, origin, partition, marker),
                 Question::Append(id) => {
-                    self.append_native_batch(now, origin, partition, &id, &leader_request.batch)
+                    self.append_native_batch(now, origin, partition, &id, &leader_request.batch);
                 }
             },
             (Ok(Some(peer)), ForwardScope::Cluster) => {
-                self.send_leader_request(now, origin, peer, leader_request)
+                self.send_leader_request(now, origin, peer, leader_request);
             }
             _ => self.transactions.answer(origin, Code::NotLeader),
         }
@@ -105,27 +105,28 @@ impl ShardHost {
         &mut self,
         now: Now,
         origin: Origin,
-        answer: Answer,
+        response: Answer,
         effects: &mut Effects<Mail>,
     ) {
         match origin {
             Origin::Client(number, position) => {
-                self.handle_response_for_client(now, number, position, answer, effects);
+                self.handle_response_for_client(now, number, position, response, effects);
             }
-            Origin::Gate(key) => self.release_held_batches(now, key, &answer, effects),
+            Origin::Gate(key) => self.release_held_batches(now, key, &response, effects),
             Origin::Coordinator(id, delivery) => {
                 if let Some(coordinator) = self.transactions.slots.get(id).and_then(Slot::coordinator) {
-                    coordinator.handle_delivered(now.mono, *delivery, answer == Answer::Marked);
+                    coordinator.handle_delivered(now.mono, *delivery, response == Answer::Marked);
                 }
             }
             Origin::Shard(shard, number) => {
-                self.transactions.shard_outbox.push(shard, TransactionPost::Answer(number, answer));
+                self.transactions.shard_outbox.push(shard, TransactionPost::Answer(number, response));
             }
             Origin::Peer(peer, request) => {
                 let Some(links) = &mut self.state.links else { return };
-                let frame =
-                    |answer| encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer }, []);
-                if links.send(peer, frame(answer)).is_err() {
+                let frame = |response| {
+                    encode(Kind::TransactionAnswered, &TransactionAnswered { request, answer: response }, [])
+                };
+                if links.send(peer, frame(response)).is_err() {
                     // If the link is lost, the other node has abandoned the request. If it is full, the other node retries.
                     let _ = links.send(peer, frame(Code::Unavailable.into()));
                 }
@@ -135,8 +136,8 @@ impl ShardHost {
 
     /// Sends the queued messages.
     pub(super) fn poll_transaction_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, letter) in self.transactions.shard_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Transactions { letter } });
+        for (to, envelope) in self.transactions.shard_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Transactions { letter: envelope } });
         }
     }
 
@@ -144,15 +145,15 @@ impl ShardHost {
     pub(crate) fn handle_transaction_messages(
         &mut self,
         from: ShardId,
-        letter: MailEnvelope<TransactionPost>,
+        envelope: MailEnvelope<TransactionPost>,
     ) {
-        for message in self.transactions.shard_outbox.open(from, letter) {
+        for message in self.transactions.shard_outbox.open(from, envelope) {
             match message {
                 TransactionPost::Ask(number, leader_request) => {
                     self.transactions.tasks.push_back(Task::Ask(Origin::Shard(from, number), leader_request));
                 }
-                TransactionPost::Answer(number, answer) => {
-                    self.transactions.respond_by_number(number, answer);
+                TransactionPost::Answer(number, response) => {
+                    self.transactions.respond_by_number(number, response);
                 }
             }
         }
@@ -168,12 +169,12 @@ impl ShardHost {
 
     /// Handles the response of another node.
     pub(crate) fn handle_peer_transaction_response(&mut self, frame: &PeerFrame<'_>) {
-        let Ok(TransactionAnswered { request, answer }) = frame::decode(frame.body) else { return };
+        let Ok(TransactionAnswered { request, answer: response }) = frame::decode(frame.body) else { return };
         let is_transaction = |request: &RemoteRequest| matches!(request, RemoteRequest::Transaction(_));
         let pending =
             self.state.cluster.as_mut().and_then(|cluster| cluster.remote.answer(request, is_transaction));
         if let Some(RemoteRequest::Transaction(origin)) = pending {
-            self.transactions.answer(origin, answer);
+            self.transactions.answer(origin, response);
         }
     }
 }

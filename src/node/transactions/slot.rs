@@ -86,8 +86,8 @@ impl ShardHost {
         let closed = self.transactions.slots.reconcile(&self.state, &owned, is_stale, |partition, epoch| {
             (Coordinator::new(epoch), store.partition(partition).map(Partition::end))
         });
-        for (number, answer) in closed.into_values().flat_map(|slot| slot.state.close()) {
-            self.transactions.respond_by_number(number, answer);
+        for (number, response) in closed.into_values().flat_map(|slot| slot.state.close()) {
+            self.transactions.respond_by_number(number, response);
         }
     }
 
@@ -122,13 +122,13 @@ impl ShardHost {
         now: Now,
         origin: Origin,
         partition: PartitionId,
-        (id, wish): (&str, Wish),
+        (id, action): (&str, Wish),
         effects: &mut Effects<Mail>,
     ) {
         let number = self.transactions.wait(origin);
-        let refusal = timeout_error(&wish, self.transactions.timeout_max);
+        let refusal = timeout_error(&action, self.transactions.timeout_max);
         match (self.serving_slot(now, partition, effects), refusal) {
-            (Ok(coordinator), None) => coordinator.handle(now, number, id, wish),
+            (Ok(coordinator), None) => coordinator.handle(now, number, id, action),
             (Ok(_), Some(refusal)) => self.transactions.respond_by_number(number, refusal),
             (Err(code), _) => self.transactions.respond_by_number(number, code),
         }
@@ -165,15 +165,15 @@ impl ShardHost {
         while let Some(delivery) = coordinator.poll_delivery() {
             self.deliver_marker(now.mono, id, delivery);
         }
-        while let Some((number, answer)) = coordinator.poll_answer() {
-            self.respond_for_coordinator(now.mono, partition, number, answer);
+        while let Some((number, response)) = coordinator.poll_answer() {
+            self.respond_for_coordinator(now.mono, partition, number, response);
         }
     }
 }
 
 /// Returns the error for a producer that requests a timeout of zero or above `timeout_max`.
-fn timeout_error(wish: &Wish, timeout_max: Duration) -> Option<Answer> {
-    let &Wish::Init { timeout_ms, .. } = wish else { return None };
+fn timeout_error(action: &Wish, timeout_max: Duration) -> Option<Answer> {
+    let &Wish::Init { timeout_ms, .. } = action else { return None };
     let ms_max = timeout_max.as_millis();
     (!(1..=ms_max).contains(&timeout_ms.into())).then(|| {
         let problem = format!(

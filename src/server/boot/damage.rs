@@ -14,7 +14,7 @@ const LISTED_MAX: usize = 8;
 impl BootReport {
     /// Looks up the names of all partitions that the report mentions.
     pub(super) fn name_partitions(&mut self, catalog: &Catalog) {
-        let heads = self.rot.iter().flat_map(|(_, rot)| match &rot.lost {
+        let heads = self.rot.iter().flat_map(|(_, corruption)| match &corruption.lost {
             Lost::Entries(heads) => heads.as_slice(),
             Lost::Groups => &[],
         });

@@ -103,7 +103,7 @@ pub(super) fn record_log_ends(
         let former = known.logs.iter().find(|extent| (extent.generation, extent.log) == (*generation, *log));
         // Include the corruption after the last surviving group, or the next boot would consider the log intact. A log without any group
         // has no known sequence numbers.
-        let corrupt = report.rot.iter().map(|rot| rot.last).filter(|_| report.groups > 0);
+        let corrupt = report.rot.iter().map(|corruption| corruption.last).filter(|_| report.groups > 0);
         let last = corrupt.fold(report.last_sequence, Sequence::max);
         // If its last files are missing, the log may continue further. All of it counts if they are back at the next boot.
         let last = if report.is_end_lost { Sequence::ZERO } else { last };

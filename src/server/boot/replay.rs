@@ -111,7 +111,7 @@ pub(super) fn replay_logs(
         let Some(files) = found.get(&(generation, log)) else {
             // A previous run wrote this log, and it has since disappeared.
             missing.push((generation, log));
-            let rot = Corruption {
+            let corruption = Corruption {
                 file: 0,
                 position: 0,
                 first: Sequence(1),
@@ -120,8 +120,8 @@ pub(super) fn replay_logs(
             };
             // A missing log names no partition, regardless of the log before it.
             recovery.begin_log(false);
-            recovery.handle_log_corruption(&rot, CorruptedLog { generation, log });
-            report.rot.push((name, rot));
+            recovery.handle_log_corruption(&corruption, CorruptedLog { generation, log });
+            report.rot.push((name, corruption));
             continue;
         };
         let place = (generation, log);
@@ -134,7 +134,7 @@ pub(super) fn replay_logs(
         report.batches += replayed.batches;
         report.log_bytes += replayed.bytes;
         report.cuts.extend(replayed.report.cut.map(|cut| (name, cut)));
-        report.rot.extend(replayed.report.rot.iter().map(|rot| (name, rot.clone())));
+        report.rot.extend(replayed.report.rot.iter().map(|corruption| (name, corruption.clone())));
         report.mended.extend(replayed.report.mended.iter().map(|mended| (name, *mended)));
         logs.push(replayed);
     }
@@ -173,13 +173,14 @@ fn replay_log(
     loop {
         let mut source = LogFiles { directory, generation, log };
         let group = replay.next_group(&mut source).map_err(failed)?;
-        let rot = &replay.rot()[corruption_reported..];
+        let corruption = &replay.rot()[corruption_reported..];
         corruption_reported = replay.rot().len();
         // Lost groups precede this group; lost entries belong to it.
-        let (groups, entries): (Vec<_>, Vec<_>) = rot.iter().partition(|rot| rot.lost == Lost::Groups);
-        groups
-            .into_iter()
-            .for_each(|rot| recovery.handle_log_corruption(rot, CorruptedLog { generation, log }));
+        let (groups, entries): (Vec<_>, Vec<_>) =
+            corruption.iter().partition(|corruption| corruption.lost == Lost::Groups);
+        groups.into_iter().for_each(|corruption| {
+            recovery.handle_log_corruption(corruption, CorruptedLog { generation, log });
+        });
         let Some(group) = &group else {
             break;
         };
@@ -205,17 +206,17 @@ fn replay_log(
                 floor = head.offset.get();
             }
         }
-        entries
-            .into_iter()
-            .for_each(|rot| recovery.handle_log_corruption(rot, CorruptedLog { generation, log }));
+        entries.into_iter().for_each(|corruption| {
+            recovery.handle_log_corruption(corruption, CorruptedLog { generation, log });
+        });
     }
     let mut report = replay.finish();
     newest.retain(|(sequence, _)| *sequence > report.durable_upto);
     let past_durable_lsn = newest.into_iter().map(|(_, group)| group).collect();
     // If groups are lost, the newest truncation point may be among them, and the affected partitions have been reported. But the rest of a
     // truncated log must hold all of the metadata: with only a vote left, it would look as if no topic had ever existed.
-    let may_lack_floor =
-        report.rot.iter().any(|rot| rot.lost == Lost::Groups) && (log != LogId::METADATA || has_metadata);
+    let may_lack_floor = report.rot.iter().any(|corruption| corruption.lost == Lost::Groups)
+        && (log != LogId::METADATA || has_metadata);
     if i64::from(*files.start()) > floor && !may_lack_floor {
         // Files that the log says are needed are gone.
         let file = u32::try_from(floor).unwrap_or(0);

@@ -66,7 +66,9 @@ impl ServeError {
     pub fn locking(path: &Path, error: LockError) -> Self {
         match error {
             LockError::Held { holder } => Self::Locked { path: path.to_owned(), holder },
-            LockError::Foreign { stranger } => Self::Foreign { path: path.to_owned(), stranger },
+            LockError::Foreign { stranger: unauthenticated } => {
+                Self::Foreign { path: path.to_owned(), stranger: unauthenticated }
+            }
             LockError::Failed(error) => Self::Lock(error),
         }
     }
@@ -202,8 +204,8 @@ impl core::fmt::Display for ServeError {
             Self::Locked { path, holder } => {
                 write!(out, "the data directory {} is in use by another broker ({holder})", path.display())
             }
-            Self::Foreign { path, stranger } => {
-                write!(out, "{} holds {stranger:?}, which is not a broker's data", path.display())
+            Self::Foreign { path, stranger: unauthenticated } => {
+                write!(out, "{} holds {unauthenticated:?}, which is not a broker's data", path.display())
             }
             Self::Lock(error) => write!(out, "{error}"),
             Self::DataDirectory { path, error } => {

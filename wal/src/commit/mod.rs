@@ -29,18 +29,7 @@ use entry::bare_head;
 use files::LogFiles;
 use gather::{BufferedGroup, GroupBuffer};
 use window::WriteWindow;
-
-/// The lifecycle phase of the log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    Open,
-    Closing,
-    /// The final group has been handed out.
-    Closed,
-    /// Nothing more is written, but what was written still has to be synced.
-    Abandoned,
-    Poisoned,
-}
+use write::Phase;
 
 /// Plans the writes of one log. Owned by its shard; view: core.
 #[derive(Debug)]

@@ -55,3 +55,15 @@ pub struct PlacedEntry {
     /// The entry's payload, a slice of the group. Empty for kinds without one.
     pub bytes: Bytes,
 }
+
+/// The lifecycle phase of the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Open,
+    Closing,
+    /// The final group has been handed out.
+    Closed,
+    /// Nothing more is written, but what was written still has to be synced.
+    Abandoned,
+    Poisoned,
+}

@@ -95,8 +95,9 @@ fn file_missing_from_the_middle_is_corruption() {
             behind = first.next();
         }
         let (groups, report) = replay(&mut log.disk).unwrap();
-        let rot = Corruption { file: 1, position: 0, first, last: behind.previous(), lost: Lost::Groups };
-        assert_eq!((&report.rot, report.cut), (&vec![rot], None));
+        let corruption =
+            Corruption { file: 1, position: 0, first, last: behind.previous(), lost: Lost::Groups };
+        assert_eq!((&report.rot, report.cut), (&vec![corruption], None));
         let written = if is_end_lost { first.0 } else { log.writes.len() as u64 };
         let left = (1..=written).filter(|sequence| !(first.0..behind.0).contains(sequence));
         assert_eq!(sequences(&groups), left.collect::<Vec<_>>());
@@ -114,8 +115,8 @@ fn unreadable_block_loses_only_its_contents() {
         let lost = if block == 1 { Lost::Entries(vec![write.entries[0].head]) } else { Lost::Groups };
         assert_eq!(groups.len(), log.writes.len() - usize::from(lost == Lost::Groups));
         let (first, last) = (write.sequence, write.sequence);
-        let rot = Corruption { file: write.file, position: write.position, first, last, lost };
-        assert_eq!((&report.rot, report.cut), (&vec![rot], None), "block {block}");
+        let corruption = Corruption { file: write.file, position: write.position, first, last, lost };
+        assert_eq!((&report.rot, report.cut), (&vec![corruption], None), "block {block}");
     }
 }
 
@@ -220,9 +221,12 @@ fn lost_start_of_a_recycled_log_is_corruption_and_the_log_continues_after_it() {
         let (groups, report) = replay(&mut log.disk).unwrap();
         let found = first_in(&log, 2).0 + lost as u64;
         assert_eq!(sequences(&groups), (found..=log.writes.len() as u64).collect::<Vec<_>>());
-        let [rot] = &report.rot[..] else { panic!("{:?}", report.rot) };
-        assert_eq!((rot.file, rot.position, &rot.lost), (2, 0, &Lost::Groups));
-        assert_eq!((rot.first, rot.last, report.cut), (Sequence(found - 1), Sequence(found - 1), None));
+        let [corruption] = &report.rot[..] else { panic!("{:?}", report.rot) };
+        assert_eq!((corruption.file, corruption.position, &corruption.lost), (2, 0, &Lost::Groups));
+        assert_eq!(
+            (corruption.first, corruption.last, report.cut),
+            (Sequence(found - 1), Sequence(found - 1), None)
+        );
     }
 }
 
@@ -233,8 +237,11 @@ fn recycled_log_without_any_group_is_corruption() {
         log.disk.files.values_mut().for_each(|file| file.fill(filler));
         let (groups, report) = replay(&mut log.disk).unwrap();
         assert!(groups.is_empty());
-        let [rot] = &report.rot[..] else { panic!("{:?}", report.rot) };
-        assert_eq!((rot.first, rot.last, &rot.lost), (Sequence(1), Sequence(1), &Lost::Groups));
+        let [corruption] = &report.rot[..] else { panic!("{:?}", report.rot) };
+        assert_eq!(
+            (corruption.first, corruption.last, &corruption.lost),
+            (Sequence(1), Sequence(1), &Lost::Groups)
+        );
         assert_eq!(report.cut.is_some(), filler != 0, "zeroes are nothing that was cut");
     }
 }

@@ -50,12 +50,12 @@ proptest! {
         let (groups, report) = replay(&mut log.disk).unwrap();
         prop_assert_eq!(report.cut, None, "rot is never cut");
         prop_assert_eq!(report.rot.len(), 1);
-        let rot = &report.rot[0];
-        prop_assert_eq!((rot.first, rot.last), (write.sequence, write.sequence));
+        let corruption = &report.rot[0];
+        prop_assert_eq!((corruption.first, corruption.last), (write.sequence, write.sequence));
 
         let directory = header(&write).directory_position as usize;
         let hit = write.entries.iter().find(|entry| entry.head.range().contains(&place));
-        match (&rot.lost, hit) {
+        match (&corruption.lost, hit) {
             (Lost::Entries(lost), Some(hit)) => prop_assert_eq!(lost, &vec![hit.head]),
             (Lost::Groups, None) => prop_assert!(place < GROUP_HEADER_BYTES || place >= directory),
             other => prop_assert!(false, "{other:?}"),
@@ -80,7 +80,7 @@ proptest! {
         }
         let (groups, report) = replay(&mut log.disk).unwrap();
         for group in &groups {
-            let lost = report.rot.iter().find(|rot| rot.first == group.sequence).map_or(0, |rot| match &rot.lost {
+            let lost = report.rot.iter().find(|corruption| corruption.first == group.sequence).map_or(0, |corruption| match &corruption.lost {
                 Lost::Entries(heads) => heads.len(),
                 Lost::Groups => panic!("given and lost"),
             });
@@ -89,7 +89,7 @@ proptest! {
         let given = sequences(&groups);
         prop_assert!(given.is_sorted_by(|a, b| a < b));
         for sequence in 1..=report.durable_upto.0 {
-            let is_reported = report.rot.iter().any(|rot| rot.first.0 <= sequence && sequence <= rot.last.0);
+            let is_reported = report.rot.iter().any(|corruption| corruption.first.0 <= sequence && sequence <= corruption.last.0);
             prop_assert!(given.contains(&sequence) || is_reported, "group {} vanished", sequence);
         }
         let end = report.durable_upto.0.max(given.last().copied().unwrap_or(0));
@@ -109,8 +109,8 @@ fn an_unreadable_directory_loses_the_group_but_not_the_chain() {
     log.disk.group_mut(&write)[directory + ENTRY_HEAD_BYTES] ^= 0x40;
     let (groups, report) = replay(&mut log.disk).unwrap();
     assert_eq!(sequences(&groups), [1, 2, 4, 5, 6]);
-    let rot = &report.rot[0];
-    assert_eq!((rot.position, &rot.lost), (write.position, &Lost::Groups));
+    let corruption = &report.rot[0];
+    assert_eq!((corruption.position, &corruption.lost), (write.position, &Lost::Groups));
 }
 
 #[test]

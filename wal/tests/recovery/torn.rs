@@ -140,8 +140,11 @@ fn damage_in_the_sector_of_an_intact_header_is_no_torn_tail() {
     log.disk.group_mut(&vote)[GROUP_HEADER_BYTES + 4] ^= 1;
     let (groups, report) = replay(&mut log.disk).unwrap();
     assert_eq!((sequences(&groups), report.cut), (vec![1], None));
-    let [rot] = &report.rot[..] else { panic!("{:?}", report.rot) };
-    assert_eq!((rot.first, rot.last, &rot.lost), (Sequence(2), Sequence(2), &Lost::Groups));
+    let [corruption] = &report.rot[..] else { panic!("{:?}", report.rot) };
+    assert_eq!(
+        (corruption.first, corruption.last, &corruption.lost),
+        (Sequence(2), Sequence(2), &Lost::Groups)
+    );
 
     let mut log = Log::new(config(), 3);
     log.append_durably(200);

@@ -33,11 +33,11 @@ mod tests {
     use crate::batch::{BatchBuilder, check, stamp_append_time, stamp_max_timestamp};
     use crate::ids::TimestampMs;
 
-    fn batch(codec: Codec, times: &[i64], told: i64) -> Vec<u8> {
+    fn batch(codec: Codec, times: &[i64], reported: i64) -> Vec<u8> {
         let mut builder = BatchBuilder::new(codec);
         times.iter().for_each(|&time| builder.append(TimestampMs(time), None, Some(b"v"), &[]));
         let mut batch = builder.finish().unwrap().to_vec();
-        stamp_max_timestamp(&mut batch, TimestampMs(told));
+        stamp_max_timestamp(&mut batch, TimestampMs(reported));
         batch
     }
 
@@ -48,9 +48,9 @@ mod tests {
     #[test]
     fn a_header_that_leaves_the_time_open_gets_that_of_the_records() {
         for codec in Codec::ALL {
-            for told in [-1, 0] {
-                assert_eq!(newest(&batch(codec, &[7, 9, 8], told)), 9, "{codec} {told}");
-                assert_eq!(newest(&batch(codec, &[-1, -1], told)), -1, "{codec}: there is none");
+            for reported in [-1, 0] {
+                assert_eq!(newest(&batch(codec, &[7, 9, 8], reported)), 9, "{codec} {reported}");
+                assert_eq!(newest(&batch(codec, &[-1, -1], reported)), -1, "{codec}: there is none");
             }
         }
         assert_eq!(newest(&batch(Codec::None, &[7, 9, 8], 8)), 9);

@@ -441,7 +441,7 @@ pub fn decode<T: Body>(body: &[u8]) -> Result<T, FrameError> {
 /// Panics if the body does not fit 32-bit lengths, which is far beyond any real body.
 pub fn encode<T: Body>(
     api: u16,
-    answer: bool,
+    response: bool,
     error: u16,
     correlation: u32,
     body: &T,
@@ -455,7 +455,7 @@ pub fn encode<T: Body>(
     let body_length = u32::try_from(frame.len() - HEADER_BYTES).expect("a body within 32-bit lengths");
     frame[0..2].copy_from_slice(&MAGIC.to_le_bytes());
     frame[2..4].copy_from_slice(&api.to_le_bytes());
-    frame[4] = if answer { FLAG_RESPONSE } else { 0 };
+    frame[4] = if response { FLAG_RESPONSE } else { 0 };
     frame[6..8].copy_from_slice(&error.to_le_bytes());
     frame[8..12].copy_from_slice(&correlation.to_le_bytes());
     frame[12..16].copy_from_slice(&body_length.to_le_bytes());

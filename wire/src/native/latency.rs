@@ -87,9 +87,9 @@ mod tests {
     fn percentiles_are_the_ends_of_their_buckets_and_never_beyond_the_longest() {
         let write = stage(950, &[(100, 98), (500, 1), (1_000, 1)]);
         assert_eq!(write.count(), 100);
-        let told =
+        let reported =
             [(50, 100), (98, 100), (99, 100), (999, 1_000)].map(|(part, of)| write.percentile_ns(part, of));
-        assert_eq!(told, [Some(100), Some(100), Some(500), Some(950)]);
+        assert_eq!(reported, [Some(100), Some(100), Some(500), Some(950)]);
         assert_eq!(stage(0, &[]).percentile_ns(50, 100), None);
     }
 

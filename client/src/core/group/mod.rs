@@ -36,11 +36,11 @@ impl ClientCore {
         &mut self,
         now: Duration,
         member: Option<ConsumerKey>,
-        question: Box<dyn Question>,
+        request: Box<dyn Question>,
         timeout: Duration,
     ) -> RequestId {
         let id = self.requests.next_id();
-        self.groups.ask(id, member, question, now.saturating_add(timeout));
+        self.groups.ask(id, member, request, now.saturating_add(timeout));
         id
     }
 

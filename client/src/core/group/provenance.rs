@@ -37,9 +37,9 @@ pub struct Provenance {
 
 impl Provenance {
     /// Parses a dead letter's headers, using the latest set if it was dead-lettered more than once. Returns `None` for any other record.
-    pub fn of(letter: &Record) -> Option<Self> {
+    pub fn of(envelope: &Record) -> Option<Self> {
         let [topic, partition, offset, timestamp, group, reason] = NAMES.map(|wanted| {
-            let (_, value) = letter.headers.iter().rfind(|(name, _)| name == wanted.as_bytes())?;
+            let (_, value) = envelope.headers.iter().rfind(|(name, _)| name == wanted.as_bytes())?;
             str::from_utf8(value.as_deref()?).ok()
         });
         Some(Self {
@@ -90,7 +90,7 @@ mod tests {
             headers: Vec::new(),
         };
         assert_eq!(Provenance::of(&order), None);
-        let letter = bury(order, "billing", "no such customer");
+        let envelope = bury(order, "billing", "no such customer");
         let expected = Provenance {
             topic: "orders".into(),
             partition: PartitionIndex(3),
@@ -99,8 +99,8 @@ mod tests {
             group: "billing".into(),
             reason: "no such customer".into(),
         };
-        assert_eq!(Provenance::of(&letter), Some(expected));
-        let again = Provenance::of(&bury(letter, "retries", &"€".repeat(400))).unwrap();
+        assert_eq!(Provenance::of(&envelope), Some(expected));
+        let again = Provenance::of(&bury(envelope, "retries", &"€".repeat(400))).unwrap();
         assert_eq!((&again.topic[..], &again.group[..], again.reason), ("dead", "retries", "€".repeat(341)));
     }
 }

@@ -77,11 +77,11 @@ impl GroupRequests {
         &mut self,
         id: RequestId,
         member: Option<ConsumerKey>,
-        question: Box<dyn Question>,
+        request: Box<dyn Question>,
         deadline: Duration,
     ) {
         let lane = member.map_or(Lane::Control, Lane::Group);
-        self.pending.insert(id, Pending { question, lane, deadline, sent_at: None });
+        self.pending.insert(id, Pending { question: request, lane, deadline, sent_at: None });
     }
 
     /// Discards a request whose response is no longer needed.

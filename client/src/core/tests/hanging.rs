@@ -151,8 +151,8 @@ fn the_only_address_is_kept() {
 
 /// Sends a request as a group member, with the given timeout. The fake broker refuses it immediately.
 fn ask(world: &mut World, member: ConsumerKey, timeout: Duration) {
-    let question = Asked { api: Api::JoinGroup, body: JoinGroupRequest::default() };
-    world.core.ask_group(world.now, Some(member), Box::new(question), timeout);
+    let request = Asked { api: Api::JoinGroup, body: JoinGroupRequest::default() };
+    world.core.ask_group(world.now, Some(member), Box::new(request), timeout);
 }
 
 #[test]

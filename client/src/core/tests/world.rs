@@ -74,9 +74,9 @@ impl World {
         }
     }
 
-    /// Creates nodes at all these hosts. The client bootstraps from the first `told` of them.
-    pub(super) fn clustered(nodes: &[&'static str], told: usize, seed: u64) -> Self {
-        let mut world = Self::with_brokers(&nodes[..told], 2, seed, ClientConfig::default());
+    /// Creates nodes at all these hosts. The client bootstraps from the first `reported` of them.
+    pub(super) fn clustered(nodes: &[&'static str], reported: usize, seed: u64) -> Self {
+        let mut world = Self::with_brokers(&nodes[..reported], 2, seed, ClientConfig::default());
         world.broker.nodes = nodes.to_vec();
         world
     }

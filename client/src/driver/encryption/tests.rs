@@ -96,8 +96,8 @@ async fn client_without_a_required_certificate_gets_that_error() {
     for version in BOTH {
         let acceptor = || Some(Authority::acceptor(&shown, Some(&clients), &[version]));
         assert_eq!(refused(acceptor(), &trusting(&authority)).await, TlsProblem::CertificateDemanded);
-        let stranger = refused(acceptor(), &of_client(&authority)).await;
-        assert!(matches!(stranger, TlsProblem::CertificateRefused { .. }), "{stranger:?}");
+        let unauthenticated = refused(acceptor(), &of_client(&authority)).await;
+        assert!(matches!(unauthenticated, TlsProblem::CertificateRefused { .. }), "{unauthenticated:?}");
         let served = Served::start_behind(1, acceptor()).await;
         connect(&served.address, &of_client(&clients)).await.unwrap();
     }
@@ -108,7 +108,7 @@ async fn plain_and_encrypted_ports_are_distinguished() {
     let authority = Authority::new();
     let tls = trusting(&authority);
     // A Ringmain broker without TLS closes the connection, as does one that is shutting down.
-    for (answer, expected, fault) in [
+    for (response, expected, fault) in [
         ("", TlsProblem::HungUp, Fault::Retriable),
         ("HTTP/1.1 400 Bad Request\r\n\r\n", TlsProblem::NotSpoken, Fault::Caller),
     ] {
@@ -118,7 +118,7 @@ async fn plain_and_encrypted_ports_are_distinguished() {
             while let Ok((mut stream, _)) = listener.accept().await {
                 // Read first: closing with unread data resets the connection and discards the response.
                 let _ = stream.read(&mut [0; 4096]).await;
-                let _ = stream.write_all(answer.as_bytes()).await;
+                let _ = stream.write_all(response.as_bytes()).await;
             }
         });
         let error = connect(&address, &tls).await.unwrap_err();

@@ -178,7 +178,7 @@ impl Client {
     pub(in crate::driver) async fn wait_for_response(
         &self,
         member: Option<ConsumerKey>,
-        question: Box<dyn Question>,
+        request: Box<dyn Question>,
         timeout: Duration,
     ) -> Result<Bytes, ClientError> {
         let (sender, receiver) = oneshot::channel();
@@ -186,7 +186,7 @@ impl Client {
             if matches!(state.phase, Phase::Closed) {
                 return Err(ClientError::Closed);
             }
-            let id = state.core.ask_group(now, member, question, timeout);
+            let id = state.core.ask_group(now, member, request, timeout);
             state.group_responses.insert(id, sender);
             Ok(id)
         })?;

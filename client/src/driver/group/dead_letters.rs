@@ -42,8 +42,8 @@ impl DeadLetters {
             let added = provenance.iter().map(|(name, value)| (name.as_bytes(), Some(value.as_bytes())));
             let headers: Vec<(&[u8], Option<&[u8]>)> = own.chain(added).collect();
             let (key, value) = (record.key.as_deref(), record.value.as_deref());
-            let letter = ProduceRecord { key, value, headers: &headers, ..ProduceRecord::default() };
-            self.producer.send(&self.topic, &letter).await?.await
+            let envelope = ProduceRecord { key, value, headers: &headers, ..ProduceRecord::default() };
+            self.producer.send(&self.topic, &envelope).await?.await
         }
     }
 }

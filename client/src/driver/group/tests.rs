@@ -125,9 +125,9 @@ async fn caller_that_does_not_wait_learns_immediately_that_a_group_has_no_coordi
     served.broker.lock().unwrap().has_no_coordinators = true;
     let client = Client::connect(&served.address, ClientConfig::default()).await.unwrap();
     let hasty = client.clone().with_group_patience(Duration::ZERO);
-    let told = timeout(Duration::from_secs(10), hasty.committed_offsets("readers")).await;
+    let reported = timeout(Duration::from_secs(10), hasty.committed_offsets("readers")).await;
     let code = GroupErrorCode::NotCoordinator;
-    assert_eq!(told.unwrap().unwrap_err(), ClientError::Group { group: "readers".to_owned(), code });
-    let told = timeout(Duration::from_millis(200), client.committed_offsets("readers")).await;
-    assert!(told.is_err(), "another node may take the group over: {told:?}");
+    assert_eq!(reported.unwrap().unwrap_err(), ClientError::Group { group: "readers".to_owned(), code });
+    let reported = timeout(Duration::from_millis(200), client.committed_offsets("readers")).await;
+    assert!(reported.is_err(), "another node may take the group over: {reported:?}");
 }

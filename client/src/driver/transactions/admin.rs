@@ -65,8 +65,8 @@ impl Client {
     async fn abort_once(&self, id: &str, target: Option<AbortTarget>) -> Result<(), ClientError> {
         let (body, payload) =
             (AbortTransactionRequest { id: id.to_owned() }, target.map(|it| it.encode().into()));
-        let question = Box::new(RequestWithPayload { api: Api::AbortTransaction, body, payload });
-        let response = self.wait_for_response(None, question, self.shared().request_timeout).await?;
+        let request = Box::new(RequestWithPayload { api: Api::AbortTransaction, body, payload });
+        let response = self.wait_for_response(None, request, self.shared().request_timeout).await?;
         let TransactionResponse { error, message, .. } = frame::decode(&response)?;
         check(id, error, message)
     }

@@ -165,8 +165,8 @@ impl Line {
     where
         Q: Body + fmt::Debug + Send + 'static,
     {
-        let question = Box::new(RequestWithPayload { api, body, payload });
-        let response = self.client.wait_for_response(Some(self.owner.key()), question, timeout).await?;
+        let request = Box::new(RequestWithPayload { api, body, payload });
+        let response = self.client.wait_for_response(Some(self.owner.key()), request, timeout).await?;
         let TransactionResponse { error, message, holder, .. } = frame::decode(&response)?;
         check(&self.id, error, message).map(|()| holder)
     }

@@ -23,7 +23,8 @@ use ringmain_wire::ids::{NodeId, PartitionIndex, ShardId, TimestampMs, TopicId};
 use ringmain_wire::peer::Peer;
 
 use super::disk::Disk;
-use super::node::{flush_config, store_config};
+use super::limits::flush_config;
+use super::node::store_config;
 use super::replayed::{Served, replay};
 use crate::inspection::{Inspected, Unsound};
 use crate::partition::producers::NewProducerPolicy;

@@ -47,8 +47,8 @@ fn partition_whose_directory_vanishes_becomes_read_only_and_others_continue() {
         node.disk.lose_directory(&partition_directory(lost));
         produce_until_damaged(&mut node, lost);
         check_others(&mut node, kept);
-        let told = |fault: &StorageFault| fault.partition == lost && fault.problem.contains("read-only");
-        assert!(node.faults.iter().any(told), "{:?}", node.faults);
+        let reported = |fault: &StorageFault| fault.partition == lost && fault.problem.contains("read-only");
+        assert!(node.faults.iter().any(reported), "{:?}", node.faults);
         let left = node.store.partition(lost).unwrap();
         assert!(!left.is_unproven(), "a start that finds its files serves all of it");
         assert_eq!(node.store.poll_damaged(), Some(lost), "other copies may have it");

@@ -6,6 +6,7 @@ mod compaction;
 mod disk;
 mod flush;
 mod history;
+mod limits;
 mod lost_files;
 mod node;
 mod paced;
@@ -31,7 +32,8 @@ use super::*;
 use crate::effect::{FileOperation, FileToken};
 use crate::event::FileError;
 
-use node::{Node, flush_config, store_config};
+use limits::flush_config;
+use node::{Node, store_config};
 use replayed::SALT;
 
 #[derive(Clone, Copy, Debug)]

@@ -76,21 +76,6 @@ fn limits_of(id: PartitionId) -> PartitionLimits {
     PartitionLimits { segment_bytes: 30_000, segment_ms: 60_000, flush, compaction, ..defaults }
 }
 
-/// Returns limits small enough that a few dozen batches span several flush cycles and log files.
-pub(super) fn flush_config() -> SegmentFlushConfig {
-    SegmentFlushConfig {
-        start_bytes: 40 << 10,
-        pressure_bytes: 144 << 10,
-        small_tail_bytes: 3_000,
-        relogged_bytes_max: 64 << 10,
-        run_bytes_max: 9_000,
-        run_batches_max: 4,
-        jobs_max: 2,
-        bytes_per_second: 256 << 20,
-        ..SegmentFlushConfig::within(0, 0)
-    }
-}
-
 pub(super) fn store_config(generation: Generation, settle: &SegmentFlushConfig) -> StoreConfig {
     let commit = GroupCommitConfig {
         group_bytes_max: 8 << 10,

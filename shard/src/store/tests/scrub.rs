@@ -35,7 +35,7 @@ fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
     let in_a_batch = (second_at + HEADER_BYTES + 100, format!("damaged at byte {second_at}: "));
     let beside_all_checksums =
         (second_at + LEADER_EPOCH + 3, format!("damaged at byte {second_at}: the batch at offset"));
-    for (place, told) in [in_a_batch, beside_all_checksums] {
+    for (place, reported) in [in_a_batch, beside_all_checksums] {
         let before = node.store.counters();
         node.disk.flip(&path, place);
         node.pass(A_PASS_MS);
@@ -43,7 +43,7 @@ fn bit_flip_in_a_cold_segment_is_reported_by_the_next_pass() {
         let faults = core::mem::take(&mut node.faults);
         let [fault] = &faults[..] else { panic!("byte {place}: {faults:?}") };
         assert_eq!((fault.partition, &fault.path), (id, &path));
-        assert!(fault.problem.contains(&told), "byte {place}: {}", fault.problem);
+        assert!(fault.problem.contains(&reported), "byte {place}: {}", fault.problem);
         let counters = node.store.counters();
         assert_eq!(counters.segments_damaged, before.segments_damaged + 1);
         assert!(counters.segments_inspected > before.segments_inspected + 10, "the others are looked at too");

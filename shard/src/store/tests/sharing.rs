@@ -185,8 +185,8 @@ fn without_link_counts_batches_are_copied_and_that_is_reported_once() {
     let mut node = node();
     node.disk.counts_names = false;
     load(&mut node, &two(), 60);
-    let told = core::mem::take(&mut node.faults);
-    assert!(matches!(&told[..], [fault] if fault.problem.contains("written twice")), "{told:?}");
+    let reported = core::mem::take(&mut node.faults);
+    assert!(matches!(&reported[..], [fault] if fault.problem.contains("written twice")), "{reported:?}");
     assert_eq!(node.store.counters().shared_bytes, 0);
     assert!(!node.disk.paths().any(|path| path.ends_with(".shared")));
     node.check_at_rest();

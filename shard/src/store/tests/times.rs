@@ -5,7 +5,8 @@ use ringmain_wal::segment::Index;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, TimestampType, stamp_max_timestamp};
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
-use super::node::{Node, PRODUCERS_BEHIND_MS, flush_config};
+use super::limits::flush_config;
+use super::node::{Node, PRODUCERS_BEHIND_MS};
 use super::{fill_partition, partition_id};
 use crate::store::*;
 

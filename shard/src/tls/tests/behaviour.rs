@@ -249,9 +249,9 @@ mod dialling {
 
     #[test]
     fn node_without_tls_is_redialled_in_plaintext_if_allowed() {
-        for (answer, allows_plaintext) in [("", true), ("RM", true), ("", false)] {
+        for (response, allows_plaintext) in [("", true), ("RM", true), ("", false)] {
             let mut ring = connected(&Certificates::make(), allows_plaintext);
-            ring.to_host.extend(answer.as_bytes());
+            ring.to_host.extend(response.as_bytes());
             ring.has_ended = true;
             while ring.turn() {}
             assert!(ring.is_closed);
@@ -316,10 +316,15 @@ mod dialling {
     #[test]
     fn untrusted_or_silent_node_causes_no_plaintext_fallback() {
         let mut ring = connected(&Certificates::make(), true);
-        let stranger = ServerConnection::new(Certificates::make().accepting()).expect("a good configuration");
-        let mut stranger = Client::of(stranger.into());
-        stranger.settle(&mut ring);
-        assert!(matches!(stranger.refused, Some(Error::AlertReceived(_))), "{:?}", stranger.refused);
+        let unauthenticated =
+            ServerConnection::new(Certificates::make().accepting()).expect("a good configuration");
+        let mut unauthenticated = Client::of(unauthenticated.into());
+        unauthenticated.settle(&mut ring);
+        assert!(
+            matches!(unauthenticated.refused, Some(Error::AlertReceived(_))),
+            "{:?}",
+            unauthenticated.refused
+        );
         let failed = &ring.inner().failed[..];
         assert!(matches!(failed, [DialError::Insecure(why)] if why.contains("certificate")), "{failed:?}");
         assert!(ring.others.is_empty() && ring.is_closed);

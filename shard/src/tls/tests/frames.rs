@@ -50,10 +50,10 @@ impl Client {
             self.answers.push_back(segments.into_iter().filter(|segment| !segment.is_empty()).collect());
         }
         if self.sending.is_none()
-            && let Some(answer) = self.answers.pop_front()
+            && let Some(response) = self.answers.pop_front()
         {
-            self.sending = Some(answer.clone());
-            effects.push(Effect::Send { connection, segments: answer });
+            self.sending = Some(response.clone());
+            effects.push(Effect::Send { connection, segments: response });
         }
         if self.has_ended {
             if self.sending.is_none() {

@@ -180,15 +180,18 @@ fn the_secret_comes_from_the_data_directory_and_without_it_nothing_is_guessed() 
     let (directory, path) = data_directory(&bytes);
     assert_eq!(read_salt(&path), Ok(SALT));
     fs::write(directory.path().join(SUPERBLOCK), [1; 8192]).unwrap();
-    let told = format!("{:?}", read_salt(&path).unwrap_err());
-    assert!(told.contains("the file is not a superblock") && told.contains("hint: Some"), "{told}");
+    let reported = format!("{:?}", read_salt(&path).unwrap_err());
+    assert!(
+        reported.contains("the file is not a superblock") && reported.contains("hint: Some"),
+        "{reported}"
+    );
     fs::remove_file(directory.path().join(SUPERBLOCK)).unwrap();
-    let told = format!("{:?}", read_salt(&path).unwrap_err());
-    assert!(told.contains("does not exist"), "{told}");
+    let reported = format!("{:?}", read_salt(&path).unwrap_err());
+    assert!(reported.contains("does not exist"), "{reported}");
     let elsewhere = directory.path().join(NAME);
     fs::copy(&path, &elsewhere).unwrap();
-    let told = format!("{:?}", read_salt(&elsewhere).unwrap_err());
-    assert!(told.contains("is not in logs/"), "{told}");
+    let reported = format!("{:?}", read_salt(&elsewhere).unwrap_err());
+    assert!(reported.contains("is not in logs/"), "{reported}");
 }
 
 #[test]
@@ -198,7 +201,7 @@ fn names_that_are_no_log_file_are_refused_with_what_they_are() {
         ("a/00000000000000004711.log", "ringmain debug segment a/00000000000000004711.log"),
         ("superblock", "0000000007-0003-000012.log"),
     ] {
-        let told = format!("{:?}", parse_name(Path::new(name)).unwrap_err());
-        assert!(told.contains("not_a_log_file") && told.contains(hint), "{told}");
+        let reported = format!("{:?}", parse_name(Path::new(name)).unwrap_err());
+        assert!(reported.contains("not_a_log_file") && reported.contains(hint), "{reported}");
     }
 }

@@ -80,18 +80,19 @@ mod tests {
     #[test]
     fn a_record_that_is_too_large_is_named_with_the_limit_and_how_to_raise_it() {
         let limit = BatchLimit { bytes: 2000 };
-        let told = Failure::failed(
+        let reported = Failure::failed(
             "message_too_large",
             "record 7 has 3000000 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
         );
-        let told = told.hint("raise it with: ringmain topic alter orders --set max.message.bytes=3000256");
-        assert_eq!(limit.explain("orders", 7, 3_000_000, too_large()), told);
-        let told = Failure::failed(
+        let reported =
+            reported.hint("raise it with: ringmain topic alter orders --set max.message.bytes=3000256");
+        assert_eq!(limit.explain("orders", 7, 3_000_000, too_large()), reported);
+        let reported = Failure::failed(
             "message_too_large",
             "record 1 has 16777216 bytes, too many for a batch of topic orders, whose max.message.bytes is 2000",
         );
-        let told = told.hint("no topic takes more than 16777216; send it in parts");
-        assert_eq!(limit.explain("orders", 1, 16_777_216, too_large()), told);
+        let reported = reported.hint("no topic takes more than 16777216; send it in parts");
+        assert_eq!(limit.explain("orders", 1, 16_777_216, too_large()), reported);
         let other = ClientError::OrderBroken;
         assert_eq!(limit.explain("orders", 1, 1, other.clone()), Failure::from(other));
     }

@@ -155,8 +155,8 @@ impl ConsumerGroup {
         let Rounds { waiting, current_round, ready, .. } = &mut self.rounds;
         let current_round = current_round.take().into_iter().flat_map(|round| round.waiting);
         for beat in ready.drain(..).chain(current_round).chain(waiting.drain(..)) {
-            let (ticket, answer) = beat.waiter.refuse(error.clone());
-            cx.answer(ticket, answer);
+            let (ticket, response) = beat.waiter.refuse(error.clone());
+            cx.answer(ticket, response);
         }
     }
 

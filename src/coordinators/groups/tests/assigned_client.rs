@@ -83,10 +83,10 @@ impl AssignedClient {
             self.has.clear();
         }
         if let Some((ticket, sent)) = self.beating {
-            let Some(answer) = world.take(ticket) else { return };
+            let Some(response) = world.take(ticket) else { return };
             self.beating = None;
-            let Answer::ConsumerHeartbeat(answer) = answer else { panic!("{answer:?}") };
-            self.hear(now, sent, answer);
+            let Answer::ConsumerHeartbeat(response) = response else { panic!("{response:?}") };
+            self.hear(now, sent, response);
         }
         if self.beat_at > now {
             return;
@@ -104,8 +104,8 @@ impl AssignedClient {
         self.beat_at = now + HEARTBEAT_EVERY;
     }
 
-    fn hear(&mut self, now: Mono, sent: Mono, answer: Result<ConsumerHeard, GroupError>) {
-        match answer {
+    fn hear(&mut self, now: Mono, sent: Mono, response: Result<ConsumerHeard, GroupError>) {
+        match response {
             Ok(heard) => {
                 assert!(heard.epoch >= self.epoch, "from {} back to {}", self.epoch, heard.epoch);
                 (self.epoch, self.heard) = (heard.epoch, sent);

@@ -155,8 +155,8 @@ fn request_with_another_generation_is_refused_and_commits_nothing() {
     assert_eq!(world.commit(stale.clone(), 0, 3), Err(GroupError::StaleGeneration));
     assert_eq!(heartbeat(&mut world, stale), Err(GroupError::StaleGeneration));
     assert_eq!(world.commit(nobody(), 0, 3), Err(GroupError::UnknownMember));
-    let stranger = Caller { member: "stranger".into(), ..caller(&joined) };
-    assert_eq!(world.commit(stranger, 0, 3), Err(GroupError::UnknownMember));
+    let unauthenticated = Caller { member: "stranger".into(), ..caller(&joined) };
+    assert_eq!(world.commit(unauthenticated, 0, 3), Err(GroupError::UnknownMember));
     assert_eq!(world.committed(0), Some(7));
 }
 
@@ -290,8 +290,8 @@ fn the_protocol_is_one_that_all_know_and_most_prefer() {
     world.join(join(&["sticky", "range"]));
     world.join(join(&["range", "sticky", "own"]));
     let last = world.join(join(&["range", "sticky"]));
-    let stranger = world.join(join(&["own"]));
-    assert_eq!(world.joined(stranger), Err(GroupError::InconsistentProtocol));
+    let unauthenticated = world.join(join(&["own"]));
+    assert_eq!(world.joined(unauthenticated), Err(GroupError::InconsistentProtocol));
     let connect = world.join(JoinGroup { protocol_type: "connect".into(), ..join(&["range"]) });
     assert_eq!(world.joined(connect), Err(GroupError::InconsistentProtocol));
     world.wait(SECOND);

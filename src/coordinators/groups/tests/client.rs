@@ -183,10 +183,10 @@ impl Client {
 
     fn read(&mut self, world: &mut World, joined: Joined) -> State {
         if let Some((ticket, partition, offset)) = self.commit
-            && let Some(answer) = world.take(ticket)
+            && let Some(response) = world.take(ticket)
         {
             self.commit = None;
-            if let Answer::Commit(Ok(results)) = answer {
+            if let Answer::Commit(Ok(results)) = response {
                 assert_eq!(results, [Ok(())]);
                 self.acknowledged.push((partition, offset));
             }

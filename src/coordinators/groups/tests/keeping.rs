@@ -93,8 +93,8 @@ fn each_offset_of_a_commit_has_a_result_and_all_fields_round_trip() {
     };
     let offsets =
         vec![offset("a", "note".into()), offset("b", "x".repeat(4_097)), offset("c", String::new())];
-    let answer = world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
-    assert_eq!(answer, Answer::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
+    let response = world.answer(Request::Commit(CommitOffsets { from: nobody(), offsets, retention: None }));
+    assert_eq!(response, Answer::Commit(Ok(vec![Ok(()), Err(GroupError::MetadataTooLarge), Ok(())])));
     world.restart();
     let all = world.answer(Request::FetchOffsets(FetchOffsets {
         group: GROUP.into(),
@@ -133,8 +133,8 @@ fn offsets_of_topics_that_are_read_are_not_deleted() {
     world.commit(caller(&joined), 0, 7).unwrap();
     let partitions = vec![(TOPIC.to_owned(), PartitionIndex(0)), ("other".to_owned(), PartitionIndex(0))];
     let request = Request::DeleteOffsets(DeleteOffsets { group: GROUP.into(), partitions });
-    let answer = world.answer(request.clone());
-    assert_eq!(answer, Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())])));
+    let response = world.answer(request.clone());
+    assert_eq!(response, Answer::DeleteOffsets(Ok(vec![Err(GroupError::Subscribed), Ok(())])));
     world.wait(Duration::from_secs(45));
     assert_eq!(world.answer(request), Answer::DeleteOffsets(Ok(vec![Ok(()), Ok(())])));
     assert_eq!(world.committed(0), None);

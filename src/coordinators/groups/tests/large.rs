@@ -17,10 +17,10 @@ fn each_offset_of_a_commit_has_its_own_result() {
     let mut world = World::quick();
     let topics = ["a", "gone", "a", "b", "b", "gone", "gone", "b"];
     let offsets = topics.iter().zip(0..).map(|(topic, partition)| offset(topic, partition)).collect();
-    let answer = world.answer(Request::Commit(CommitOffsets { from: nobody(), retention: None, offsets }));
+    let response = world.answer(Request::Commit(CommitOffsets { from: nobody(), retention: None, offsets }));
     let expected =
         topics.map(|topic| if topic == "gone" { Err(GroupError::UnknownPartition) } else { Ok(()) });
-    assert_eq!(answer, Answer::Commit(Ok(expected.to_vec())));
+    assert_eq!(response, Answer::Commit(Ok(expected.to_vec())));
 }
 
 /// Builds a commit with more offsets than are processed in one step.

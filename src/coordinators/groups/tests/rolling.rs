@@ -95,12 +95,12 @@ fn cooperative_member_first_revokes_the_partitions_that_move() {
     let mut world = world(&[(TOPIC, 4)]);
     let old = settle(&mut world, cooperative(&[]), &[0, 1, 2, 3]);
     world.told(join("a"));
-    let (told, keeps) = take_part(&mut world, &old.member, cooperative(&[0, 1, 2, 3]));
-    assert_eq!((told.generation, keeps), (1, vec![2, 3]));
+    let (reported, keeps) = take_part(&mut world, &old.member, cooperative(&[0, 1, 2, 3]));
+    assert_eq!((reported.generation, keeps), (1, vec![2, 3]));
     assert_eq!(world.told(beat("a", 3)), (3, None), "the other one may still read them");
-    assert_eq!(heartbeat(&mut world, caller(&told)), Err(GroupError::Rebalancing));
-    let (told, keeps) = take_part(&mut world, &old.member, cooperative(&[2, 3]));
-    assert_eq!((told.generation, keeps), (3, vec![2, 3]));
+    assert_eq!(heartbeat(&mut world, caller(&reported)), Err(GroupError::Rebalancing));
+    let (reported, keeps) = take_part(&mut world, &old.member, cooperative(&[2, 3]));
+    assert_eq!((reported.generation, keeps), (3, vec![2, 3]));
     assert_eq!(world.told(beat("a", 3)), (3, Some(2)));
 }
 

@@ -333,8 +333,8 @@ mod tests {
         let identity = ProducerIdentity { id: ProducerId(1), epoch: ProducerEpoch(0) };
         let begun = Begun { fingerprint: 0, at_ms: 5, identity, partitions: 10 };
         let keyed = NewRecord { key: Some(b"order_123".to_vec()), ..NewRecord::default() };
-        let told = NewRecord { partition: Some(4), timestamp_ms: Some(7), ..keyed.clone() };
-        let mut records = [keyed, told, NewRecord::default(), NewRecord::default()];
+        let reported = NewRecord { partition: Some(4), timestamp_ms: Some(7), ..keyed.clone() };
+        let mut records = [keyed, reported, NewRecord::default(), NewRecord::default()];
         place(&mut records, &begun, "k");
         let placed = records.map(|record| (record.partition, record.timestamp_ms));
         assert_eq!(placed[..2], [(Some(9), Some(5)), (Some(4), Some(7))]);

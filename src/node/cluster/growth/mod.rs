@@ -186,7 +186,7 @@ impl ShardHost {
             GrowthMail::Dismissed => self.stop_as_decommissioned(effects),
             GrowthMail::Moves(reports) => self.state.growth.progress.hear(now, reports),
             GrowthMail::GiveWay(partitions) => self.state.give_way(partitions),
-            GrowthMail::Lagging(copies) => self.state.growth.lagging.note(from, copies),
+            GrowthMail::Lagging(replicas) => self.state.growth.lagging.note(from, replicas),
             GrowthMail::AcceptLoss => self.state.accept_loss_everywhere(),
         }
     }

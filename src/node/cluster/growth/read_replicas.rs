@@ -14,8 +14,8 @@ use crate::host::components::ShardState;
 pub(super) struct Lagging(BTreeMap<ShardId, BTreeSet<(PartitionId, NodeId)>>);
 
 impl Lagging {
-    pub(super) fn note(&mut self, shard: ShardId, copies: BTreeSet<(PartitionId, NodeId)>) {
-        self.0.insert(shard, copies);
+    pub(super) fn note(&mut self, shard: ShardId, replicas: BTreeSet<(PartitionId, NodeId)>) {
+        self.0.insert(shard, replicas);
     }
 }
 

@@ -190,10 +190,10 @@ impl ShardState {
             return Some(deciding::too_early(node).message);
         }
         let needs_it = |&id: &PartitionId| {
-            let copies = self.catalog.settled(id);
+            let replicas = self.catalog.settled(id);
             let is_there =
                 |other: &&NodeId| **other == self.identity.node || cluster.replicas.is_heard(**other);
-            copies.contains(&node) && copies.iter().filter(is_there).count() * 2 <= copies.len()
+            replicas.contains(&node) && replicas.iter().filter(is_there).count() * 2 <= replicas.len()
         };
         let stuck: Vec<PartitionId> =
             self.catalog.partitions().filter(|_| !cluster.replicas.is_heard(node)).filter(needs_it).collect();

@@ -234,7 +234,7 @@ fn all_waiting_work_is_reported_and_bounded() {
     let now = Now { mono: NOW, wall: TimestampMs(0) };
     let half = Bytes::from(vec![0; FORWARDED_BYTES_MAX / 2]);
     let mut effects = Vec::new();
-    for (request, answers) in [(1, 0), (2, 1), (3, 2)] {
+    for (request, responses) in [(1, 0), (2, 1), (3, 2)] {
         let batch = |place| ForwardedBatch {
             place,
             partition: PartitionId::METADATA,
@@ -251,9 +251,12 @@ fn all_waiting_work_is_reported_and_bounded() {
             demand(half.len()),
             &mut effects,
         );
-        assert_eq!(effects.len(), answers, "what came first is answered");
+        assert_eq!(effects.len(), responses, "what came first is answered");
         let ShardReport::Stats(stats) = host.report(Question::Stats) else { panic!("asked for them") };
-        let told = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
-        assert_eq!((told.bytes, told.bytes_max), (2 * half.len() as u64, Some(FORWARDED_BYTES_MAX as u64)));
+        let reported = stats.memory.into_iter().find(|held| held.owner == "waiting_batches").unwrap();
+        assert_eq!(
+            (reported.bytes, reported.bytes_max),
+            (2 * half.len() as u64, Some(FORWARDED_BYTES_MAX as u64))
+        );
     }
 }

@@ -52,10 +52,10 @@ fn describe(client: &mut Client, filter: &DeleteAclsFilter<'_>) -> Vec<(String, 
     });
     let response: DescribeAclsResponse<'_> = answer.read();
     assert_eq!(response.error_code, KafkaError::None);
-    let told = response.resources.iter().map(|resource| {
+    let reported = response.resources.iter().map(|resource| {
         (resource.resource_name.to_string(), resource.acls.iter().map(|acl| acl.operation).collect())
     });
-    told.collect()
+    reported.collect()
 }
 
 #[test]
@@ -121,8 +121,11 @@ fn invalid_acls_are_refused_with_kafkas_messages_and_the_rest_are_created() {
             "\"localhost\" is not an IP address; host names and networks are not supported, * matches all",
         ),
     ] {
-        let told = create(&mut client, vec![bad, good()]);
-        assert_eq!(told, [(KafkaError::InvalidRequest, words.to_owned()), (KafkaError::None, String::new())]);
+        let reported = create(&mut client, vec![bad, good()]);
+        assert_eq!(
+            reported,
+            [(KafkaError::InvalidRequest, words.to_owned()), (KafkaError::None, String::new())]
+        );
     }
     assert_eq!(describe(&mut client, &any()).len(), 1);
 }
@@ -132,10 +135,10 @@ fn very_many_acls_are_described_and_deleted() {
     let mut client = Client::permitted(1, &[]);
     client.permit(&[], Some(true));
     let names: Vec<String> = (0..2 * CHANGED_MAX + 1).map(|number| format!("topic-{number:05}")).collect();
-    let told = create(&mut client, names.iter().map(|name| creation(2, name, 3)).collect());
-    assert!(told.len() == names.len() && told.iter().all(|(code, _)| *code == KafkaError::None));
-    let told: Vec<String> = describe(&mut client, &any()).into_iter().map(|(name, _)| name).collect();
-    assert_eq!(told, names);
+    let reported = create(&mut client, names.iter().map(|name| creation(2, name, 3)).collect());
+    assert!(reported.len() == names.len() && reported.iter().all(|(code, _)| *code == KafkaError::None));
+    let reported: Vec<String> = describe(&mut client, &any()).into_iter().map(|(name, _)| name).collect();
+    assert_eq!(reported, names);
     let answer = client.ask(&DeleteAclsRequest { filters: vec![any()] });
     let response: DeleteAclsResponse<'_> = answer.read();
     assert_eq!(response.filter_results[0].matching_acls.len(), names.len());
@@ -146,8 +149,8 @@ fn very_many_acls_are_described_and_deleted() {
 fn there_are_no_acls_without_authentication() {
     let mut client = Client::new(1);
     let off = KafkaError::SecurityDisabled;
-    let told = create(&mut client, vec![creation(2, "orders", 3)]);
-    assert_eq!(told, [(off, "No Authorizer is configured.".to_owned())]);
+    let reported = create(&mut client, vec![creation(2, "orders", 3)]);
+    assert_eq!(reported, [(off, "No Authorizer is configured.".to_owned())]);
     let answer = client.ask(&DescribeAclsRequest { resource_type_filter: FILTER_ANY, ..Default::default() });
     let response: DescribeAclsResponse<'_> = answer.read();
     assert_eq!(response.error_code, off);

@@ -95,9 +95,9 @@ fn offsets_of_nonexistent_partitions_cannot_be_deleted() {
     let topics = vec![topic("none", &[0]), topic("orders", &[2, 1, -1])];
     let answer = client.ask(&OffsetDeleteRequest { group_id: "billing", topics });
     let response: OffsetDeleteResponse<'_> = answer.read();
-    let told = response.topics.iter().flat_map(|topic| &topic.partitions).map(|part| part.error_code);
+    let reported = response.topics.iter().flat_map(|topic| &topic.partitions).map(|part| part.error_code);
     let unknown = KafkaError::UnknownTopicOrPartition;
-    assert!(told.eq([unknown, unknown, KafkaError::None, unknown]));
+    assert!(reported.eq([unknown, unknown, KafkaError::None, unknown]));
     let none = OffsetDeleteRequest { group_id: "none", topics: vec![topic("none", &[0])] };
     let answer = client.ask(&none);
     assert_eq!(answer.read::<OffsetDeleteResponse<'_>>().error_code, KafkaError::GroupIdNotFound);
@@ -113,9 +113,12 @@ fn committed_offsets_are_returned_in_every_version() {
     let group = OffsetFetchRequestGroup { group_id: "billing", topics: None, ..Default::default() };
     let answer = client.ask(&OffsetFetchRequest { groups: vec![group], ..Default::default() });
     let response: OffsetFetchResponse<'_> = answer.read();
-    let told = &response.groups[0].topics[0].partitions[0];
-    assert_eq!((told.partition_index, told.committed_offset, told.committed_leader_epoch), (1, 42, 3));
-    assert_eq!(told.metadata.as_deref(), Some("mine"));
+    let reported = &response.groups[0].topics[0].partitions[0];
+    assert_eq!(
+        (reported.partition_index, reported.committed_offset, reported.committed_leader_epoch),
+        (1, 42, 3)
+    );
+    assert_eq!(reported.metadata.as_deref(), Some("mine"));
 
     for version in 1..=7 {
         let topic = OffsetFetchRequestTopic { name: "orders", partition_indexes: vec![0, 1, 0] };
@@ -169,9 +172,9 @@ fn groups_are_listed_described_and_deleted() {
     for (version, code) in [(6, KafkaError::GroupIdNotFound), (5, KafkaError::None)] {
         let answer = client.ask_shard(0, version, &request);
         let response: DescribeGroupsResponse<'_> = answer.read();
-        let told: Vec<_> =
+        let reported: Vec<_> =
             response.groups.iter().map(|group| (group.error_code, &*group.group_state)).collect();
-        assert_eq!(told, [(KafkaError::None, "Empty"), (code, "Dead")]);
+        assert_eq!(reported, [(KafkaError::None, "Empty"), (code, "Dead")]);
         let expected = (version == 6).then_some("Group nobody not found.");
         assert_eq!(response.groups[1].error_message.as_deref(), expected);
     }

@@ -121,9 +121,9 @@ pub(super) fn answers(broker: &mut impl Broker) -> String {
         change(broker, permitted, false);
         let title = if permitted.is_empty() { "nothing" } else { permitted };
         writeln!(text, "{title}:").expect("text takes text");
-        for (index, (label, answer)) in results.iter().enumerate() {
-            if first.get(index) != Some(&(*label, answer.clone())) {
-                writeln!(text, "  {label}: {answer}").expect("text takes text");
+        for (index, (label, response)) in results.iter().enumerate() {
+            if first.get(index) != Some(&(*label, response.clone())) {
+                writeln!(text, "  {label}: {response}").expect("text takes text");
             }
         }
         if first.is_empty() {
@@ -215,10 +215,10 @@ fn change(broker: &mut impl Broker, permitted: &str, is_permitted: bool) {
 }
 
 /// Summarizes a response as its error codes and authorized operations.
-fn summary(answer: &str) -> String {
+fn summary(response: &str) -> String {
     let values = |field: &str| -> BTreeSet<String> {
         let value = |rest: &str| rest.split([',', ' ', '}']).next().unwrap_or_default().to_owned();
-        answer.split(field).skip(1).map(value).collect()
+        response.split(field).skip(1).map(value).collect()
     };
     let mut codes = values("error_code: ");
     if codes.len() > 1 {
@@ -258,7 +258,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
             results.push(($label, summary(&ask!(broker, false, $version, $request, $response))))
         };
     }
-    let [orders, wishes, none] = TOPICS;
+    let [orders, actions, none] = TOPICS;
     let [billing, readers] = GROUPS;
 
     let mut records = BatchBuilder::new(Codec::None);
@@ -381,7 +381,7 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
         validate_only: true,
         ..Default::default()
     };
-    tell!("CreateTopics", 7, create(wishes), CreateTopicsResponse<'_>);
+    tell!("CreateTopics", 7, create(actions), CreateTopicsResponse<'_>);
     tell!("CreateTopics, is there", 7, create(orders), CreateTopicsResponse<'_>);
     let raise = create_partitions::CreatePartitionsRequest {
         topics: vec![create_partitions::CreatePartitionsTopic { name: orders, count: 2, assignments: None }],
@@ -519,8 +519,8 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
     tell!("DeleteAcls", 3, DeleteAclsRequest { filters: vec![filter] }, DeleteAclsResponse<'_>);
 
     // The remaining requests may create or delete resources.
-    let wish = MetadataRequest { allow_auto_topic_creation: true, ..by_name(wishes) };
-    let wished = ask!(broker, false, 9, wish, MetadataResponse<'_>);
+    let action = MetadataRequest { allow_auto_topic_creation: true, ..by_name(actions) };
+    let wished = ask!(broker, false, 9, action, MetadataResponse<'_>);
     results.push(("Metadata that creates", is_denied(&wished)));
     let partitions = vec![offset_delete::OffsetDeleteRequestPartition { partition_index: 7 }];
     let topics = vec![offset_delete::OffsetDeleteRequestTopic { name: orders, partitions }];
@@ -542,12 +542,16 @@ fn ask_all(broker: &mut impl Broker) -> Vec<(&'static str, String)> {
 }
 
 /// Reports whether a response mentions `name`.
-fn is_reported(answer: &str, name: &str) -> String {
-    if answer.contains(&format!("{name:?}")) { "names it".to_owned() } else { "does not name it".to_owned() }
+fn is_reported(response: &str, name: &str) -> String {
+    if response.contains(&format!("{name:?}")) {
+        "names it".to_owned()
+    } else {
+        "does not name it".to_owned()
+    }
 }
 
 /// Reports only the authorization outcome, for requests whose responses otherwise differ between brokers.
-fn is_denied(answer: &str) -> String {
-    let codes = summary(answer);
+fn is_denied(response: &str) -> String {
+    let codes = summary(response);
     if codes.contains("AuthorizationFailed") { codes } else { "permitted".to_owned() }
 }

@@ -29,8 +29,8 @@ impl Broker for Node {
         self.node.send(self.connection, request);
         self.node.pass(core::time::Duration::ZERO);
         let sent = self.node.take_sent(self.connection);
-        let (answer, _) = frame::split(&sent, u32::MAX).unwrap().expect("an answer that needs no time");
-        answer.to_vec()
+        let (response, _) = frame::split(&sent, u32::MAX).unwrap().expect("an answer that needs no time");
+        response.to_vec()
     }
 }
 
@@ -39,8 +39,8 @@ fn every_api_responds_like_kafka_with_and_without_each_permission() {
     let logins = || Logins::new(Demand::Optional, &[7; 32]);
     let mut node = TestNode::new(2, |host| host.with_logins(logins()));
     let connection = node.connect(0, Listener::Kafka);
-    let told = acl_matrix::answers(&mut Node { node, connection });
-    assert_eq!(acl_matrix::difference(&told), None);
+    let reported = acl_matrix::answers(&mut Node { node, connection });
+    assert_eq!(acl_matrix::difference(&reported), None);
 }
 
 #[test]

@@ -107,8 +107,8 @@ impl Producer {
     /// Sends a batch, whether or not its partition was added to the transaction.
     fn send(&mut self, version: i16, index: i32, sequence: i32) -> KafkaError {
         let batch = self.batch(sequence);
-        let answer = self.ask(version, &produce(index, &batch));
-        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code
+        let response = self.ask(version, &produce(index, &batch));
+        response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code
     }
 
     fn produce(&mut self, index: i32, sequence: i32) {
@@ -137,8 +137,8 @@ impl Producer {
             topics,
             ..Default::default()
         };
-        let answer = self.ask(if self.is_new { 5 } else { 4 }, &request);
-        answer.read::<TxnOffsetCommitResponse<'_>>().topics[0].partitions[0].error_code
+        let response = self.ask(if self.is_new { 5 } else { 4 }, &request);
+        response.read::<TxnOffsetCommitResponse<'_>>().topics[0].partitions[0].error_code
     }
 
     fn end(&mut self, committed: bool) -> KafkaError {
@@ -178,8 +178,10 @@ impl Producer {
     }
 
     fn state(&mut self) -> String {
-        let answer = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID] });
-        answer.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].transaction_state.to_string()
+        let response = self.ask(0, &DescribeTransactionsRequest { transactional_ids: vec![ID] });
+        response.read::<DescribeTransactionsResponse<'_>>().transaction_states[0]
+            .transaction_state
+            .to_string()
     }
 }
 
@@ -237,9 +239,9 @@ fn a_batch_outside_its_transaction_opens_none() {
     assert_eq!(producer.end(false), FINE);
     assert_eq!(producer.send(11, 0, 1), KafkaError::TransactionAbortable);
     let batch = producer.batch(1);
-    let answer = producer.ask(12, &ProduceRequest { transactional_id: None, ..produce(0, &batch) });
+    let response = producer.ask(12, &ProduceRequest { transactional_id: None, ..produce(0, &batch) });
     assert_eq!(
-        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
+        response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
         KafkaError::InvalidTxnState
     );
     assert_eq!(producer.read(0), (2, 2, vec![0]));
@@ -254,8 +256,8 @@ fn batches_wait_in_order_behind_the_first() {
     producer.client.node.send(connection, &requests.concat());
     producer.client.node.pass(Duration::ZERO);
     for offset in 0..5 {
-        let answer = producer.client.answer(connection, 12).expect("an answer");
-        let part = answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].clone();
+        let response = producer.client.answer(connection, 12).expect("an answer");
+        let part = response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].clone();
         assert_eq!((part.error_code, part.base_offset), (FINE, offset));
     }
 }
@@ -276,9 +278,9 @@ fn abandoned_transaction_times_out_and_its_producer_is_fenced() {
         let latest = |producer: &mut Producer, isolation_level| {
             let partitions = vec![ListOffsetsPartition { timestamp: -1, ..Default::default() }];
             let topics = vec![ListOffsetsTopic { name: TOPIC, partitions }];
-            let answer =
+            let response =
                 producer.ask(7, &ListOffsetsRequest { isolation_level, topics, ..Default::default() });
-            let listed = answer.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].clone();
+            let listed = response.read::<ListOffsetsResponse<'_>>().topics[0].partitions[0].clone();
             assert_eq!(listed.timestamp, -1);
             listed.offset
         };
@@ -345,12 +347,15 @@ fn a_transactional_id_takes_permission() {
             .error_code,
         ID_DENIED
     );
-    let answer = client.ask(&DescribeTransactionsRequest { transactional_ids: vec![ID] });
-    assert_eq!(answer.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].error_code, ID_DENIED);
-    client.permit(&[(Operation::Write, Resource::topic(TOPIC))], None);
-    let answer = client.ask(&produce(0, &[]));
+    let response = client.ask(&DescribeTransactionsRequest { transactional_ids: vec![ID] });
     assert_eq!(
-        answer.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
+        response.read::<DescribeTransactionsResponse<'_>>().transaction_states[0].error_code,
+        ID_DENIED
+    );
+    client.permit(&[(Operation::Write, Resource::topic(TOPIC))], None);
+    let response = client.ask(&produce(0, &[]));
+    assert_eq!(
+        response.read::<ProduceResponse<'_>>().responses[0].partition_responses[0].error_code,
         ID_DENIED
     );
 }

@@ -14,8 +14,8 @@ use crate::boot::{BootError, LogName, SUPERBLOCK};
 impl Verifier<'_> {
     /// Reports log damage, torn tails and the partitions that open read-only.
     pub(super) fn report_logs(&mut self, found: &LogReport, living: &LivePartitions) -> Result<(), Stopped> {
-        for (log, rot) in &found.report.rot {
-            self.report_corruption(*log, rot, living)?;
+        for (log, corruption) in &found.report.rot {
+            self.report_corruption(*log, corruption, living)?;
         }
         for (log, mended) in &found.report.mended {
             let meaning = format!(
@@ -48,12 +48,12 @@ impl Verifier<'_> {
     fn report_corruption(
         &mut self,
         log: LogName,
-        rot: &Corruption,
+        corruption: &Corruption,
         living: &LivePartitions,
     ) -> Result<(), Stopped> {
-        let path = file_name(log, rot.file);
-        let Corruption { first, last, position, .. } = rot;
-        match &rot.lost {
+        let path = file_name(log, corruption.file);
+        let Corruption { first, last, position, .. } = corruption;
+        match &corruption.lost {
             Lost::Groups => {
                 let which = if first == last {
                     format!("group {first}")

@@ -25,14 +25,14 @@ fn boot_names_the_topics_of_damaged_partitions() {
     let place = log.windows(needle.len()).rposition(|window| window == needle).unwrap();
     log[place] ^= 1;
     memory.0.remove(&segment_path());
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let mut tell = |report: &BootReport| {
-        told.extend(report.rot.iter().map(|(_, rot)| report.describe(&rot.lost)));
-        told.extend(report.segments_missing.iter().map(|path| report.owner_of(path)));
+        reported.extend(report.rot.iter().map(|(_, corruption)| report.describe(&corruption.lost)));
+        reported.extend(report.segments_missing.iter().map(|path| report.owner_of(path)));
     };
     boot(&mut memory, OPTIONS, &mut tell).unwrap();
     let lost = "a batch of the records 0 to 0 (orders/1); `ringmain cluster health` says whether records are missing";
-    assert_eq!(told, [lost, "orders/0"]);
+    assert_eq!(reported, [lost, "orders/0"]);
 }
 
 #[test]

@@ -292,8 +292,8 @@ fn boot_fails_and_removes_nothing_without_the_metadata_log() {
     for _ in 0..2 {
         let refused = boot(&mut memory, OPTIONS, &mut |_| ()).map(drop);
         assert!(matches!(refused, Err(BootError::MetadataDamaged)), "{refused:?}");
-        let told = refused.unwrap_err().to_string();
-        assert!(told.contains("empty data directory") && told.contains("backup"), "{told}");
+        let reported = refused.unwrap_err().to_string();
+        assert!(reported.contains("empty data directory") && reported.contains("backup"), "{reported}");
     }
     assert!(memory.0.contains_key(&segment_path()));
 }
@@ -433,11 +433,12 @@ fn index_file_that_is_damaged_or_disagrees_with_intact_batches_is_reported() {
         let mut flipped = memory.clone();
         flipped.0.get_mut(&path).unwrap()[place] ^= 1;
         let (findings, summary) = verified(&flipped);
-        let [Finding { kind: FindingKind::IndexUnusable, path: told, partition: hit, .. }] = &findings[..]
+        let [Finding { kind: FindingKind::IndexUnusable, path: reported, partition: hit, .. }] =
+            &findings[..]
         else {
             panic!("byte {place}: {findings:?}")
         };
-        assert_eq!((told, *hit), (&path, Some(partition(0))));
+        assert_eq!((reported, *hit), (&path, Some(partition(0))));
         assert!(summary.is_sound(), "nothing is lost with it");
     }
     memory.0.insert(path, encoded(IndexFooter { segment_crc: segment_crc ^ 1, ..footer }));
@@ -578,12 +579,12 @@ fn records_missing_between_segments_are_reported() {
 fn caller_can_stop_verification_early() {
     let mut memory = sample();
     memory.0.get_mut(SUPERBLOCK).unwrap()[20] ^= 1;
-    let mut told = 0;
+    let mut reported = 0;
     let stopped = verify(&mut memory, &mut |_| {
-        told += 1;
+        reported += 1;
         Err(Stopped)
     });
-    assert_eq!((stopped, told), (Err(Stopped), 1));
+    assert_eq!((stopped, reported), (Err(Stopped), 1));
 }
 
 #[path = "lost_logs_tests.rs"]

@@ -59,14 +59,14 @@ fn unknown_api_versions_version_has_a_header_and_a_response() {
     let unsupported = DecodeError::UnsupportedVersion { api: Api::ApiVersions, version: 99 };
     assert_eq!(ApiVersionsRequest::decode(body, 99), Err(unsupported));
 
-    let answer = ApiVersionsResponse::unsupported(&(0..=4)).encode(5, 0).into_bytes();
-    assert_eq!(&answer[..], b"\0\0\0\x10\0\0\0\x05\0\x23\0\0\0\x01\0\x12\0\0\0\x04");
+    let response = ApiVersionsResponse::unsupported(&(0..=4)).encode(5, 0).into_bytes();
+    assert_eq!(&response[..], b"\0\0\0\x10\0\0\0\x05\0\x23\0\0\0\x01\0\x12\0\0\0\x04");
 }
 
 #[test]
 fn produce_is_advertised_from_version_0() {
-    let told = ApiVersion::told(Api::Produce, &(3..=11));
-    assert_eq!((told.min_version, told.max_version), (0, 11));
+    let reported = ApiVersion::told(Api::Produce, &(3..=11));
+    assert_eq!((reported.min_version, reported.max_version), (0, 11));
     assert_eq!(ApiVersion::told(Api::Fetch, &(4..=17)).min_version, 4);
 }
 
@@ -81,8 +81,8 @@ fn client_id_may_be_anything_or_null() {
 fn strings_too_long_for_the_wire_are_truncated() {
     let long = "ä".repeat(20_000);
     for version in [2, 3] {
-        let answer = describe_groups_response(&long).encode(0, version).into_bytes();
-        let (_, read) = describe_groups::DescribeGroupsResponse::decode(&answer[4..], version).unwrap();
+        let response = describe_groups_response(&long).encode(0, version).into_bytes();
+        let (_, read) = describe_groups::DescribeGroupsResponse::decode(&response[4..], version).unwrap();
         assert_eq!(read.groups[0].group_id.len(), 32_766);
     }
 }

@@ -128,9 +128,9 @@ impl Parser<'_> {
 
     fn text(&mut self) -> String {
         let mut escaped = false;
-        let end = self.rest[1..].find(|letter| {
-            let ends = letter == '"' && !escaped;
-            escaped = letter == '\\' && !escaped;
+        let end = self.rest[1..].find(|envelope| {
+            let ends = envelope == '"' && !escaped;
+            escaped = envelope == '\\' && !escaped;
             ends
         });
         let (text, rest) = self.rest.split_at(end.expect("a text ends") + 2);
@@ -156,9 +156,9 @@ impl Parser<'_> {
                             .iter()
                             .fold(0, |byte, digit| byte << 4 | digit.to_digit(16).expect("a digit") as u8)
                     }
-                    letter => letter,
+                    envelope => envelope,
                 },
-                letter => letter,
+                envelope => envelope,
             };
             bytes.push(Tree::Leaf(byte.to_string()));
         }

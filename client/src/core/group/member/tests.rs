@@ -139,8 +139,8 @@ fn a_member_joins_with_the_id_that_it_is_given() {
     let mut desk = Desk::new(settings());
     assert!(matches!(desk.poll(), Task::Join(request) if request.member.is_empty()));
     let error = GroupErrorCode::MemberIdRequired.number();
-    let told = JoinGroupResponse { error, member: "app-1".into(), ..JoinGroupResponse::default() };
-    desk.member.handle_joined(desk.now, Ok(told));
+    let reported = JoinGroupResponse { error, member: "app-1".into(), ..JoinGroupResponse::default() };
+    desk.member.handle_joined(desk.now, Ok(reported));
     assert!(matches!(desk.poll(), Task::Join(request) if request.member == "app-1"));
     desk.read();
 }
@@ -553,8 +553,8 @@ fn leaving_member_stops_retrying_its_commit_when_its_session_ends() {
         let (request, _) = desk.commit();
         desk.now += 30 * SECOND;
         let lost = ClientError::TimedOut { waited_for: "commit_offsets".to_owned() };
-        let told = desk.member.handle_committed(desk.now, &request, Err(lost));
-        assert_eq!(told.is_some(), is_given_up);
+        let reported = desk.member.handle_committed(desk.now, &request, Err(lost));
+        assert_eq!(reported.is_some(), is_given_up);
     }
     assert!(matches!(desk.next(), Task::Leave(_)));
 }

@@ -85,8 +85,8 @@ impl Coordinator {
             return Some(SyncGroupResponse { error, assignment: Vec::new() });
         }
         if self.state == State::Syncing && request.from.member == self.leader {
-            for told in &request.assignments {
-                self.seats.get_mut(&told.member).unwrap().assignment.clone_from(&told.assignment);
+            for reported in &request.assignments {
+                self.seats.get_mut(&reported.member).unwrap().assignment.clone_from(&reported.assignment);
             }
             self.state = State::Stable;
         }

@@ -560,7 +560,7 @@ fn second_designated_candidate_does_not_disturb_the_first() {
         "it is asked for its vote, which its disk delays"
     );
     (0..5).for_each(|_| cluster.pass(100));
-    let told = cluster.under_way.iter().filter(|(_, _, message)| message.body == Body::TimeoutNow);
-    let told: Vec<(usize, LeaderEpoch)> = told.map(|(_, to, message)| (*to, message.epoch)).collect();
-    assert_eq!(told.first(), Some(&(2, epoch)), "it may have voted in a newer one");
+    let reported = cluster.under_way.iter().filter(|(_, _, message)| message.body == Body::TimeoutNow);
+    let reported: Vec<(usize, LeaderEpoch)> = reported.map(|(_, to, message)| (*to, message.epoch)).collect();
+    assert_eq!(reported.first(), Some(&(2, epoch)), "it may have voted in a newer one");
 }

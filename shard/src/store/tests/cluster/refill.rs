@@ -242,8 +242,8 @@ fn goes_on(
     let (now, copy) = (cluster.now.mono, &mut cluster.members[2]);
     let mut effects: Effects<()> = Vec::new();
     copy.replicas.handle_message(now, peer(node), message, &mut copy.store, &mut effects);
-    let mut answers = core::iter::from_fn(|| copy.replicas.poll_message(&copy.store));
-    !answers.any(|(_, message)| matches!(message.body, Body::Appended { answer: Answer::Damaged, .. }))
+    let mut responses = core::iter::from_fn(|| copy.replicas.poll_message(&copy.store));
+    !responses.any(|(_, message)| matches!(message.body, Body::Appended { answer: Answer::Damaged, .. }))
 }
 
 #[test]
@@ -434,9 +434,9 @@ fn replica_on_a_slow_disk_resets_once_however_often_it_is_requested() {
     for _ in 0..50 {
         cluster.step(follower);
     }
-    let answer = Body::Appended { round: 1_001, answer: Answer::Durable(position) };
+    let response = Body::Appended { round: 1_001, answer: Answer::Durable(position) };
     assert!(
-        cluster.under_way.iter().any(|(_, _, message)| message.body == answer),
+        cluster.under_way.iter().any(|(_, _, message)| message.body == response),
         "{:?}",
         cluster.under_way
     );
