@@ -1,7 +1,7 @@
 //! Chooses nodes for replicas and voters, spreading them over racks first and then over nodes.
 //!
 //! Every node independently computes the placement of a new topic and the voters of the metadata log, and recomputes them at each start. So
-//! [`rows`] and [`voters`] are part of the metadata log's format, and their results must never change.
+//! `rows` and `voters` are part of the metadata log's format, and their results must never change.
 
 use std::collections::BTreeMap;
 

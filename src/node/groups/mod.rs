@@ -1,7 +1,7 @@
 //! Hosts group coordinators on a shard: routes requests to them, tracks their partitions and drives their background work.
 //!
 //! A client's shard finds the partition of `__consumer_offsets` that stores a group, sends a request to the shard that owns it, and
-//! responds to the client once all responses have arrived. The owner has a [`Slot`] for each such partition: it loads the partition from
+//! responds to the client once all responses have arrived. The owner has a `Slot` for each such partition: it loads the partition from
 //! its start, and then its coordinator serves requests.
 
 pub(crate) mod audit;
