@@ -164,7 +164,7 @@ mod tests {
     fn a_schema_says_what_its_document_says() {
         let schema = Wish::schema();
         assert_eq!(schema["required"], json!(["what"]));
-        assert_eq!(schema["description"], "A wish.");
+        assert_eq!(schema["description"], "A request.");
         assert_eq!(schema["properties"]["what"], json!({ "type": "string", "description": "What for." }));
         assert!(serde_json::from_str::<Wish>(r#"{"what":"tea"}"#).is_ok());
         assert!(serde_json::from_str::<Wish>(r#"{"what":"tea","offen":1}"#).is_err());
