@@ -206,6 +206,7 @@ impl ShardHost {
         let mut nodes = vec![here];
         let mut problems: Vec<String> = self.founding_problem().into_iter().collect();
         problems.extend(self.state.lease_problem().into_iter().chain(self.auth_problems()));
+        problems.extend(unrecorded_address_problem(&self.state.catalog));
         problems.extend(self.conditions().into_iter().map(|(_, words)| words));
         for status in self.state.links.iter().flat_map(|links| links.status()) {
             let reachable = self.state.is_reachable(&status);
@@ -372,6 +373,15 @@ impl ShardState {
     pub(crate) fn nodes_behind(&self) -> Vec<NodeBehind> {
         self.cluster.as_ref().map_or_else(Vec::new, |cluster| cluster.replicas.behind(&self.store))
     }
+}
+
+/// Reports a member whose address is not in the metadata yet. Nodes that have joined know the others only from there after a restart.
+fn unrecorded_address_problem(catalog: &Catalog) -> Option<String> {
+    let (layout, nodes) = (catalog.layout(), || catalog.members().iter().map(|member| member.node));
+    let unrecorded = nodes().find(|&node| layout.site(node).is_none())?;
+    nodes().any(|node| layout.joined(node).is_some()).then(|| {
+        format!("the address of node {unrecorded} is not in the metadata yet; restart no node until it is")
+    })
 }
 
 #[cfg(test)]
