@@ -5,6 +5,7 @@
 mod cluster;
 mod coordinator_runtime;
 mod data;
+mod event_loop;
 pub mod groups;
 pub mod host;
 mod hot;

@@ -20,6 +20,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("src/coordinators/", &["metadata", "access", "shard", "wire"]),
     ("src/peer/", &["tls", "shard", "wire"]),
     ("src/hot/", &["shard", "wire"]),
+    ("src/scheduling/", &["coordinators", "shard", "wire"]),
     ("src/traces/", &["shard", "wire"]),
     (
         "src/node/",
@@ -27,6 +28,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "coordinators",
             "peer",
             "hot",
+            "scheduling",
             "traces",
             "metadata",
             "tls",

@@ -21,6 +21,7 @@ const LOGIC: &[&str] = &[
     "src/coordinators/",
     "src/peer/",
     "src/hot/",
+    "src/scheduling/",
     "src/traces/",
     "src/node/",
 ];

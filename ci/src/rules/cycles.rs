@@ -11,15 +11,18 @@ use super::{Finding, Rule};
 pub(super) const RULE: Rule =
     Rule { text: "no cycle between the top-level folders of a crate in src/ (ci/src/rules/cycles.rs)", find };
 
-/// Crates that still have cycles.
-const EXEMPT: &[&str] = &["src/node/"];
+/// The folders of `node` that share one `ShardHost`, and may form a cycle among themselves. The client protocols may not be part of it.
+const EXEMPT: (&str, &[&str]) = (
+    "src/node/",
+    &["cluster", "coordinator_runtime", "data", "groups", "host", "hot", "metadata", "transactions"],
+);
 
 /// For each top-level module, the modules that it uses, with the file and line of the first use.
 type Graph<'a> = BTreeMap<&'a str, BTreeMap<&'a str, (&'a str, usize)>>;
 
 fn find(tree: &Tree) -> Vec<Finding> {
     let roots = tree.ending("/Cargo.toml").filter_map(|(path, _)| path.strip_suffix("Cargo.toml"));
-    let roots = roots.filter(|root| root.starts_with("src/") && !EXEMPT.contains(root));
+    let roots = roots.filter(|root| root.starts_with("src/"));
     roots.flat_map(|root| find_in_crate(tree, root)).collect()
 }
 
@@ -42,7 +45,7 @@ fn find_in_crate(tree: &Tree, root: &str) -> Vec<Finding> {
         }
     }
     let mut findings = Vec::new();
-    for &folder in &folders {
+    for &folder in folders.iter().filter(|folder| root != EXEMPT.0 || !EXEMPT.1.contains(folder)) {
         for (&used, &(path, line)) in graph.get(folder).into_iter().flatten() {
             let reached = reachable(&graph, used, folder);
             let leads_back = |other: &&&str| reachable(&graph, other, "").contains(folder);
@@ -136,14 +139,25 @@ mod tests {
     }
 
     #[test]
-    fn tests_comments_inner_modules_and_exempt_crates_do_not_count() {
+    fn only_the_exempt_folders_of_node_may_form_a_cycle() {
+        let tree = Tree::of(&[
+            ("src/node/Cargo.toml", ""),
+            ("src/node/host/mod.rs", "use crate::{data, kafka};"),
+            ("src/node/data/mod.rs", "use crate::host;"),
+            ("src/node/kafka/mod.rs", "use crate::host;"),
+        ]);
+        let paths: Vec<_> = find(&tree).into_iter().map(|finding| finding.path).collect();
+        assert_eq!(paths, ["src/node/kafka/mod.rs"]);
+    }
+
+    #[test]
+    fn tests_comments_and_inner_modules_do_not_count() {
         for (root, file, text) in [
             ("src/x/", "b/tests.rs", "use crate::a::A;"),
             ("src/x/", "b/x.rs", "#[cfg(test)]\nmod tests {\n    use crate::a::A;\n}"),
             ("src/x/", "b/x.rs", "/// See [`crate::a`]."),
             ("src/x/", "b/x.rs", "use super::a::A;\nuse crate::{d::{a, c}};"),
             ("src/x/", "a/x.rs", "use crate::c::C;"),
-            ("src/node/", "b/x.rs", "use crate::a::A;"),
         ] {
             assert_eq!(found(root, file, text), [""; 0], "{text}");
         }

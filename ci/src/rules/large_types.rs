@@ -12,7 +12,7 @@ pub(super) const RULE: Rule = Rule {
 
 /// The folder, the type, and its numbers of fields and methods.
 const CEILINGS: &[(&str, &str, usize, usize)] = &[
-    ("src/node/", "ShardHost", 19, 387),
+    ("src/node/", "ShardHost", 18, 379),
     ("shard/src/", "Store", 37, 232),
     ("shard/src/", "Replicas", 33, 151),
 ];

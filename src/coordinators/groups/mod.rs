@@ -24,6 +24,7 @@ mod loading;
 pub mod member_ids;
 mod members;
 mod membership;
+pub mod native;
 mod offsets;
 mod pending;
 pub mod record;

@@ -5,6 +5,7 @@
 //! discard no records for them.
 
 use ringmain_metadata::catalog::Catalog;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::replica::message::{Body, Message};
 use ringmain_wire::ids::{PartitionId, ShardId};
@@ -58,6 +59,7 @@ impl ShardHost {
             self.state.store.step_down(id);
         }
         self.state.catalog = Catalog::default();
+        self.state.timers.wake(Task::Unmute);
         self.groups.note_moved();
         self.transactions.note_moved();
     }

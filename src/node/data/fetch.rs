@@ -25,11 +25,11 @@ use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
 use crate::host::connection::{Connection, Segment};
-use crate::host::dispatch::Flow;
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{FetchGather, FetchedParts, LocalFetch, RequestSender, Waiting, ticket};
 
@@ -73,7 +73,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if sub_fetches.is_empty() {
-            self.respond_fetched(reply, parts);
+            reply.respond(self, Response::Fetched(parts));
             return Flow::Next;
         }
         // Errors are reported without waiting.
@@ -353,7 +353,7 @@ impl ShardHost {
             order.shards_with_records =
                 Some(giving).filter(|&giving| giving > 0).or(order.shards_with_records);
         }
-        self.respond_fetched(reply, parts);
+        reply.respond(self, Response::Fetched(parts));
     }
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {

@@ -1,6 +1,7 @@
 //! The cross-shard messages for fetches. They travel in envelopes, because a fetch may wait long and many can be outstanding at a time.
 
 use bytes::Bytes;
+use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
@@ -9,7 +10,6 @@ use super::gathering::ProgressReporter;
 use super::{FetchPart, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::MailEnvelope;
 use crate::host::requests::{LocalFetch, RequestSender};
 
 /// A fetch message in an envelope between shards.

@@ -6,6 +6,7 @@ use std::vec;
 
 use ringmain_access::permissions::Operation;
 use ringmain_coordinators::groups::Allowance;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
@@ -17,10 +18,10 @@ use super::{OffsetFound, OffsetLookup, PartError, Position};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{RequestSender, Waiting, ticket};
 
@@ -114,7 +115,7 @@ impl ShardHost {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
         let reply = Reply { key: connection.reserve_answer(), form };
         if missing == 0 {
-            self.clients.respond_offsets(reply, parts);
+            reply.respond(self, Response::Offsets(parts));
             return Flow::Next;
         }
         let number = self.requests.insert(Waiting::ListOffsets(ListOffsetsGather { reply, parts, missing }));
@@ -144,6 +145,7 @@ impl ShardHost {
         let mut left = self.clients.turns.left();
         if !self.continue_lookups(&mut lookup, &mut left, effects) {
             self.data.offset_lookups.0.push_back(lookup);
+            self.state.timers.wake(Task::OffsetLookups);
         }
         self.clients.turns.set_budget(left);
     }
@@ -344,7 +346,7 @@ impl ShardHost {
             && let Some(Waiting::ListOffsets(ListOffsetsGather { reply, parts, .. })) =
                 self.requests.remove(number)
         {
-            self.clients.respond_offsets(reply, parts);
+            reply.respond(self, Response::Offsets(parts));
         }
     }
 }

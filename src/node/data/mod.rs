@@ -3,6 +3,7 @@
 //!
 //! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`ResponseContext`](crate::host::reply::ResponseContext).
 
+pub(crate) mod chunks;
 pub(crate) mod fetch;
 pub(crate) mod fetch_messages;
 pub(crate) mod fetch_order;

@@ -16,10 +16,10 @@ use ringmain_wire::ids::{
 use super::PartError;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
@@ -256,7 +256,7 @@ impl ShardHost {
             self.access
                 .audit
                 .finish_each(change, parts.iter().map(|part| Outcome::of(part.as_ref().err().copied())));
-            self.clients.respond_tasks(reply, parts);
+            reply.respond(self, Response::Tasks(parts));
         }
     }
 }

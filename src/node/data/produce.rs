@@ -6,6 +6,7 @@ use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_metadata::config::MAX_MESSAGE_BYTES_LIMIT;
 use ringmain_peer::Peer;
+use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
@@ -22,13 +23,12 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::congestion::Demand;
 use crate::host::connection::Connection;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::{RequestKind, bulk_slots};
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, split_ticket, ticket};
-use crate::host::stages::ProduceTimes;
 use crate::hot::{note_forwarded, note_written, push_back, throttle_peer};
 
 /// A produce request from a client of this shard.
@@ -69,7 +69,7 @@ pub(crate) struct Begun {
 
 impl ShardHost {
     /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
-    /// chunk of a larger request, see [`ChunkedProduces`](crate::kafka::chunked_produce::ChunkedProduces).
+    /// chunk of a larger request, see [`ChunkedProduces`](super::chunks::ChunkedProduces).
     pub(crate) fn produce<'a>(
         &mut self,
         now: Now,
@@ -103,7 +103,7 @@ impl ShardHost {
             return Flow::Wait;
         }
         let is_chunk = form.is_none();
-        let may_wait = !(is_chunk && self.kafka_work.portions.is_wait_exhausted(now.mono, from.connection));
+        let may_wait = !(is_chunk && self.data.chunked_produces.is_wait_exhausted(now.mono, from.connection));
         let own = parts.clone().filter(|part| may_wait && self.state.owner(part.partition) == here);
         let demand = Demand::of(self, own.map(|part| (part.partition, part.batch)));
         if self.must_wait_for_capacity(now.mono, from.connection, demand) {
@@ -331,9 +331,9 @@ impl ShardHost {
         let Some(Waiting::Produce(producing)) = self.requests.remove(number) else { return };
         let ProduceGather { connection, reply, parts, arrived, is_chunk, .. } = producing;
         if is_chunk {
-            self.kafka_work.portions.handle_settled(now, connection, parts);
+            self.data.chunked_produces.handle_completed(now, connection, parts);
         } else if let Some(reply) = reply {
-            self.respond_produced(reply, parts, ProduceTimes { arrived, settled: now });
+            reply.respond(self, Response::Produced(parts, ProduceTimes { arrived, settled: now }));
         } else if parts.iter().any(|part| part.result.is_err()) {
             // There is no response to carry the error. As in Kafka, the client notices the closed connection and refreshes its metadata.
             self.clients.connections.entry(connection).and_modify(Connection::close);

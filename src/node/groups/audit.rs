@@ -92,10 +92,10 @@ mod tests {
     use ringmain_coordinators::groups::DeleteOffsets;
     use ringmain_shard::event::Listener;
     use ringmain_wire::ids::PartitionIndex;
+    use ringmain_wire::native::frame::NativeHeader;
 
     use super::*;
     use crate::host::audit::testing::{node, take_lines};
-    use crate::native::ResponseContext;
 
     #[test]
     fn the_response_of_another_node_decides_what_is_logged() {
@@ -108,7 +108,10 @@ mod tests {
             finish_remote(
                 &mut host.access.audit,
                 change,
-                &ResponseContext::new(api.number(), 1).encode_group_response(response),
+                &ringmain_coordinators::groups::native::encode_response(
+                    NativeHeader { api: api.number(), correlation: 1 },
+                    response,
+                ),
             );
             take_lines().iter().map(|line| line.split(" user=").next().unwrap()).collect::<String>()
         };

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
-use ringmain_coordinators::groups::{Answer, GroupError, ListGroups, Request, partition_of};
+use ringmain_coordinators::groups::{Answer, GroupError, ListGroups, Request, native, partition_of};
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
-use ringmain_wire::native::frame::{self, Api};
+use ringmain_wire::native::frame::{self, Api, NativeHeader};
 use ringmain_wire::peer::{AskGroup, GroupAnswered};
 
 use super::RequestSender;
@@ -22,7 +22,6 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::requests::Waiting;
-use crate::native;
 
 /// How long another node may take to respond to a request that does not wait for members.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -110,7 +109,7 @@ impl ShardHost {
             return false;
         };
         let OriginalRequest { form, body } = original;
-        let ask = AskGroup { request: remote_number, api: form.api(), correlation: form.correlation() };
+        let ask = AskGroup { request: remote_number, api: form.api, correlation: form.correlation };
         let waits_for_members = matches!(request, Request::Join(_) | Request::Sync(_));
         let due = now.mono + if waits_for_members { REMOTE_REBALANCE_TIMEOUT } else { RESPONSE_TIMEOUT };
         let is_sent =
@@ -131,12 +130,12 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let Ok(AskGroup { request, api, correlation }) = frame::decode(frame.body) else { return };
-        let ask = Api::from_number(api).and_then(|api| native::group_question(api, frame.payload).ok()?);
+        let ask = Api::from_number(api).and_then(|api| native::decode_request(api, frame.payload).ok()?);
         let Some(ask) = ask else {
             // The request is from a later version.
             return self.state.respond_to_node(from, request, Bytes::new());
         };
-        let form = native::ResponseContext::new(api, correlation);
+        let form = NativeHeader { api, correlation };
         let sender = RequestSender::Node { peer: from, request, form };
         let partitions = self.state.catalog.by_name(OFFSETS_TOPIC).map(|topic| topic.partitions);
         match (ask, partitions) {

@@ -8,21 +8,21 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::Resource;
-use ringmain_coordinators::groups::{Allowance, GroupError, GroupSummary, ListGroups, Name, Request};
+use ringmain_coordinators::groups::{Allowance, GroupError, GroupSummary, ListGroups, Name, Request, native};
 use ringmain_peer::Peer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::ShardId;
+use ringmain_wire::native::frame::NativeHeader;
 use ringmain_wire::native::groups::GroupListing;
 
 use super::routing::{GroupGather, OriginalRequest};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::reply::{Reply, Response};
 use crate::host::requests::Waiting;
-use crate::native;
 
 /// The number of groups that a shard returns per page.
 const GROUPS_PER_CHUNK: usize = 500;
@@ -63,7 +63,7 @@ pub(super) enum Recipient {
     /// A client of this shard.
     Client(Reply),
     /// Another node, for a client that expects the groups of this shard in this form.
-    Node { peer: Peer, request: u64, form: native::ResponseContext },
+    Node { peer: Peer, request: u64, form: NativeHeader },
 }
 
 /// A listing in progress.
@@ -187,19 +187,17 @@ impl GroupList {
     }
 
     fn tell(&mut self, group: Listed) {
-        match (&mut self.reader, group) {
-            (Recipient::Client(Reply { form: ResponseContext::Kafka(form), .. }), Listed::Local(group)) => {
-                form.list(&group);
-            }
-            (_, group) => {
-                // A group that is moving may be reported by both of its coordinators.
-                if self.told.last().is_none_or(|last| last.group != group.name()) {
-                    self.told.push(match group {
-                        Listed::Local(group) => native::listed(group),
-                        Listed::Remote(group) => group,
-                    });
-                }
-            }
+        if let (Recipient::Client(reply), Listed::Local(group)) = (&mut self.reader, &group)
+            && reply.form.encoder.add_group(group)
+        {
+            return;
+        }
+        // A group that is moving may be reported by both of its coordinators.
+        if self.told.last().is_none_or(|last| last.group != group.name()) {
+            self.told.push(match group {
+                Listed::Local(group) => native::listed(group),
+                Listed::Remote(group) => group,
+            });
         }
     }
 
@@ -302,14 +300,15 @@ impl ShardHost {
     pub(super) fn finish_list(&mut self, list: GroupList) {
         let listed_groups = list.error.map_or(Ok(list.told), Err);
         match list.reader {
-            Recipient::Client(Reply { key, form }) => {
-                self.answer(key, form.listing(listed_groups));
+            Recipient::Client(reply) => {
+                let key = reply.key;
+                reply.respond(self, Response::GroupList(listed_groups));
                 if self.groups.lists.end(key.connection) {
                     self.clients.turns.postpone(key.connection);
                 }
             }
             Recipient::Node { peer, request, form } => {
-                self.state.respond_to_node(peer, request, form.listing(listed_groups));
+                self.state.respond_to_node(peer, request, native::encode_listing(form, listed_groups));
             }
         }
     }

@@ -2,6 +2,7 @@
 //! mailbox capacity.
 
 use ringmain_coordinators::groups::{Answer, Request};
+use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionIndex, ShardId};
@@ -9,7 +10,6 @@ use ringmain_wire::ids::{PartitionIndex, ShardId};
 use super::RequestSender;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::MailEnvelope;
 
 /// One message in an envelope between shards.
 #[derive(Debug)]

@@ -31,6 +31,8 @@ use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupE
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_peer::Peer;
+use ringmain_scheduling::outbox::Outbox;
+use ringmain_wire::native::frame::NativeHeader;
 
 use self::list::Lists;
 use self::routing::TopicCreation;
@@ -40,8 +42,6 @@ use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Outbox;
-use crate::native;
 
 pub use self::messages::GroupPost;
 pub(crate) use self::routing::{GroupGather, OriginalRequest};
@@ -63,7 +63,7 @@ enum RequestSender {
     /// A shard of this node, for the given position in one of its own requests.
     Shard { shard: ShardId, request: RequestNumber, place: u32 },
     /// A shard of another node, for a client that expects its response in this form.
-    Node { peer: Peer, request: u64, form: native::ResponseContext },
+    Node { peer: Peer, request: u64, form: NativeHeader },
     /// The writer of a transaction marker, which waits under this number.
     Marker(u64),
 }

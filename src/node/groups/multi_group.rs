@@ -57,7 +57,7 @@ impl MultiGroupGather {
         if self.has_sent_all || self.responses.len() == IN_FLIGHT_MAX {
             return None;
         }
-        let Some(request) = self.reply.form.next_group_request() else {
+        let Some(request) = self.reply.form.encoder.next_group_request() else {
             self.has_sent_all = true;
             return None;
         };
@@ -79,7 +79,7 @@ impl MultiGroupGather {
     pub(super) fn handle_response(&mut self, position: u32, response: Answer, judge: AclEvaluator<'_>) {
         self.responses[(position - self.first_index) as usize] = Some(response);
         while let Some(response) = self.responses.pop_front_if(|response| response.is_some()).flatten() {
-            self.reply.form.record_group_response(&response, judge);
+            self.reply.form.encoder.record_group_response(&response, judge);
             self.first_index += 1;
         }
     }

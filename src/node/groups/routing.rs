@@ -3,12 +3,13 @@
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::{
-    Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, partition_of,
+    Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, native, partition_of,
 };
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
+use ringmain_wire::native::frame::NativeHeader;
 use ringmain_wire::native::transactions::TransactionErrorCode;
 use ringmain_wire::peer::TransactionReply;
 
@@ -19,13 +20,12 @@ use super::slot::Slot;
 use super::{GROUPS_BYTES_MAX, RequestSender, audit};
 use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
-use crate::native;
 
 /// The work, in steps, that a multi-group request may do immediately.
 const INITIAL_STEPS: usize = 64;
@@ -44,7 +44,7 @@ pub(crate) enum GroupGather {
 /// A native request as the client sent it.
 #[derive(Clone, Debug)]
 pub(crate) struct OriginalRequest {
-    pub(crate) form: native::ResponseContext,
+    pub(crate) form: NativeHeader,
     pub(crate) body: Bytes,
 }
 
@@ -252,7 +252,7 @@ impl ShardHost {
                 return self.transactions.respond_by_number(number, TransactionErrorCode::Loading);
             }
             RequestSender::Node { peer, request, form } => {
-                return self.state.respond_to_node(peer, request, form.encode_group_response(response));
+                return self.state.respond_to_node(peer, request, native::encode_response(form, response));
             }
         };
         if shard == self.state.identity.shard {
@@ -271,7 +271,7 @@ impl ShardHost {
                     self.requests.remove(number)
                 {
                     audit::finish(&mut self.access.audit, change, &response);
-                    self.respond_group(reply, response);
+                    reply.respond(self, Response::Group(response));
                 }
             }
             (Some(Waiting::Groups(GroupGather::MultiGroup(several))), response) => {
@@ -296,7 +296,7 @@ impl ShardHost {
             self.requests.remove(number)
         {
             audit::finish_remote(&mut self.access.audit, change, &frame);
-            self.respond_group_frame(reply.key, frame);
+            reply.respond(self, Response::GroupFrame(frame));
         }
     }
 

@@ -14,7 +14,7 @@ use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::permissions::AclEvaluator;
-use crate::host::reply::Reply;
+use crate::host::reply::Response;
 use crate::host::requests::Waiting;
 
 /// The minimum number of steps per iteration for handling requests, even if other work makes iterations long. Otherwise members would
@@ -156,7 +156,7 @@ impl ShardHost {
         let Some(Waiting::Groups(GroupGather::MultiGroup(several))) = self.requests.get(number) else {
             return None;
         };
-        several.reply().form.reject_group_request(self, group_request)
+        several.reply().form.encoder.reject_group_request(self.authorizer(), group_request)
     }
 
     /// Responds to a multi-group request if it is complete, or queues it if it can continue.
@@ -173,8 +173,7 @@ impl ShardHost {
         if is_over {
             match self.requests.remove(number) {
                 Some(Waiting::Groups(GroupGather::MultiGroup(several))) => {
-                    let Reply { key, form } = several.into_reply();
-                    self.answer(key, form.finish_group_responses());
+                    several.into_reply().respond(self, Response::MultiGroupDone);
                 }
                 Some(Waiting::Groups(GroupGather::List(list))) => self.finish_list(list),
                 _ => unreachable!("it was just there"),

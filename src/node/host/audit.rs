@@ -9,6 +9,7 @@ use core::net::IpAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::time::Mono;
 
 pub(crate) use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
@@ -45,15 +46,21 @@ pub(crate) struct Audit {
     /// When each denial was last logged, and how often it has occurred since.
     told: BTreeMap<Refused, (Mono, u64)>,
     throttle: changes::Throttle,
+    timers: Timers,
 }
 
 impl Audit {
+    pub(crate) fn new(timers: Timers) -> Self {
+        Self { timers, ..Self::default() }
+    }
+
     /// Records a denial.
     pub(crate) fn note(&self, refused: impl FnOnce() -> Refused) {
         self.refused.set(self.refused.get() + 1);
         let mut pending = self.pending.borrow_mut();
         if pending.len() < PENDING_MAX {
             pending.push(refused());
+            self.timers.wake(Task::Audit);
         }
     }
 

@@ -6,6 +6,8 @@ use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
 use ringmain_peer::Links;
+use ringmain_scheduling::timers::Timers;
+use ringmain_scheduling::turns::Iterations;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::Store;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
@@ -13,20 +15,21 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use super::audit::Audit;
 use super::congestion::Congestion;
 use super::connection::Connection;
-use super::frame_budget::FrameBudget;
 use super::incremental_responses::IncrementalResponses;
 use super::lending::BorrowedMemory;
 use super::logins::LoginManager;
 use super::node_info::EncryptionStats;
+use super::reply::PendingResponse;
 use super::slow_clients::SlowClients;
-use super::turns::Iterations;
 use super::{Identity, Truncated};
 use crate::cluster::Cluster;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
+use crate::data::chunks::ChunkedProduces;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
+use crate::host::frame_budget::FrameBudget;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
@@ -48,6 +51,7 @@ pub(crate) struct ShardState {
     /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,
+    pub(crate) timers: Timers,
 }
 
 /// The client connections of a shard, and the limits on the memory and time that they may take.
@@ -63,6 +67,9 @@ pub(crate) struct Clients {
     pub(crate) slow_clients: SlowClients,
     pub(crate) wrong_ports: WrongPorts,
     pub(crate) incremental_responses: IncrementalResponses,
+    /// Requests that wait for the leader elections they have asked for.
+    pub(crate) pending_elections: Vec<Box<dyn PendingResponse>>,
+    pub(crate) timers: Timers,
 }
 
 /// Authentication, and the audit log.
@@ -77,6 +84,7 @@ pub(crate) struct AccessControl {
 #[derive(Debug)]
 pub(crate) struct DataPath {
     pub(crate) congestion: Congestion,
+    pub(crate) chunked_produces: ChunkedProduces,
     pub(crate) record_validator: RecordValidator,
     pub(crate) refusals: Refusals,
     pub(crate) lending: BorrowedMemory,

@@ -33,7 +33,7 @@ pub(crate) struct Congestion {
     /// In order of arrival.
     waiting: VecDeque<Waiting>,
     /// The connection that was at the head of the queue and is being processed again.
-    admitted: Option<Admitted>,
+    pub(crate) admitted: Option<Admitted>,
     /// Connections that reached the head of the queue and then had to wait for another shard.
     passed: BTreeSet<ConnectionId>,
     /// Total size of the queued forwarded batches, in bytes.
@@ -66,7 +66,7 @@ impl Demand {
     }
 
     /// Whether the store can accept the request now, or would reject it no matter how long it waits.
-    fn fits(self, store: &mut Store, windows: &BulkWindows) -> bool {
+    pub(crate) fn fits(self, store: &mut Store, windows: &BulkWindows) -> bool {
         match self.priority {
             Priority::Bulk(partition) if windows.is_full(partition) => false,
             Priority::High if store.fits_now(self.bytes) => true,
@@ -106,13 +106,13 @@ pub(crate) enum ForwardedProduce {
 
 /// The source of a queued request.
 #[derive(Debug)]
-enum RequestSource {
+pub(crate) enum RequestSource {
     Connection(ConnectionId),
     ForwardedProduce(ForwardedProduce),
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Admitted {
+pub(crate) struct Admitted {
     connection: ConnectionId,
     /// The request has timed out, so none of the connection's pipelined requests waits any longer. Otherwise each of them would delay the
     /// rejection by another timeout.
@@ -223,7 +223,7 @@ impl Congestion {
     }
 
     /// Dequeues the first request if its batches fit now or it has timed out.
-    fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<RequestSource> {
+    pub(crate) fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<RequestSource> {
         if self.waiting.is_empty() {
             (self.waited, self.occupied_since) = (self.waited(now), None);
         }
@@ -238,7 +238,7 @@ impl Congestion {
     }
 
     /// Dequeues the oldest forwarded request if the forwarded batches exceed their memory limit.
-    fn take_excess(&mut self) -> Option<RequestSource> {
+    fn take_excess(&mut self) -> Option<ForwardedProduce> {
         if self.forwarded_bytes <= FORWARDED_BYTES_MAX {
             return None;
         }
@@ -248,7 +248,8 @@ impl Congestion {
             .position(|waiting| matches!(waiting.source, RequestSource::ForwardedProduce(_)))?;
         let Waiting { source, .. } = self.waiting.remove(first)?;
         self.forwarded_bytes -= source.held_bytes();
-        Some(source)
+        let RequestSource::ForwardedProduce(forwarded) = source else { return None };
+        Some(forwarded)
     }
 
     /// Removes `connection` from the queue because it has closed or its request no longer needs capacity. Its next request queues again.
@@ -321,37 +322,17 @@ impl ShardHost {
         })
     }
 
-    /// Resumes the queued requests that fit now.
-    pub(crate) fn resume_producers(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.hot
-            .windows
-            .handle_progress(now.mono, |id| Some(self.state.store.partition(id)?.high_watermark()));
-        while let Some(source) = self
-            .data
-            .congestion
-            .admit(now.mono, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
-        {
-            self.resume_producer(now, source, effects);
-        }
-    }
-
-    fn resume_producer(&mut self, now: Now, source: RequestSource, effects: &mut Effects<Mail>) {
-        match source {
-            RequestSource::Connection(id) => {
-                self.resume_connection(now, id, effects);
-                // The connection may have closed, or may have too many pending responses to be read.
-                self.data.congestion.admitted = None;
-            }
-            RequestSource::ForwardedProduce(ForwardedProduce::Shard { shard, request, acks, batches }) => {
+    pub(crate) fn resume_forwarded(
+        &mut self,
+        now: Now,
+        forwarded: ForwardedProduce,
+        effects: &mut Effects<Mail>,
+    ) {
+        match forwarded {
+            ForwardedProduce::Shard { shard, request, acks, batches } => {
                 self.produce_for_shard(now, shard, request, acks, &batches, effects);
             }
-            RequestSource::ForwardedProduce(ForwardedProduce::Peer {
-                peer,
-                request,
-                partition,
-                acks,
-                batch,
-            }) => {
+            ForwardedProduce::Peer { peer, request, partition, acks, batch } => {
                 self.produce_for_peer(now, peer, request, partition, acks, &batch);
             }
         }
@@ -360,13 +341,13 @@ impl ShardHost {
     /// Queues `forwarded` until its demand fits.
     fn hold(&mut self, now: Now, forwarded: ForwardedProduce, demand: Demand, effects: &mut Effects<Mail>) {
         self.data.congestion.hold(now.mono, forwarded, demand);
-        while let Some(source) = self.data.congestion.take_excess() {
-            self.resume_producer(now, source, effects);
+        while let Some(forwarded) = self.data.congestion.take_excess() {
+            self.resume_forwarded(now, forwarded, effects);
         }
     }
 
     /// Handles batches that another shard has forwarded from its clients.
-    pub(super) fn handle_forwarded_by_shard(
+    pub(crate) fn handle_forwarded_by_shard(
         &mut self,
         now: Now,
         (shard, request): (ShardId, RequestNumber),

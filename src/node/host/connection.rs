@@ -14,16 +14,16 @@ use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
-use super::frame_budget::{FrameBudget, buffer_bytes};
 use super::mail::RequestNumber;
 pub use super::phase::Phase;
 pub use super::protocol::Protocol;
 pub use super::response::{Answer, Segment};
+use crate::host::frame_budget::{FrameBudget, buffer_bytes};
 use ringmain_access::quotas::connection_state::Standing;
 use ringmain_access::session::Admission;
+use ringmain_scheduling::stages::ProduceTimes;
 
 use super::requester::Requester;
-use super::stages::ProduceTimes;
 use crate::data::fetch_order::FetchOrder;
 
 /// Maximum number of outstanding requests per connection.
@@ -107,6 +107,8 @@ pub struct Connection {
     pub(crate) has_older_versions: bool,
     /// The client's authentication progress.
     pub(crate) admission: Admission,
+    /// See [`partial_request`](super::partial_request).
+    pub(super) partial_request: Option<Box<dyn core::any::Any + Send + Sync>>,
     /// The connection's quota state.
     pub(crate) standing: Standing,
     /// The connection holds, or is waiting for, frame budget.
@@ -142,6 +144,7 @@ impl Connection {
             fetch_order: FetchOrder::default(),
             has_older_versions: false,
             admission: Admission::default(),
+            partial_request: None,
             standing: Standing::default(),
             has_requested_budget: false,
             has_next_frame: false,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ringmain_access::connection_permits::{ConnectionPermits, Full, Seat};
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::time::Mono;
@@ -136,7 +137,7 @@ impl ShardHost {
 
     /// Acquires a permit for a new connection. On a full node, it evicts a client that has yet to log in, so that idle connections cannot
     /// lock users out.
-    pub(super) fn acquire_permit(
+    pub(crate) fn acquire_permit(
         &mut self,
         now: Mono,
         from: &Requester,
@@ -146,6 +147,7 @@ impl ShardHost {
         if matches!(acquire_permit, Err(Full::Node(_))) && self.evict_oldest_unauthenticated(effects) {
             acquire_permit = self.access.login_manager.seating.permits.take(from.address());
         }
+        self.state.timers.wake(Task::Logins);
         self.access.login_manager.seating.place(now, from, acquire_permit)
     }
 

@@ -10,7 +10,7 @@ use crate::host::components::{Clients, ShardState};
 impl ShardHost {
     /// Submits the latency-critical work that has come up in this iteration. The rest of the iteration polls much more, mostly finding
     /// nothing.
-    pub(super) fn submit_urgent_work(&mut self, now: Now, effects: &mut Effects<Mail>) {
+    pub(crate) fn submit_urgent_work(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.stages.handle_time(now.mono);
         if !self.state.poll_replica_progress(now.mono) {
             return;
@@ -29,7 +29,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Moves sends to other nodes, which take longer, ahead of the local disk operations, which are the effects from index `start` on.
-    pub(super) fn send_ahead_of(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn send_ahead_of(&mut self, start: usize, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.links {
             let disk = effects.len() - start;
             links.poll(now, effects);
@@ -40,7 +40,7 @@ impl ShardState {
 
 impl Clients {
     /// Starts the pending sends and receives of the touched connections.
-    pub(super) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         let mut touched = core::mem::take(&mut self.touched);
         touched.sort_unstable();
         touched.dedup();

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{
     Effect, Effects, FileId, FileOperation, FileToken, OpenMode, StopReason, WriteSync,
 };
@@ -183,7 +184,10 @@ impl ShardHost {
             Err(error) if error.is_shortage() && removal.step == Step::Closing => {
                 removal.handle_step(is_stopping, effects);
             }
-            Err(error) if error.is_shortage() => removal.retry_at = Some(now + RETRY_AFTER),
+            Err(error) if error.is_shortage() => {
+                removal.retry_at = Some(now + RETRY_AFTER);
+                self.state.timers.schedule(Task::OldLogRemoval, now + RETRY_AFTER);
+            }
             Err(error) => {
                 let message = format!("removing the logs of previous runs failed: {error}");
                 effects.push(Effect::Stop { reason: StopReason::StorageFailed { message } });

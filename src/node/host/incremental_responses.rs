@@ -7,11 +7,12 @@ use core::fmt::Debug;
 use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::time::Mono;
 
 use super::ShardHost;
 use super::connection::{AnswerKey, Segment};
-use super::dispatch::Flow;
+use super::protocol::Flow;
 use super::requester::Requester;
 
 /// A response that is built incrementally.
@@ -75,6 +76,7 @@ impl ShardHost {
                     .entry(key.connection)
                     .and_modify(|connection| connection.wait_for(key));
                 self.clients.incremental_responses.in_progress.push_back((key, Box::new(response)));
+                self.state.timers.wake(Task::IncrementalResponses);
             }
         }
     }

@@ -91,7 +91,7 @@ impl ShardHost {
     }
 
     /// Handles an event of a connection with another node. Returns any other event unchanged.
-    pub(super) fn handle_link<'a>(
+    pub(crate) fn handle_link<'a>(
         &mut self,
         now: Now,
         event: Event<'a, Mail>,
@@ -130,7 +130,7 @@ impl ShardHost {
     }
 
     /// Starts the connection attempts and sends that are due.
-    pub(super) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    pub(crate) fn poll_links(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         if let Some(links) = &mut self.state.links {
             links.poll(now, effects);
         }

@@ -9,6 +9,7 @@ use ringmain_access::login::{Demand, Login, Logins, PasswordCheck, Step, Way};
 use ringmain_access::scram::Refusal;
 use ringmain_access::session::Session;
 use ringmain_access::throttle::REJECTION_DELAY;
+use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::computation::{Computation, ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
@@ -23,6 +24,7 @@ use super::mail::Mail;
 use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use crate::host::components::{AccessControl, Clients};
+use crate::host::reply::Response;
 use crate::host::views::{Authorizer, RequestContext};
 
 /// The time within which a client must log in, if it has to.
@@ -35,6 +37,7 @@ const UNAUTHENTICATED_MAX: usize = 4_096;
 /// The authentication state of one shard.
 #[derive(Debug, Default)]
 pub(crate) struct LoginManager {
+    timers: Timers,
     pub(crate) logins: Logins,
     /// Enforces the connection limits.
     pub(crate) seating: ConnectionLimiter,
@@ -71,6 +74,10 @@ enum Origin {
 }
 
 impl LoginManager {
+    pub(crate) fn new(timers: Timers) -> Self {
+        Self { timers, ..Self::default() }
+    }
+
     /// Identifies a new client by its certificate and returns whether it has to log in. If certificates are requested, a client without one
     /// may log in instead.
     pub(crate) fn identify_client(&mut self, now: Mono, client: &mut Requester) -> bool {
@@ -84,6 +91,7 @@ impl LoginManager {
         let is_unauthenticated = is_needed && client.user.is_none();
         if is_unauthenticated {
             self.awaiting_login.push_back((now + CLIENT_LOGIN_TIMEOUT, client.connection));
+            self.timers.wake(Task::Logins);
         }
         is_unauthenticated
     }
@@ -134,6 +142,7 @@ impl LoginManager {
         why: &str,
     ) {
         self.failed += 1;
+        self.timers.wake(Task::Logins);
         if let Some(source) = self.failure_log.handle_failure(now, from.address(), user) {
             let (user, client) = user_and_address(&source);
             let way = way.map_or("-", Way::name);
@@ -297,6 +306,7 @@ impl ShardHost {
                 self.answer(gate, Vec::new());
             } else {
                 self.access.login_manager.delayed.insert((now + delay, from.connection), gate);
+                self.state.timers.wake(Task::Logins);
             }
         }
         let known =
@@ -304,7 +314,7 @@ impl ShardHost {
         if let &Err(refusal) = &known {
             self.access.login_manager.log_refusal(now, &from, (Some(Way::Plain), Some(&claimed)), refusal);
         }
-        self.respond_password_check(now, reply, known);
+        reply.respond(self, Response::Password(now, known));
     }
 }
 
@@ -397,6 +407,7 @@ impl RequestContext<'_> {
                     .login_manager
                     .delayed
                     .insert((now + delay, from.connection), connection.reserve_answer());
+                self.state.timers.wake(Task::Logins);
             }
         }
         if matches!(step, Err(Refusal::WrongProof)) && self.state.may_lack_topics() {
@@ -429,6 +440,7 @@ impl RequestContext<'_> {
         connection.close();
         connection.admission.close_at = Some(close_at);
         self.access.login_manager.rejected.push_back((close_at, id));
+        self.state.timers.wake(Task::Logins);
     }
 }
 

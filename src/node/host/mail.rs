@@ -4,6 +4,7 @@ use ringmain_access::quotas::meters::Usage;
 use ringmain_hot::ThrottleRate;
 use ringmain_metadata::controller::Command;
 pub use ringmain_metadata::controller::RequestNumber;
+use ringmain_scheduling::outbox::{ENVELOPES_MAX, MailEnvelope};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -12,7 +13,6 @@ use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
 
-use super::outbox::{ENVELOPES_MAX, MailEnvelope};
 use crate::data::fetch_messages::FetchMail;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
 use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};

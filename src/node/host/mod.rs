@@ -3,8 +3,8 @@
 //! Must never import: sockets, files, clocks, randomness, threads. [`ShardHost`] is a
 //! [`Host`]; the ring drives it in production, the simulator in tests.
 //!
-//! Reading order: `connection` (bytes to frames), `dispatch` (frames to requests), `mail` and `requests` (what waits),
-//! `lifecycle` (stopping). Records are dealt with in `data`, topics in [`metadata`](ringmain_metadata).
+//! Reading order: `connection` (bytes to frames), `mail` and `requests` (what waits), `reply` (responses), `lifecycle` (stopping).
+//! Events arrive through `event_loop`. Records are dealt with in `data`, topics in [`metadata`](ringmain_metadata).
 
 pub mod connection;
 pub mod mail;
@@ -14,7 +14,6 @@ pub(crate) mod components;
 pub(crate) mod congestion;
 pub(crate) mod connection_limiter;
 pub(crate) mod disk_space;
-pub(crate) mod dispatch;
 pub(crate) mod early_submit;
 pub(crate) mod error_codes;
 pub(crate) mod faults;
@@ -28,7 +27,7 @@ pub(crate) mod links;
 pub(crate) mod logins;
 pub(crate) mod mutations;
 pub mod node_info;
-pub(crate) mod outbox;
+pub(crate) mod partial_request;
 pub(crate) mod peers;
 pub(crate) mod permissions;
 pub(crate) mod phase;
@@ -39,50 +38,42 @@ pub(crate) mod requester;
 pub(crate) mod requests;
 pub(crate) mod response;
 pub(crate) mod slow_clients;
-pub(crate) mod stages;
 pub(crate) mod stats;
 pub(crate) mod throttling;
 pub(crate) mod truncation;
-pub(crate) mod turns;
 pub(crate) mod views;
 
 #[cfg(test)]
 pub(crate) mod testing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::controller::{self, Controller};
+use ringmain_metadata::controller::Controller;
 use ringmain_metadata::health::full_disk_message;
-use ringmain_shard::effect::{Effect, Effects};
-use ringmain_shard::event::{Event, Listener, Received};
-use ringmain_shard::host::Host;
+use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Completion, Store, StoreConfig, Ticket};
-use ringmain_shard::time::{Mono, Now};
+use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ShardEndpoint;
 
-use crate::cluster::Cluster;
 pub use crate::cluster::disk_rollback::StartHistory;
 use crate::cluster::drivers::Drivers;
 use crate::cluster::growth::Growth;
 pub use crate::cluster::growth::{DISK_LOST, claim_parts};
-use ringmain_peer::Links;
 
 use crate::data::PartError;
+use crate::data::chunks::ChunkedProduces;
 use crate::data::list_offsets::PendingOffsetLookups;
 use crate::data::order::Refusals;
 use crate::data::records::RecordValidator;
 use crate::groups::Groups;
-use crate::hot::{Hot, poll_heat};
-use crate::kafka::KafkaWork;
-use crate::kafka::chunked_produce::resume_chunked_produces;
-use crate::kafka::elect_leaders::poll_pending_elections;
+use crate::host::frame_budget::FrameBudget;
+use crate::hot::Hot;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
@@ -94,22 +85,21 @@ use connection::Protocol;
 use faults::Faults;
 pub use former_logs::FormerLogs;
 use former_logs::OldLogRemoval;
-use frame_budget::FrameBudget;
 use incremental_responses::IncrementalResponses;
 use kafka_settings::KafkaSettings;
 use lending::BorrowedMemory;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
+use ringmain_scheduling::stages::Stages;
+
 use lifecycle::Lifecycle;
 use logins::LoginManager;
 use mail::Mail;
-use peers::{Peers, RequestKind};
-use requester::Requester;
-use requests::{RequestSender, Requests, Waiting};
+use peers::Peers;
+use requests::{Requests, Waiting};
+use ringmain_scheduling::turns::Iterations;
 use slow_clients::SlowClients;
-use stages::Stages;
 use throttling::Throttling;
 pub use truncation::Truncated;
-use turns::Iterations;
 
 /// Identifies a shard within its node and cluster.
 #[derive(Clone, Debug)]
@@ -156,7 +146,6 @@ pub struct ShardHost {
     pub(crate) clients: Clients,
     pub(crate) access: AccessControl,
     pub(crate) data: DataPath,
-    pub(crate) kafka_work: KafkaWork,
     pub(crate) metadata_work: MetadataWork,
     pub(crate) requests: Requests,
     pub(crate) peers: Peers,
@@ -187,6 +176,7 @@ impl ShardHost {
     fn of(config: HostConfig) -> Self {
         let HostConfig { identity, store, lent_bytes_max, catalog, partitions, damaged, former_logs } =
             config;
+        let timers = ringmain_scheduling::timers::Timers::default();
         let is_first = identity.shard == ShardId(0);
         Self {
             requests: Requests::default(),
@@ -207,9 +197,9 @@ impl ShardHost {
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),
             },
-            kafka_work: KafkaWork::default(),
             data: DataPath {
                 congestion: Congestion::default(),
+                chunked_produces: ChunkedProduces::default(),
                 record_validator: RecordValidator::default(),
                 refusals: Refusals::default(),
                 lending: BorrowedMemory::within(lent_bytes_max),
@@ -217,8 +207,8 @@ impl ShardHost {
             },
             access: AccessControl {
                 encryption: None,
-                login_manager: LoginManager::default(),
-                audit: Audit::default(),
+                login_manager: LoginManager::new(timers.clone()),
+                audit: Audit::new(timers.clone()),
             },
             clients: Clients {
                 connections: BTreeMap::new(),
@@ -229,6 +219,8 @@ impl ShardHost {
                 wrong_ports: WrongPorts::default(),
                 turns: Iterations::default(),
                 incremental_responses: IncrementalResponses::default(),
+                pending_elections: Vec::new(),
+                timers: timers.clone(),
                 touched: Vec::new(),
                 resumed: Vec::new(),
             },
@@ -243,6 +235,7 @@ impl ShardHost {
                 cluster: None,
                 drivers: Drivers::default(),
                 truncated: VecDeque::new(),
+                timers,
                 identity,
             },
         }
@@ -283,6 +276,12 @@ impl ShardHost {
         self.state.store.set_last_seen(time);
     }
 
+    /// Throttles a hot partition that shares its shard, to no less than `percent` of its unthrottled rate, instead of bounding its queue.
+    /// With 100, its producers never wait for the sake of other partitions.
+    pub fn set_hot_share(&mut self, percent: u8) {
+        self.hot.set_share(percent);
+    }
+
     /// Returns the topic catalog.
     pub fn catalog(&self) -> &Catalog {
         &self.state.catalog
@@ -294,56 +293,6 @@ impl ShardHost {
     /// See [`Store::move_log_start`].
     pub fn move_log_start(&mut self, partition: PartitionId, offset: Offset) -> Result<(), Reason> {
         self.state.store.move_log_start(partition, offset, None)
-    }
-
-    fn handle_mail(&mut self, now: Now, from: ShardId, mail: Mail, effects: &mut Effects<Mail>) {
-        match mail {
-            Mail::Produce { request, acks, batches, sent } => {
-                self.stages.handle_mail(now.mono, sent);
-                self.handle_forwarded_by_shard(now, (from, request), acks, batches, effects);
-            }
-            Mail::Produced { request, parts, paces, sent } => {
-                self.hot.handle_throttle_rates(now.mono, from, &paces);
-                self.stages.handle_mail(now.mono, sent);
-                self.peers.handle_request_completed(from, RequestKind::Produce);
-                self.handle_forwarded_produce_results(now.mono, from, request, parts);
-            }
-            Mail::Fetches { letter: envelope } => {
-                self.handle_fetch_envelope(now.mono, from, envelope, effects);
-            }
-            Mail::ListOffsets { request, parts } => {
-                self.list_local_offsets(RequestSender::Shard(from, request), parts, effects);
-            }
-            Mail::ListedOffsets { request, parts } => {
-                self.peers.handle_request_completed(from, RequestKind::Request);
-                self.handle_listed_offsets(request, parts);
-            }
-            Mail::Tasks { request, tasks } => self.run_local_tasks(from, request, &tasks, effects),
-            Mail::TasksDone { request, parts } => {
-                self.peers.handle_request_completed(from, RequestKind::Request);
-                self.handle_tasks_done(request, parts);
-            }
-            Mail::AskStats { request, question } => {
-                let mail = Mail::Stats { request, report: self.report(question) };
-                effects.push(Effect::Mail { to: from, mail });
-            }
-            Mail::Stats { request, report } => {
-                self.peers.handle_request_completed(from, RequestKind::Request);
-                self.handle_report(request, report);
-            }
-            Mail::Command { request, command } => {
-                self.state.handle_command(controller::Origin { shard: from, request }, command);
-            }
-            Mail::Metadata { letter: envelope } => {
-                self.handle_metadata_messages(now.mono, from, envelope, effects);
-            }
-            Mail::Applied => self.handle_applied(effects),
-            Mail::Groups { letter: envelope } => self.handle_group_messages(now, from, envelope, effects),
-            Mail::Transactions { letter: envelope } => self.handle_transaction_messages(from, envelope),
-            Mail::Quotas { letter: envelope } => self.throttling.handle_messages(now.mono, from, envelope),
-            Mail::FormerLogsSettled => self.handle_old_logs_released(effects),
-            Mail::Drained => self.peers.handle_drained(from),
-        }
     }
 
     /// Handles the result of appending a batch, either locally or on the partition's leader.
@@ -413,150 +362,5 @@ impl ShardHost {
         self.faults.log_disk_space(self.state.identity.shard, self.state.store.lacks_disk_space(), words);
         self.faults.warn_clock_jump(self.state.identity.shard, self.state.store.held_back());
         self.poll_old_logs(effects);
-    }
-}
-
-impl Host for ShardHost {
-    type Mail = Mail;
-
-    fn begin(&mut self, now: Now) {
-        self.init_replicas(now.mono);
-    }
-
-    fn handle(&mut self, now: Now, event: Event<'_, Mail>, effects: &mut Effects<Mail>) {
-        self.stages.handle_time(now.mono);
-        self.state.store.handle_time(now.mono);
-        if let Some(cluster) = &mut self.state.cluster {
-            cluster.replicas.handle_time(now.mono, &mut self.state.store);
-        }
-        let Some(event) = self.handle_link(now, event, effects) else { return };
-        match event {
-            Event::Accepted { connection, listener, ends, encryption } => {
-                let protocol = match listener {
-                    Listener::Native => Protocol::Native,
-                    Listener::Kafka | Listener::KafkaTls => Protocol::Kafka,
-                    Listener::Peer => unreachable!("who has no peers does not listen for any"),
-                };
-                let encryption = encryption.map(Arc::new);
-                let client =
-                    Requester { connection, listener, ends, encryption, user: None, is_node_itself: false };
-                self.handle_accepted(now.mono, client, protocol, effects);
-            }
-            Event::Received { connection, data: Received::Lent(data) } => {
-                self.handle_borrowed_buffer(now, connection, data, effects);
-            }
-            Event::Received { connection, data: Received::Filled(buffer) } => {
-                self.handle_filled_buffer(now, connection, buffer, effects);
-            }
-            Event::Sent { connection, segments } => self.handle_sent(now.mono, connection, segments),
-            Event::Closed { connection, unsent } => self.handle_closed(connection, unsent, effects),
-            Event::Connected { dial, .. } | Event::ConnectFailed { dial, .. } => {
-                unreachable!("{dial:?} was not asked for")
-            }
-            Event::File { token, result } => {
-                if !self.handle_old_log_removal_step(now.mono, token, &result, effects) {
-                    self.state.store.handle_file(now, token, result, effects);
-                    self.handle_store(now.mono, effects);
-                }
-            }
-            Event::Inspected { inspected } => self.state.store.handle_inspected(now, inspected),
-            Event::Compacted { compacted } => self.state.store.handle_compacted(now, compacted, effects),
-            Event::Computed { token, result } => self.handle_password_checked(now.mono, token, result),
-            Event::Mail { from, mail } => self.handle_mail(now, from, mail, effects),
-            Event::Shutdown => self.handle_shutdown(now.mono, effects),
-        }
-    }
-
-    fn poll_awaited(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.submit_urgent_work(now, effects);
-    }
-
-    fn finish_turn(&mut self, now: Now, effects: &mut Effects<Mail>) {
-        self.stages.handle_time(now.mono);
-        self.poll_listings(now.mono);
-        poll_heat(self, now.mono);
-        self.unmute(now.mono);
-        self.resume_connections(now, effects);
-        self.resume_producers(now, effects);
-        while let Some(request) = self.requests.pop_due(now.mono) {
-            self.finish_local_fetch(request, effects);
-        }
-        self.state.store.time_out_stalled_requests(now.mono);
-        self.retry_old_log_removal(now.mono, effects);
-        self.handle_store(now.mono, effects);
-        // Repeat until no more memory is borrowed or returned: after that, only an event can wake a waiting fetch.
-        while self.poll_memory_waiters(effects) {
-            self.handle_store(now.mono, effects);
-        }
-        self.poll_handing_over(now.mono, effects);
-        self.poll_transactions(now, effects);
-        self.poll_groups(now, effects);
-        self.poll_adjusting(effects);
-        self.poll_partition_removals(effects);
-        self.poll_offset_lookups(effects);
-        // Runs before the store, so that closing the log submits its last commit group in this same iteration.
-        self.poll_lifecycle(now.mono, effects);
-        resume_chunked_produces(self, now, effects);
-        self.poll_cluster(now.mono, effects);
-        self.poll_growth(now, effects, poll_pending_elections);
-        self.fail_changes_on_full_disk(now.mono, effects);
-        // The controller decides based on the applied metadata, which may have just changed.
-        self.poll_controller(now.wall, effects);
-        let before_writes = effects.len();
-        self.state.store.finish_turn(now, effects);
-        // Reads for lagging replicas are issued after the log's own write.
-        self.state.feed_replicas(now.mono, effects);
-        self.state.send_ahead_of(before_writes, now.mono, effects);
-        self.check_cluster_health(now);
-        self.clients.disconnect_slow_clients(now.mono, effects);
-        self.disconnect_unauthenticated(now.mono, effects);
-        self.access.audit.tell(now.mono);
-        self.poll_incremental_responses();
-        self.clients.poll_touched(now.mono, effects);
-        while let Some(id) = self.clients.frame_memory_budget.poll_admitted(now.mono) {
-            self.clients.poll_connection(now.mono, id, effects);
-        }
-        self.poll_links(now.mono, effects);
-        self.poll_metadata_outbox(effects);
-        self.poll_fetch_outbox(effects);
-        self.poll_quota_outbox(now.mono, effects);
-        self.stages.finish_turn();
-    }
-
-    fn handle_turn(&mut self, began: Mono, ended: Mono) {
-        self.clients.turns.handle(began, ended);
-    }
-
-    fn handle_work(&mut self, took: Duration) {
-        self.hot.handle_work(took);
-    }
-
-    fn deadline(&self) -> Option<Mono> {
-        let former_logs = self.former_logs.as_ref().filter(|_| self.life == Lifecycle::Serving);
-        let deadlines = [
-            self.state.store.deadline(),
-            self.requests.deadline(),
-            self.life.deadline(),
-            self.clients.frame_memory_budget.deadline(),
-            self.data.congestion.deadline(),
-            self.kafka_work.portions.deadline(),
-            self.clients.slow_clients.deadline(),
-            self.groups.deadline(),
-            self.transactions.deadline(),
-            self.clients.incremental_responses.deadline(),
-            self.metadata_work.adjustments.deadline(),
-            self.metadata_work.leaving.deadline(),
-            self.data.offset_lookups.deadline(),
-            self.access.login_manager.deadline(),
-            self.access.audit.deadline(),
-            self.throttling.deadline(self.state.catalog.quotas()),
-            self.state.controller.as_ref().and_then(Controller::deadline),
-            self.clients.turns.deadline(),
-            self.state.growth.deadline(),
-            former_logs.and_then(OldLogRemoval::deadline),
-            self.state.links.as_ref().and_then(Links::deadline),
-            self.state.cluster.as_ref().and_then(Cluster::deadline),
-        ];
-        deadlines.into_iter().flatten().min()
     }
 }

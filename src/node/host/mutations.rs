@@ -11,8 +11,8 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 
 use super::ShardHost;
-use super::dispatch::Flow;
 use super::mail::Mail;
+use super::protocol::Flow;
 use super::reply::ResponseContext;
 use super::requester::Requester;
 

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use ringmain_scheduling::outbox::Outbox;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use super::mail::{PRODUCES_MAX, REQUESTS_MAX};
-use super::outbox::Outbox;
 use crate::data::fetch_messages::FetchMail;
 use crate::metadata::messages::MetadataMessage;
 

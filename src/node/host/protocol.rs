@@ -18,7 +18,7 @@ pub enum Protocol {
 
 impl Protocol {
     /// Returns the largest frame that clients may send, in bytes; for native clients that is `native_bytes_max`.
-    pub(super) fn frame_bytes_max(self, native_bytes_max: u32) -> u32 {
+    pub(crate) fn frame_bytes_max(self, native_bytes_max: u32) -> u32 {
         match self {
             Self::Native => native_bytes_max,
             Self::Kafka => REQUEST_BYTES_MAX + kafka::frame::SIZE_BYTES as u32,
@@ -37,4 +37,13 @@ impl Protocol {
             Self::Kafka => kafka::frame::length(received, frame_bytes_max).ok()?,
         }
     }
+}
+
+/// Whether processing may continue with the next frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flow {
+    /// The frame was handled.
+    Next,
+    /// The frame, and all after it, must wait. The code that blocks it is responsible for resuming the connection.
+    Wait,
 }

@@ -14,7 +14,7 @@ use super::peers::RequestKind;
 use crate::data::fetch_messages::FetchMail;
 
 impl ShardHost {
-    pub(super) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
+    pub(crate) fn handle_sent(&mut self, now: Mono, id: ConnectionId, segments: Vec<Bytes>) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let sent = connection.handle_sent(now);
         for times in sent.iter().filter_map(|sending| sending.times) {
@@ -24,7 +24,16 @@ impl ShardHost {
         self.clients.resumed.push(id);
     }
 
-    pub(super) fn handle_closed(
+    /// Handles end of input. Outstanding requests still get responses, and a waiting fetch completes immediately.
+    pub(crate) fn handle_eof(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
+        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
+        connection.close();
+        if let Some(fetch) = connection.fetch() {
+            self.expedite_fetch(fetch, effects);
+        }
+    }
+
+    pub(crate) fn handle_closed(
         &mut self,
         id: ConnectionId,
         unsent: Vec<Bytes>,
@@ -34,8 +43,7 @@ impl ShardHost {
         self.access.login_manager.seating.handle_closed(id);
         self.clients.frame_memory_budget.give_back(id);
         self.data.congestion.forget(id);
-        self.kafka_work.portions.forget(id);
-        self.kafka_work.suspended_lookups.forget(id);
+        self.data.chunked_produces.requests.remove(&id);
         self.throttling.forget(id, connection.standing.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);
         let queued: Vec<_> =

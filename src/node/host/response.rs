@@ -1,12 +1,12 @@
 //! Responses to clients, represented as byte slices that are sent without copying.
 
 use bytes::Bytes;
+use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::connection::AnswerKey;
-use super::stages::ProduceTimes;
 use crate::host::components::Clients;
 
 /// A slice of a response, and the shard that owns its memory.

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
@@ -18,8 +19,6 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// One shard's state for detecting slow clients.
 #[derive(Debug, Default)]
 pub(crate) struct SlowClients {
-    /// When to check for unread responses next; `None` while nothing is being sent.
-    next_check: Option<Mono>,
     /// The number of connections closed so far.
     disconnected: u64,
     /// When an oversized request was last logged.
@@ -29,10 +28,6 @@ pub(crate) struct SlowClients {
 }
 
 impl SlowClients {
-    pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.next_check
-    }
-
     /// Returns the number of connections closed.
     pub(crate) fn disconnected(&self) -> u64 {
         self.disconnected
@@ -55,13 +50,13 @@ impl Clients {
     pub(crate) fn poll_connection(&mut self, now: Mono, id: ConnectionId, effects: &mut Effects<Mail>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         connection.poll(now, &mut self.frame_memory_budget, effects);
-        if self.slow_clients.next_check.is_none() && connection.is_sending() {
-            self.slow_clients.next_check = Some(now + CHECK_INTERVAL);
+        if connection.is_sending() {
+            self.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
         }
     }
 
-    /// Closes connections whose frames arrive too slowly while others wait, and those that have left a response unread for too long.
-    pub(crate) fn disconnect_slow_clients(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+    /// Closes connections whose frames arrive too slowly while others wait.
+    pub(crate) fn disconnect_slow_senders(&mut self, now: Mono, effects: &mut Effects<Mail>) {
         while let Some(id) = self.frame_memory_budget.poll_overdue(now) {
             if let Some(connection) = self.connections.get_mut(&id) {
                 tracing::debug!(?id, "disconnected: a large frame stalled while others wait for memory");
@@ -69,17 +64,19 @@ impl Clients {
                 self.slow_clients.disconnected += 1;
             }
         }
-        if self.slow_clients.next_check.is_some_and(|due| due <= now) {
-            let mut is_any_sending = false;
-            for (id, connection) in &mut self.connections {
-                if connection.is_untaken(now) {
-                    tracing::debug!(?id, "disconnected: the client does not read its responses");
-                    connection.abort(effects);
-                    self.slow_clients.disconnected += 1;
-                }
-                is_any_sending |= connection.is_sending();
+    }
+
+    /// Closes connections that have left a response unread for too long.
+    pub(crate) fn disconnect_slow_readers(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        for (id, connection) in &mut self.connections {
+            if connection.is_untaken(now) {
+                tracing::debug!(?id, "disconnected: the client does not read its responses");
+                connection.abort(effects);
+                self.slow_clients.disconnected += 1;
             }
-            self.slow_clients.next_check = is_any_sending.then_some(now + CHECK_INTERVAL);
+            if connection.is_sending() {
+                self.timers.schedule(Task::SlowClients, now + CHECK_INTERVAL);
+            }
         }
     }
 }

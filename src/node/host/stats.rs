@@ -11,14 +11,15 @@ use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
 
 use super::ShardHost;
-use super::dispatch::Flow;
 use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
 use super::peers::RequestKind;
+use super::protocol::Flow;
 use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use super::requests::Waiting;
 use crate::cluster::rollout;
 use crate::host::components::{Clients, ShardState};
+use crate::host::reply::Response;
 use crate::hot::{heat_counters, local_heat};
 
 /// A query to several shards that is waiting for their reports.
@@ -149,7 +150,7 @@ impl ShardHost {
             let StatsGather { reply, question: request, mut reports, .. } = gather;
             reports.stats.sort_by_key(|stats| stats.shard);
             reports.stages.sort_by_key(|stages| stages.shard);
-            self.respond_reports(reply, request, reports);
+            reply.respond(self, Response::Reports(request, Box::new(reports)));
         }
     }
 

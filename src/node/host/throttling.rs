@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 
 use ringmain_access::quotas::meters::{Account, Meters, Usage};
 use ringmain_access::quotas::{Key, Quotas};
+use ringmain_scheduling::outbox::{MailEnvelope, Outbox};
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::store::MemoryOwner;
@@ -16,7 +18,6 @@ use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
 use super::mail::Mail;
-use super::outbox::{MailEnvelope, Outbox};
 use super::requester::Requester;
 use crate::host::components::{Clients, ShardState};
 
@@ -81,14 +82,14 @@ impl Throttling {
             .for_each(|used| self.meters.handle_usage(now, used));
     }
 
-    /// Returns when a connection is to be unmuted, or when usage is to be reported to other shards if the outbox is empty.
-    pub(crate) fn deadline(&self, quotas: &Quotas) -> Option<Mono> {
-        let report_at = self.meters.deadline().filter(|_| self.quota_outbox.is_empty());
-        let read = self
-            .muted
-            .first()
-            .map(|&(until, _)| if self.edition == quotas.edition() { until } else { Mono(0) });
-        read.into_iter().chain(report_at).min()
+    /// Returns when the next connection is to be unmuted.
+    pub(crate) fn unmute_deadline(&self, quotas: &Quotas) -> Option<Mono> {
+        self.muted.first().map(|&(until, _)| if self.edition == quotas.edition() { until } else { Mono(0) })
+    }
+
+    /// Returns when usage is to be reported to other shards, if the outbox is empty.
+    pub(crate) fn report_deadline(&self) -> Option<Mono> {
+        self.meters.deadline().filter(|_| self.quota_outbox.is_empty())
     }
 }
 
@@ -180,6 +181,7 @@ impl ShardHost {
             throttling.edition = self.state.catalog.quotas().edition();
         }
         throttling.muted.insert((until, id));
+        self.state.timers.schedule(Task::Unmute, until);
     }
 
     /// Returns the throttle time to report to a Kafka client: its quota delay, rounded up so that it is never 0, or the remaining delay for

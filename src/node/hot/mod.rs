@@ -78,13 +78,10 @@ impl Hot {
     pub(crate) fn is_throttling_hot(&self) -> bool {
         !self.pacing.is_idle()
     }
-}
 
-impl ShardHost {
-    /// Throttles a hot partition that shares its shard, to no less than `percent` of its unthrottled rate, instead of bounding its queue.
-    /// With 100, its producers never wait for the sake of other partitions.
-    pub fn set_hot_share(&mut self, percent: u8) {
-        self.hot.watch.hot_share = Some(percent.clamp(1, 100));
+    /// See [`ShardHost::set_hot_share`].
+    pub(crate) fn set_share(&mut self, percent: u8) {
+        self.watch.hot_share = Some(percent.clamp(1, 100));
     }
 }
 

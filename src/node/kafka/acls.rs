@@ -27,8 +27,8 @@ use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// Kafka's code for a filter field that matches anything.
 const FILTER_ANY: i8 = 1;

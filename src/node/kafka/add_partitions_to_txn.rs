@@ -18,8 +18,8 @@ use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, incarnation};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_add_partitions_to_txn(

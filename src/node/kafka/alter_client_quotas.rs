@@ -17,8 +17,8 @@ use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// The entities as the client named them, each with its error if it was rejected before reaching the controller.
 #[derive(Debug)]

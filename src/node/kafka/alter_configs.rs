@@ -11,8 +11,8 @@ use super::needs::is_permitted;
 use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_alter_configs(
     host: &mut ShardHost,

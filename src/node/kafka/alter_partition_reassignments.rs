@@ -20,8 +20,8 @@ use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// The partitions of a request, each with the reason why it is not moved, if any.
 #[derive(Debug)]

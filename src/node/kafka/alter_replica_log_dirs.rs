@@ -10,7 +10,7 @@ use ringmain_wire::kafka::alter_replica_log_dirs::{
 use super::respond;
 use super::{Closing, IncomingRequest};
 use crate::host::components::Clients;
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::views::RequestContext;
 
 /// Responds to an unauthorized request with an error for each partition.

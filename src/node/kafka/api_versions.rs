@@ -12,7 +12,7 @@ use super::settings::kafka_cluster_id;
 use super::settings::kafka_node_id;
 use super::{Closing, IncomingRequest, end_txn, produce, sasl, txn_offset_commit};
 use crate::host::components::{Clients, ShardState};
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::views::RequestContext;
 
 /// Kafka's feature for the metadata format version. Tools derive the broker's version from it.

@@ -3,13 +3,11 @@
 //!
 //! Meanwhile the frame stays in the receive buffer and is accounted for there. Later requests on the same connection wait.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
-
+use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::time::{Mono, Now};
+use ringmain_shard::time::Mono;
 use ringmain_wire::kafka::produce::ProduceRequest;
 use ringmain_wire::kafka::{RequestHeader, Response};
 
@@ -17,28 +15,17 @@ use super::IncomingRequest;
 use super::produce::close_for_refused;
 use super::produce::{accepted_parts, sender_of};
 use super::topics::Topics;
+use crate::data::chunks::Progress;
 use crate::data::{Acks, ProducePart, ProducedPart};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::connection::{AnswerKey, Phase};
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::host::stages::ProduceTimes;
+use crate::host::protocol::Flow;
 use crate::hot::push_back;
 
 /// Maximum bytes of batches in a chunk, unless a single batch is larger. Equals the most that a native client may send at once.
 const PRODUCE_CHUNK_BYTES_MAX: usize = 16 * 1024 * 1024;
-/// Chunks that start later than this after the first no longer wait for capacity. Each chunk may wait a few seconds, and clients wait only
-/// half a minute for the whole response.
-const CAPACITY_WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// The chunked produce requests in progress on one shard.
-#[derive(Debug, Default)]
-pub(crate) struct ChunkedProduces {
-    requests: BTreeMap<ConnectionId, ChunkedProduce>,
-    /// Connections whose current chunk has completed, with the completion time. An entry stays until the next chunk starts.
-    settled: VecDeque<(Mono, ConnectionId)>,
-}
 
 /// A chunked request, which is at the front of its connection's receive buffer.
 #[derive(Debug)]
@@ -49,58 +36,17 @@ struct ChunkedProduce {
     answer: Option<AnswerKey>,
     version: i16,
     correlation_id: i32,
-    began: Mono,
-    /// The results of the completed chunks.
-    results: Vec<ProducedPart>,
-    /// A chunk is in flight.
-    is_under_way: bool,
 }
 
-impl ChunkedProduces {
-    /// Returns whether the next request of `connection` is a chunked request that has already been started.
-    pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
-        self.requests.contains_key(&connection)
-    }
-
-    /// Returns whether the request of `connection` has used up its time to wait for capacity.
-    pub(crate) fn is_wait_exhausted(&self, now: Mono, connection: ConnectionId) -> bool {
-        self.requests.get(&connection).is_some_and(|request| now >= request.began + CAPACITY_WAIT_MAX)
-    }
-
-    /// Records that all batches of a chunk have completed.
-    pub(crate) fn handle_settled(&mut self, now: Mono, connection: ConnectionId, parts: Vec<ProducedPart>) {
-        // The client may have disconnected in the meantime.
-        if let Some(request) = self.requests.get_mut(&connection) {
-            request.results.extend(parts);
-            request.is_under_way = false;
-            self.settled.push_back((now, connection));
-        }
-    }
-
-    /// Drops the request of `connection`, which has closed.
-    pub(crate) fn forget(&mut self, connection: ConnectionId) {
-        self.requests.remove(&connection);
-    }
-
-    /// Returns the time since which a next chunk has been ready to start, so the deadline is always due.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.settled.front().map(|&(since, _)| since)
-    }
-}
-
-/// Starts the next chunk of each request whose previous chunk has completed.
-pub(crate) fn resume_chunked_produces(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
-    while let Some((_, id)) = host.kafka_work.portions.settled.pop_front() {
-        host.resume_connection(now, id, effects);
-    }
-    // These connections are no longer read, e.g. during shutdown. Report what was appended, or their clients would resend that too.
+/// Responds to requests whose connections are no longer read, e.g. during shutdown. Unless clients learn what was appended, they resend it.
+pub(crate) fn complete_interrupted_produces(host: &mut ShardHost, now: Mono) {
     let is_closing = |id: &ConnectionId| {
         host.clients.connections.get(id).is_some_and(|found| found.phase() == Phase::Closing)
     };
-    let requests = host.kafka_work.portions.requests.iter();
-    let cut_short = requests.filter(|&(id, request)| !request.is_under_way && is_closing(id));
+    let requests = host.data.chunked_produces.requests.iter();
+    let cut_short = requests.filter(|&(id, request)| !request.is_in_flight && is_closing(id));
     for id in cut_short.map(|(&id, _)| id).collect::<Vec<_>>() {
-        complete_chunked_produce(host, now.mono, id);
+        complete_chunked_produce(host, now, id);
     }
 }
 
@@ -120,18 +66,12 @@ pub(super) fn begin_chunked_produce(
     let Some(connection) = host.clients.connections.get_mut(&id) else { return };
     let response = (acks != Acks::None).then(|| connection.reserve_answer());
     host.stages.handle_request(began, connection.arrived());
-    let (results, is_in_flight) = (Vec::new(), false);
-    let request = ChunkedProduce {
-        topics,
-        acks,
-        answer: response,
-        version,
-        correlation_id,
-        began,
-        results,
-        is_under_way: is_in_flight,
-    };
-    host.kafka_work.portions.requests.insert(id, request);
+    let request = ChunkedProduce { topics, acks, answer: response, version, correlation_id };
+    host.clients.save_partial_request(id, request);
+    host.data
+        .chunked_produces
+        .requests
+        .insert(id, Progress { began, results: Vec::new(), is_in_flight: false });
 }
 
 /// Starts the next chunk of a request if the previous one has completed, and responds after the last one.
@@ -142,11 +82,11 @@ pub(super) fn produce_chunks(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let (id, bytes_max) = (context.from.connection, produce_chunk_bytes_max(&host.state));
-    let Some(begun) = host.kafka_work.portions.requests.get(&id) else { return Flow::Next };
+    let Some(begun) = host.clients.partial_request::<ChunkedProduce>(id) else { return Flow::Next };
     let sender = sender_of(context, request);
     let (acks, parts) = (begun.acks, accepted_parts(&begun.topics, request, sender.as_ref()));
-    while let Some(begun) = host.kafka_work.portions.requests.get_mut(&id) {
-        if begun.is_under_way {
+    while let Some(begun) = host.data.chunked_produces.requests.get_mut(&id) {
+        if begun.is_in_flight {
             return Flow::Wait;
         }
         let chunk = first_produce_chunk(&parts[begun.results.len()..], bytes_max);
@@ -154,11 +94,11 @@ pub(super) fn produce_chunks(
             break;
         }
         // Set this first: the whole chunk may complete before `produce` returns.
-        begun.is_under_way = true;
+        begun.is_in_flight = true;
         let flow = host.produce(context.now, context.from, None, acks, chunk.iter().copied(), effects);
         if flow == Flow::Wait {
             // The chunk is waiting for capacity, so none of it is in flight.
-            host.kafka_work.portions.requests.entry(id).and_modify(|begun| begun.is_under_way = false);
+            host.data.chunked_produces.requests.entry(id).and_modify(|begun| begun.is_in_flight = false);
             return Flow::Wait;
         }
     }
@@ -170,8 +110,9 @@ pub(super) fn produce_chunks(
 
 /// Responds with the results of the batches. Batches that have not been appended by now never will be.
 fn complete_chunked_produce(host: &mut ShardHost, now: Mono, id: ConnectionId) {
-    let Some(request) = host.kafka_work.portions.requests.remove(&id) else { return };
-    let ChunkedProduce { topics, answer: response, version, correlation_id, mut results, .. } = request;
+    let Some(Progress { mut results, .. }) = host.data.chunked_produces.requests.remove(&id) else { return };
+    let Some(request) = host.clients.take_partial_request(id) else { return };
+    let ChunkedProduce { topics, answer: response, version, correlation_id, .. } = request;
     let accepted = topics.accepted(0..topics.partitions()).len();
     let left_out = ProducedPart { result: Err(Reason::ShuttingDown.into()), ..ProducedPart::PENDING };
     results.resize(accepted, left_out);
@@ -207,6 +148,8 @@ fn first_produce_chunk<'p, 'a>(parts: &'p [ProducePart<'a>], bytes_max: usize) -
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use bytes::BytesMut;
     use ringmain_shard::event::{Event, Listener, Received};
     use ringmain_shard::host::Host;
@@ -265,7 +208,7 @@ mod tests {
         assert!(client.answer(connection, VERSION).is_none() && !client.node.is_closed(connection));
         client.node.send_at_once([(connection, request(-1, &[&batch(5, &["a"])[..]; 18]))]);
         assert_eq!(produced(&mut client, connection), vec![(KafkaError::None, 2); 18]);
-        assert!(client.node.shard(1).kafka_work.portions.requests.is_empty());
+        assert!(client.node.shard(1).data.chunked_produces.requests.is_empty());
     }
 
     #[test]
@@ -315,11 +258,11 @@ mod tests {
         let connection = client.connection(0);
         let (now, host, mut effects) = (client.node.now, client.node.shard_mut(0), Vec::new());
         host.handle(now, Event::Received { connection, data: Received::Filled(sent) }, &mut effects);
-        assert!(host.kafka_work.portions.has_begun(connection));
+        assert!(host.data.chunked_produces.requests.contains_key(&connection));
         host.handle(now, Event::Closed { connection, unsent: Vec::new() }, &mut effects);
-        host.kafka_work.portions.handle_settled(now.mono, connection, Vec::new());
+        host.data.chunked_produces.handle_completed(now.mono, connection, Vec::new());
         assert!(
-            host.kafka_work.portions.requests.is_empty() && host.kafka_work.portions.deadline().is_none()
+            host.data.chunked_produces.requests.is_empty() && host.data.chunked_produces.deadline().is_none()
         );
     }
 
@@ -332,7 +275,7 @@ mod tests {
         let connection = client.connection(0);
         let (now, host) = (client.node.now, client.node.shard_mut(0));
         host.handle(now, Event::Received { connection, data: Received::Filled(sent) }, &mut Vec::new());
-        assert!(host.kafka_work.portions.requests[&connection].is_under_way);
+        assert!(host.data.chunked_produces.requests[&connection].is_in_flight);
         // As happens when the node shuts down.
         host.clients.connections.get_mut(&connection).unwrap().close();
         client.node.send_at_once([]);

@@ -17,8 +17,8 @@ use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_consumer_group_describe(
     host: &mut ShardHost,

@@ -18,8 +18,8 @@ use super::response_context::SavedRequest;
 use super::settings::client_host;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, members choose their own IDs.
 const VERSION_OF_CLIENT_MEMBER_IDS: i16 = 1;

@@ -21,8 +21,8 @@ use super::topics::duplicates;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 3;

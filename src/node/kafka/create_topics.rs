@@ -29,9 +29,9 @@ use super::topics::{NO_TOPIC, duplicates};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::kafka_settings::KafkaSettings;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// Maximum number of topics per request, since each result lists all of the topic's settings.

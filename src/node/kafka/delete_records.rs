@@ -18,8 +18,8 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
 use crate::data::partition_tasks::{PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// The offset that means the high watermark.
 const HIGH_WATERMARK: i64 = -1;

@@ -20,8 +20,8 @@ use super::response_context::SavedRequest;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 
 /// From this version on, clients understand the error for an exceeded quota (KIP-599).

@@ -16,9 +16,9 @@ use super::respond;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// Selects the entities to describe.
 #[derive(Debug)]

@@ -12,7 +12,7 @@ use super::client_authorizer::sight;
 use super::respond;
 use super::settings::kafka_cluster_id;
 use super::{Closing, IncomingRequest};
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::views::RequestContext;
 
 /// The endpoint type for brokers, as opposed to controllers.

@@ -25,10 +25,9 @@ use super::needs::has_required_acls;
 use super::settings::kafka_node_id;
 use super::{Closing, IncomingRequest, throttles};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::is_setting_visible;
-use crate::host::protocol::REQUEST_BYTES_MAX;
+use crate::host::protocol::{Flow, REQUEST_BYTES_MAX};
 use crate::host::requester::Requester;
 
 /// Kafka's codes for the resource types that have settings.

@@ -10,8 +10,8 @@ use super::multi_group::Wish;
 use super::multi_group::kafka_query_groups;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, an unknown group is an error; before, it is a group without members.
 const VERSION_OF_GROUP_NOT_FOUND: i16 = 6;

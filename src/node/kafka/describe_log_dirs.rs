@@ -20,8 +20,8 @@ use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::AnswerKey;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
+use crate::host::protocol::Flow;
 
 /// The requested partitions, by topic. `None` selects all partitions.
 #[derive(Debug)]

@@ -18,8 +18,8 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
 use crate::data::partition_tasks::{ActiveProducerState, PartitionTask, TaskDone, TaskResult};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_describe_producers(
     host: &mut ShardHost,

@@ -17,8 +17,8 @@ use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, MetadataLog, Question};
+use crate::host::protocol::Flow;
 
 /// Kafka's name for the metadata log.
 const METADATA_TOPIC: &str = "__cluster_metadata";

@@ -28,8 +28,8 @@ use super::{Closing, IncomingRequest};
 use crate::cluster::metadata_freshness::MetadataFreshness;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// Maximum number of partitions in one response (`max.request.partition.size.limit`).

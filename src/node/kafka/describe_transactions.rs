@@ -15,8 +15,8 @@ use super::response_context::SavedRequest;
 use super::transactions::{ID_DENIED, code_of};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::ForwardScope;
 
 pub(super) fn kafka_describe_transactions(

@@ -24,8 +24,9 @@ use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::{Clients, ShardState};
 use crate::host::connection::AnswerKey;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
+use crate::host::reply::PendingResponse;
 
 /// The preferred election type. The other type, an unclean election, would choose a replica that lacks records.
 const PREFERRED: i8 = 0;
@@ -34,7 +35,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A request that is waiting for leadership to move.
 #[derive(Debug)]
-pub(super) struct PendingElection {
+struct PendingElection {
     key: AnswerKey,
     form: ResponseContext,
     outcomes: Outcomes,
@@ -110,34 +111,30 @@ pub(super) fn kafka_elect_leaders(
         let names = partitions.iter().map(|&id| host.state.catalog.name_of(id));
         Some(Description::list("preferred leaders elected".to_owned(), names))
     });
-    host.kafka_work.pending_elections.push(PendingElection {
+    host.clients.pending_elections.push(Box::new(PendingElection {
         key,
         form,
         outcomes,
         change,
         until: asked.now.mono + timeout.min(ELECTION_TIMEOUT),
-    });
+    }));
     host.request_preferred_leaders(&partitions);
     Ok(Flow::Next)
 }
 
-/// Responds to waiting requests once their preferred replicas lead or their timeout has expired.
-pub(crate) fn poll_pending_elections(host: &mut ShardHost, now: Mono) {
-    for pending_elections in core::mem::take(&mut host.kafka_work.pending_elections) {
-        let is_waiting = awaited(&pending_elections.outcomes).any(|id| !is_led_by_preferred(&host.state, id));
-        if is_waiting && now < pending_elections.until && host.life.is_serving() {
-            host.kafka_work.pending_elections.push(pending_elections);
-        } else {
-            // A leader that has not handed over yet may still do so.
-            let outcome =
-                |id| if is_led_by_preferred(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
-            let elected: Vec<Outcome> = awaited(&pending_elections.outcomes).map(outcome).collect();
-            host.access.audit.finish_each(pending_elections.change, elected);
-            let bytes = pending_elections
-                .form
-                .encode(&elect_leaders_response(&host.state, pending_elections.outcomes));
-            host.clients.respond_owned(pending_elections.key, bytes);
-        }
+impl PendingResponse for PendingElection {
+    fn is_ready(&self, state: &ShardState, now: Mono) -> bool {
+        now >= self.until || awaited(&self.outcomes).all(|id| is_led_by_preferred(state, id))
+    }
+
+    fn respond(self: Box<Self>, host: &mut ShardHost) {
+        // A leader that has not handed over yet may still do so.
+        let outcome =
+            |id| if is_led_by_preferred(&host.state, id) { Outcome::Done } else { Outcome::Unknown };
+        let elected: Vec<Outcome> = awaited(&self.outcomes).map(outcome).collect();
+        host.access.audit.finish_each(self.change, elected);
+        let bytes = self.form.encode(&elect_leaders_response(&host.state, self.outcomes));
+        host.clients.respond_owned(self.key, bytes);
     }
 }
 

@@ -12,8 +12,8 @@ use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{ID_DENIED, VERSION_OF_FENCING, code_of, incarnation};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::ForwardScope;
 
 /// From this version on, each transaction has its own producer epoch (KIP-890).

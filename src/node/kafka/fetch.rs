@@ -27,8 +27,8 @@ use super::topics::{PartitionRejection, Topic, Topics};
 use super::{Closing, IncomingRequest};
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on topics are named by id.
 const VERSION_WITH_IDS: i16 = 13;

@@ -15,8 +15,8 @@ use super::needs::is_permitted;
 use super::respond;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 
 /// From this version on, a request may name several groups.

@@ -17,8 +17,8 @@ use super::{
     sync_group,
 };
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 
 /// The partitions named in a request, by topic, in request order.

@@ -9,8 +9,8 @@ use super::groups::kafka_forward_to_group;
 use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_heartbeat(
     host: &mut ShardHost,

@@ -17,8 +17,8 @@ use super::transactions::kafka_forward_to_transaction;
 use super::transactions::{self, ID_DENIED, incarnation};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::ForwardScope;
 
 /// From this version on, a fenced producer gets a dedicated error code.

@@ -14,8 +14,8 @@ use super::response_context::SavedRequest;
 use super::settings::client_host;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, clients rejoin with a member id assigned by the broker (KIP-394).
 const VERSION_OF_MEMBER_IDS: i16 = 4;

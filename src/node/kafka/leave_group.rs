@@ -9,8 +9,8 @@ use super::groups::{code, codes};
 use super::response_context::SavedRequest;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, a request may name several members.
 const VERSION_OF_BATCHING: i16 = 3;

@@ -18,8 +18,8 @@ use super::long_lists::respond_with_list;
 use super::respond;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// Kafka's other resource types. None of them has settings here.
 const OTHER_RESOURCE_TYPES: &[i8] = &[8, 16];

@@ -11,8 +11,8 @@ use super::response_context::{ResponseContext, SavedRequest};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// The request's filters and the groups encoded so far.
 #[derive(Debug)]

@@ -13,7 +13,7 @@ use ringmain_wire::kafka::list_partition_reassignments::{
 use super::brokers::broker_id;
 use super::respond;
 use super::{Closing, IncomingRequest};
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::views::RequestContext;
 
 pub(super) fn kafka_list_partition_reassignments(

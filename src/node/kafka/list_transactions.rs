@@ -17,8 +17,8 @@ use super::response_context::SavedRequest;
 use super::transactions::code_of;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::ForwardScope;
 
 /// Kafka transaction states that never occur here.

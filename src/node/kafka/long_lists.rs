@@ -8,8 +8,8 @@ use ringmain_wire::kafka::{RequestHeader, Response, Written};
 use super::IncomingRequest;
 use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
-use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
+use crate::host::protocol::Flow;
 
 /// The number of partitions whose encoding counts as one step of work.
 pub(super) const PARTITIONS_PER_STEP: usize = 4;

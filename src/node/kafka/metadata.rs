@@ -18,8 +18,8 @@ use super::response_context::SavedRequest;
 use super::topics::NO_TOPIC;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 
 pub(super) fn kafka_metadata(

@@ -32,7 +32,7 @@ mod describe_producers;
 mod describe_quorum;
 mod describe_topic_partitions;
 mod describe_transactions;
-pub(crate) mod elect_leaders;
+mod elect_leaders;
 mod end_txn;
 mod errors;
 #[cfg(test)]
@@ -68,8 +68,8 @@ mod produce;
 #[cfg(test)]
 mod quota_tests;
 mod registry;
-pub(crate) mod response_context;
-pub(crate) mod sasl;
+mod response_context;
+mod sasl;
 mod settings;
 mod sync_group;
 #[cfg(test)]
@@ -95,31 +95,19 @@ use ringmain_wire::kafka::{Api, DecodeError, RepairedTexts, Request, RequestHead
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::kafka::api_versions::refuse_version;
 use crate::kafka::fence::fence_kafka;
 use crate::kafka::needs::is_permitted;
 use crate::kafka::sasl::handle_raw_sasl;
-use chunked_produce::ChunkedProduces;
-use elect_leaders::PendingElection;
 use needs::RequiredAcls;
-use offset_lookup::SuspendedLookups;
 
 pub use crate::host::disk_space::DiskSpaceGauge;
 pub use crate::host::kafka_settings::KafkaSettings;
-pub(crate) use client_authorizer::ClientAuthorizer;
-pub(crate) use response_context::ResponseContext;
-
-/// Kafka requests that are handled over several iterations of the event loop.
-#[derive(Debug, Default)]
-pub(crate) struct KafkaWork {
-    pub(crate) portions: ChunkedProduces,
-    pub(crate) suspended_lookups: SuspendedLookups,
-    /// Kafka clients that wait for the leader elections they requested.
-    pending_elections: Vec<PendingElection>,
-}
+use client_authorizer::ClientAuthorizer;
+use response_context::ResponseContext;
 
 /// A Kafka request that is being processed.
 struct IncomingRequest<'a> {
@@ -251,7 +239,7 @@ fn handle_kafka_frame(
         return Err(Closing::TooLarge { api, bytes, bytes_max });
     }
     let is_admitted = matches!(api, Api::Produce | Api::Fetch)
-        || host.kafka_work.suspended_lookups.has_begun(from.connection);
+        || host.clients.partial_request::<offset_lookup::Sought>(from.connection).is_some();
     if !is_admitted && !host.clients.turns.admit_request(from.connection, bytes) {
         return Ok(Flow::Wait);
     }

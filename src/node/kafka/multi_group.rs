@@ -23,9 +23,9 @@ use super::{
 };
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::AclEvaluator;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -146,12 +146,12 @@ impl ResponseContext {
     }
 
     /// Returns the coordinator request for the next group, if any.
-    pub(crate) fn next_group_request(&mut self) -> Option<Request> {
+    pub(crate) fn poll_group_request(&mut self) -> Option<Request> {
         self.multi_group_request().next_request()
     }
 
     /// Returns an error if the client is not authorized for this coordinator request.
-    pub(crate) fn reject_group_request(
+    pub(crate) fn authorize_group_request(
         &self,
         authorizer: Authorizer<'_>,
         request: &Request,
@@ -165,7 +165,7 @@ impl ResponseContext {
     }
 
     /// Adds the next group's result to the response.
-    pub(crate) fn record_group_response(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
+    pub(crate) fn encode_next_group(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
         let version = self.version;
         self.multi_group_request().tell(version, response, judge);
     }

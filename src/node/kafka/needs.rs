@@ -16,7 +16,7 @@ use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 use super::respond;
 use super::{Closing, IncomingRequest};
 use crate::host::components::Clients;
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 

@@ -17,8 +17,8 @@ use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_offset_delete(
     host: &mut ShardHost,

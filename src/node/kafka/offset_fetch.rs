@@ -21,8 +21,8 @@ use super::response_context::SavedRequest;
 use super::topics::DENIED;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// From this version on, the response has an error code for the whole group.
 const VERSION_OF_ERRORS: i16 = 2;

@@ -16,8 +16,8 @@ use super::{Closing, IncomingRequest};
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, Position};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 pub(super) fn kafka_offset_for_leader_epoch(
     host: &mut ShardHost,

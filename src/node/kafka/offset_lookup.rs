@@ -4,12 +4,11 @@
 //! Meanwhile the frame stays in the receive buffer and later requests on the connection wait, as with [chunked produce
 //! requests](super::chunked_produce).
 
-use std::collections::BTreeMap;
 use std::vec;
 
 use ringmain_coordinators::groups::Allowance;
+use ringmain_scheduling::turns::is_large;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::event::ConnectionId;
 use ringmain_shard::partition::Isolation;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -21,9 +20,8 @@ use super::topics::{NO_TOPIC, Seen, Topics};
 use super::{Closing, IncomingRequest};
 use crate::data::{OffsetLookup, Position};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
-use crate::host::turns::is_large;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 
 /// The cost, in steps, of resolving a topic and a partition.
@@ -52,22 +50,6 @@ pub(super) struct Sought {
     /// The partitions seen so far, for rejecting duplicates. `None` if duplicates are allowed.
     seen: Option<Seen>,
     pub(super) isolation: Isolation,
-}
-
-/// The requests on one shard that were suspended because an iteration ran out of time.
-#[derive(Debug, Default)]
-pub(crate) struct SuspendedLookups(BTreeMap<ConnectionId, Sought>);
-
-impl SuspendedLookups {
-    /// Returns whether the next request of `connection` is a suspended one.
-    pub(super) fn has_begun(&self, connection: ConnectionId) -> bool {
-        self.0.contains_key(&connection)
-    }
-
-    /// Drops the request of `connection`, which has closed.
-    pub(crate) fn forget(&mut self, connection: ConnectionId) {
-        self.0.remove(&connection);
-    }
 }
 
 impl Sought {
@@ -138,7 +120,7 @@ pub(super) fn look_up_offsets(
     keep: fn(Topics) -> SavedRequest,
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
-    let begun = host.kafka_work.suspended_lookups.0.remove(&context.from.connection);
+    let begun = host.clients.take_partial_request(context.from.connection);
     let mut lookup = begun.map_or_else(|| read(context), Ok)?;
     // Small requests are never suspended.
     let mut left =
@@ -148,7 +130,7 @@ pub(super) fn look_up_offsets(
         host.clients.turns.set_budget(left);
     }
     if !is_whole {
-        host.kafka_work.suspended_lookups.0.insert(context.from.connection, lookup);
+        host.clients.save_partial_request(context.from.connection, lookup);
         host.clients.turns.postpone(context.from.connection);
         return Ok(Flow::Wait);
     }
@@ -163,7 +145,7 @@ mod tests {
     use core::time::Duration;
 
     use ringmain_metadata::catalog::Change;
-    use ringmain_shard::event::Listener;
+    use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_wire::kafka::list_offsets::{
         ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
     };

@@ -29,8 +29,8 @@ use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart, RefusedReco
 use crate::host::ShardHost;
 use crate::host::components::{Clients, DataPath};
 use crate::host::connection::Connection;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::Sender;
 
 /// From this version on, batches may be compressed with zstd, which older consumers cannot read (KIP-110).
@@ -46,7 +46,7 @@ pub(super) fn kafka_produce(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: ProduceRequest<'_> = context.decode()?;
-    if host.kafka_work.portions.has_begun(context.from.connection) {
+    if host.data.chunked_produces.requests.contains_key(&context.from.connection) {
         return Ok(produce_chunks(host, context, &request, effects));
     }
     if request.transactional_id.is_some() {

@@ -24,8 +24,8 @@ use super::{
 };
 use crate::host::ShardHost;
 use crate::host::audit::Impact::{self, Audited, ReadOnly, Traffic};
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 
 /// Handles a request. Only handlers that start asynchronous work take the whole host; the others are wrapped in `with_context!`.
 type Handler = fn(&mut ShardHost, &IncomingRequest<'_>, &mut Effects<Mail>) -> Result<Flow, Closing>;

@@ -1,13 +1,15 @@
 //! The response context: the parts of a request that are saved to build its response.
 
 use bytes::Bytes;
-use ringmain_coordinators::groups::Leaving;
+use ringmain_coordinators::groups::{self, GroupError, GroupSummary, Leaving};
 use ringmain_metadata::controller::{Decision, Refusal};
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::kafka::Response;
 use ringmain_wire::kafka::create_partitions::CreatePartitionsResponse;
 use ringmain_wire::kafka::delete_topics::DeleteTopicsResponse;
+use ringmain_wire::native::frame::NativeHeader;
 
+use super::ClientAuthorizer;
 use super::alter_partition_reassignments::Reassignments;
 use super::brokers::Brokers;
 use super::config_changes::Changing;
@@ -20,6 +22,7 @@ use super::groups::Named;
 use super::list_groups::Filter;
 use super::long_lists::complete_with_list;
 use super::multi_group::SeveralGroups;
+use super::sasl::complete_kafka_login;
 use super::topics::Topics;
 use super::{
     IncomingRequest, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
@@ -30,7 +33,10 @@ use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::ShardHost;
 use crate::host::connection::{AnswerKey, Segment};
+use crate::host::permissions::AclEvaluator;
+use crate::host::reply::{self, ResponseEncoder, send_fetch_response};
 use crate::host::stats::ShardReports;
+use crate::host::views::Authorizer;
 
 /// The parts of a Kafka request that its response depends on.
 #[derive(Debug)]
@@ -99,8 +105,8 @@ pub(super) enum SavedRequest {
 
 impl IncomingRequest<'_> {
     /// Returns the response context for this request, with `kept` as its saved state.
-    pub(super) fn keep(&self, kept: SavedRequest) -> crate::host::reply::ResponseContext {
-        crate::host::reply::ResponseContext::Kafka(self.form(kept))
+    pub(super) fn keep(&self, kept: SavedRequest) -> reply::ResponseContext {
+        self.form(kept).into()
     }
 
     pub(super) fn form(&self, kept: SavedRequest) -> ResponseContext {
@@ -162,8 +168,74 @@ impl ResponseContext {
     }
 }
 
+impl From<ResponseContext> for reply::ResponseContext {
+    fn from(context: ResponseContext) -> Self {
+        Self { native: None, encoder: Box::new(context) }
+    }
+}
+
+impl ResponseEncoder for ResponseContext {
+    fn respond(
+        self: Box<Self>,
+        host: &mut ShardHost,
+        key: AnswerKey,
+        _: Option<NativeHeader>,
+        response: reply::Response<'_>,
+    ) {
+        use reply::Response;
+        let bytes = match response {
+            Response::Produced(parts, times) => {
+                let bytes = self.produced(parts, host.throttle_time_ms(key.connection));
+                return host.clients.respond_timed(key, bytes, Some(times));
+            }
+            Response::Fetched(parts) => return send_fetch_response(host, key, self.fetched(parts)),
+            Response::Decisions(decisions) => {
+                return respond_with_kafka_decisions(host, key, *self, decisions);
+            }
+            Response::Reports(_, reports) => return respond_with_kafka_reports(host, key, *self, *reports),
+            Response::Password(now, user) => {
+                return complete_kafka_login(host, now, key, *self, user.map(drop));
+            }
+            Response::GroupList(groups) => return host.answer(key, self.listing(groups.map(drop))),
+            Response::MultiGroupDone => return host.answer(key, self.finish_group_responses()),
+            Response::Offsets(parts) => self.offsets(parts),
+            Response::Tasks(results) => self.tasks(results),
+            Response::ProducerId(producer) => self.producer(producer),
+            Response::Transactions(replies) => self.transactions(replies),
+            Response::Group(response) => {
+                // The client may have disconnected.
+                let Some(from) = host.clients.requester(key.connection) else { return };
+                self.encode_group_response(response, ClientAuthorizer::new(host.authorizer().judge(), from))
+            }
+            Response::GroupFrame(_) => unreachable!("Kafka requests are not forwarded to other nodes"),
+        };
+        host.clients.respond_owned(key, bytes);
+    }
+
+    fn add_group(&mut self, group: &GroupSummary) -> bool {
+        self.list(group);
+        true
+    }
+
+    fn next_group_request(&mut self) -> Option<groups::Request> {
+        self.poll_group_request()
+    }
+
+    fn reject_group_request(
+        &self,
+        authorizer: Authorizer<'_>,
+        request: &groups::Request,
+    ) -> Option<GroupError> {
+        self.authorize_group_request(authorizer, request)
+    }
+
+    fn record_group_response(&mut self, response: &groups::Answer, acls: AclEvaluator<'_>) {
+        self.encode_next_group(response, acls);
+    }
+}
+
 /// Responds to a request once the shards have sent the reports it needs.
-pub(crate) fn respond_with_kafka_reports(
+fn respond_with_kafka_reports(
     host: &mut ShardHost,
     key: AnswerKey,
     mut form: ResponseContext,
@@ -184,7 +256,7 @@ pub(crate) fn respond_with_kafka_reports(
 }
 
 /// Responds once the controller has decided on all commands of a request and every shard knows the result.
-pub(crate) fn respond_with_kafka_decisions(
+fn respond_with_kafka_decisions(
     host: &mut ShardHost,
     key: AnswerKey,
     form: ResponseContext,

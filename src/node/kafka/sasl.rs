@@ -14,13 +14,13 @@ use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
 use super::respond;
 use super::response_context::{ResponseContext, SavedRequest};
 use super::{Closing, IncomingRequest};
+use crate::host::ShardHost;
 use crate::host::components::AccessControl;
 use crate::host::connection::{AnswerKey, Connection};
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::RequestContext;
-use crate::host::{ShardHost, reply};
 
 /// The message for every failed authentication, whatever the cause.
 const FAILED: &str = "Authentication failed: Invalid username or password";
@@ -139,7 +139,7 @@ pub(super) fn handle_raw_sasl(
         Ok(Step::Check(check)) => {
             let kept = SavedRequest::Login { is_raw_sasl: true };
             let form = ResponseContext { version: 0, correlation_id: 0, kept };
-            context.check_password(from, reply::ResponseContext::Kafka(form), check, effects);
+            context.check_password(from, form.into(), check, effects);
             return Flow::Next;
         }
         // Raw SASL has no way to report an error.

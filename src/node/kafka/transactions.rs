@@ -12,7 +12,7 @@ use super::response_context::{ResponseContext, SavedRequest};
 use super::{Closing, IncomingRequest, describe_transactions, end_txn, init_producer_id, write_txn_markers};
 use crate::host::ShardHost;
 use crate::host::components::{Clients, ShardState};
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::views::Authorizer;
 use crate::transactions::RoutedRequest;
 

@@ -22,8 +22,8 @@ use super::transactions::is_transactional_id_authorized;
 use super::transactions::{ID_DENIED, code_of, incarnation};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::{ForwardScope, OffsetsToCommit};
 
 /// From this version on, a client can be told to abort its transaction and continue.

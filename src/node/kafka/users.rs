@@ -26,8 +26,8 @@ use super::topics::duplicates;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::views::RequestContext;
 
 /// The users whose credentials are being changed, each with the error found by local validation, if any.

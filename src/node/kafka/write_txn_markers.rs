@@ -19,8 +19,8 @@ use super::topics::{NO_TOPIC, PartitionRejection, Topic, Topics};
 use super::transactions::code_of;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::transactions::Errand;
 
 /// The producer id and the partitions of each marker.

@@ -3,6 +3,7 @@
 
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::Decision;
+use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
@@ -13,7 +14,6 @@ use crate::cluster::lease::LeaseStatus;
 use crate::cluster::relay::RelayMail;
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::MailEnvelope;
 use crate::host::peers::RequestKind;
 
 /// One message in an envelope between shards. Messages are handled in the order in which they were sent, so a shard that receives a

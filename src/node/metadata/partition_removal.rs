@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
@@ -33,6 +34,7 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         self.metadata_work.leaving.0.extend(partitions);
+        self.state.timers.wake(Task::PartitionRemovals);
         let mut left = self.clients.turns.left();
         self.remove_queued_partitions(&mut left, effects);
         self.clients.turns.set_budget(left);

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::{Change, Topic};
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TopicId};
@@ -90,6 +91,9 @@ impl ShardHost {
             }
             _ => {}
         }
+        self.state.timers.wake(Task::PartitionUpdates);
+        // The quotas may have changed.
+        self.state.timers.wake(Task::Unmute);
         if let [first, .., last] | [first @ last] = created {
             self.metadata_work.adjustments.push(first.topic, first.index.get()..last.index.get() + 1, true);
         }

@@ -8,10 +8,10 @@ use ringmain_shard::effect::Effects;
 use ringmain_wire::ids::{ProducerId, ShardId};
 
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::peers::RequestKind;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
@@ -85,7 +85,7 @@ impl ShardHost {
             Ok(other) => unreachable!("asked for producer ids, got {other:?}"),
             Err(refusal) => {
                 for reply in core::mem::take(&mut self.metadata_work.producer_ids.waiting) {
-                    self.clients.respond_producer_id(reply, Err(&refusal));
+                    reply.respond(self, Response::ProducerId(Err(&refusal)));
                 }
             }
         }
@@ -96,7 +96,7 @@ impl ShardHost {
             && let Some(id) = self.metadata_work.producer_ids.left.next()
             && let Some(reply) = self.metadata_work.producer_ids.waiting.pop_front()
         {
-            self.clients.respond_producer_id(reply, Ok(ProducerId(id)));
+            reply.respond(self, Response::ProducerId(Ok(ProducerId(id))));
         }
     }
 }

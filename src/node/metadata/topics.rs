@@ -20,11 +20,11 @@ use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
 use crate::host::peers::RequestKind;
 use crate::host::permissions::internal_topics::refuse_command;
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, ticket};
 
@@ -80,7 +80,7 @@ impl ShardHost {
             self.send_command(number, command, effects);
             return;
         }
-        self.respond_decisions(pending.reply, pending.decided);
+        pending.reply.respond(self, Response::Decisions(pending.decided));
     }
 
     /// Handles a decision of the controller, which every shard already knows of.

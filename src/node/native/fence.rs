@@ -5,7 +5,7 @@ use ringmain_wire::native::frame::{Api, Frame, decode};
 use ringmain_wire::native::hot::HotResponse;
 use ringmain_wire::native::layout::RecoverRequest;
 
-use super::ResponseContext;
+use super::NativeHeader;
 use crate::host::ShardHost;
 use crate::host::requester::Requester;
 
@@ -49,10 +49,12 @@ pub(super) fn fence_native(
         Api::HotPartitions => {
             host.clients.respond_immediately(
                 from.connection,
-                ResponseContext::of(frame).encode(&HotResponse::default()),
+                NativeHeader::of(frame).encode(&HotResponse::default()),
             );
         }
-        _ => host.clients.respond_immediately(from.connection, ResponseContext::of(frame).refuse(&refusal)),
+        _ => host
+            .clients
+            .respond_immediately(from.connection, super::encode_refusal(NativeHeader::of(frame), &refusal)),
     }
     true
 }

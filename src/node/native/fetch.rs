@@ -12,15 +12,15 @@ use ringmain_wire::native::messages::{
     FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use crate::data::{FetchPart, FetchRequest, FetchedPart};
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
 
@@ -56,22 +56,20 @@ pub(super) fn native_fetch(
         bytes_max: quota_bytes.min(request.bytes_max as usize),
         parts: parts.collect(),
     };
-    host.fetch(now, from, ResponseContext::of(frame).into(), request, effects)
+    host.fetch(now, from, NativeHeader::of(frame).into(), request, effects)
 }
 
-impl ResponseContext {
-    pub(crate) fn fetched(self, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
-        let native = |(part, _): &(FetchedPart, _)| NativePart {
-            error: part.error.map_or(0, |reason| code_of(reason).number()),
-            high_watermark: part.high_watermark,
-            log_start: part.log_start,
-            length: u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
-        };
-        let response = FetchResponse { parts: parts.iter().map(native).collect() };
-        let payload: usize = parts.iter().map(|(part, _)| part.bytes).sum();
-        let payload = u32::try_from(payload).expect("answers are bounded far below 4 GiB");
-        let head = frame::encode(self.api, true, 0, self.correlation, &response, payload);
-        let batches = parts.into_iter().flat_map(|(_, segments)| segments);
-        core::iter::once(Segment { bytes: head, owner: None, times: None }).chain(batches).collect()
-    }
+pub(super) fn encode_response(header: NativeHeader, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
+    let native = |(part, _): &(FetchedPart, _)| NativePart {
+        error: part.error.map_or(0, |reason| code_of(reason).number()),
+        high_watermark: part.high_watermark,
+        log_start: part.log_start,
+        length: u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
+    };
+    let response = FetchResponse { parts: parts.iter().map(native).collect() };
+    let payload: usize = parts.iter().map(|(part, _)| part.bytes).sum();
+    let payload = u32::try_from(payload).expect("answers are bounded far below 4 GiB");
+    let head = frame::encode(header.api, true, 0, header.correlation, &response, payload);
+    let batches = parts.into_iter().flat_map(|(_, segments)| segments);
+    core::iter::once(Segment { bytes: head, owner: None, times: None }).chain(batches).collect()
 }

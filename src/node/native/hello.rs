@@ -15,7 +15,7 @@ use super::refuse;
 use super::reply;
 use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::RequestContext;
 

@@ -6,11 +6,11 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::hot::{HotRequest, HotResponse, ShardHeat};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -24,7 +24,7 @@ pub(super) fn native_hot(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, ResponseContext::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
+    host.stats(from, NativeHeader::of(frame).into(), Question::Heat { this_node_only }, &all, effects)
 }
 
 /// Builds the response from the shards' reports, filtered to what the client may see.

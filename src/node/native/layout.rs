@@ -10,14 +10,14 @@ use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, PartitionMove, ReassignRequest, RecoverRequest,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::stats::native_query_first_shard;
 use super::topics::is_topic_list_incomplete;
 use crate::host::ShardHost;
 use crate::host::audit::log_change;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, Question};
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 fn invalid(message: String) -> Refusal {
@@ -101,15 +101,17 @@ pub(super) fn native_recover(
     };
     match cluster_id.map(|cluster_id| host.accept_loss(cluster_id)) {
         Some(Err(words)) => {
-            host.clients
-                .respond_immediately(from.connection, ResponseContext::of(frame).refuse(&invalid(words)));
+            host.clients.respond_immediately(
+                from.connection,
+                super::encode_refusal(NativeHeader::of(frame), &invalid(words)),
+            );
             return Flow::Next;
         }
         Some(Ok(())) => log_change(from, "loss of replaced disks accepted"),
         None => {}
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, ResponseContext::of(frame).into(), Question::Loss, &all, effects)
+    host.stats(from, NativeHeader::of(frame).into(), Question::Loss, &all, effects)
 }
 
 fn change_layout(
@@ -122,12 +124,15 @@ fn change_layout(
     match change {
         Ok(change) => host.submit_to_controller(
             from,
-            ResponseContext::of(frame).into(),
+            NativeHeader::of(frame).into(),
             [Command::Layout(change)].into(),
             effects,
         ),
         Err(refusal) => {
-            host.clients.respond_immediately(from.connection, ResponseContext::of(frame).refuse(&refusal));
+            host.clients.respond_immediately(
+                from.connection,
+                super::encode_refusal(NativeHeader::of(frame), &refusal),
+            );
             Flow::Next
         }
     }

@@ -5,11 +5,11 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// The number of ACLs listed per step.
@@ -18,7 +18,7 @@ const ACLS_PER_STEP: usize = 4;
 /// A response that is being built.
 #[derive(Debug)]
 struct AclsBuilder {
-    form: ResponseContext,
+    form: NativeHeader,
     last: Option<Acl>,
     acls: Vec<AclEntry>,
 }
@@ -26,7 +26,7 @@ struct AclsBuilder {
 pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
-        AclsBuilder { form: ResponseContext::of(frame), last: None, acls: Vec::new() },
+        AclsBuilder { form: NativeHeader::of(frame), last: None, acls: Vec::new() },
     )
 }
 

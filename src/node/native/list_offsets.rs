@@ -11,15 +11,15 @@ use ringmain_wire::native::messages::{
     TIMESTAMP_START,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use crate::data::list_offsets::Listed;
 use crate::data::{OffsetFound, OffsetLookup, Position};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// Maximum number of partitions per request.
@@ -51,22 +51,20 @@ pub(super) fn native_list_offsets(
             time => Position::Time(time),
         },
     });
-    host.list_offsets(from, ResponseContext::of(frame).into(), wanted.collect(), effects)
+    host.list_offsets(from, NativeHeader::of(frame).into(), wanted.collect(), effects)
 }
 
-impl ResponseContext {
-    pub(crate) fn offsets(self, parts: Vec<Listed>) -> Bytes {
-        let part = |listed: Listed| match listed {
-            Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
-                ListedOffset { error: 0, offset, timestamp, leader_epoch }
-            }
-            Err(reason) => ListedOffset {
-                error: code_of(reason).number(),
-                offset: Offset(-1),
-                timestamp: TimestampMs(-1),
-                leader_epoch: LeaderEpoch(-1),
-            },
-        };
-        self.encode(&ListOffsetsResponse { parts: parts.into_iter().map(part).collect() })
-    }
+pub(super) fn encode_response(header: NativeHeader, parts: Vec<Listed>) -> Bytes {
+    let part = |listed: Listed| match listed {
+        Ok(OffsetFound { offset, timestamp, leader_epoch }) => {
+            ListedOffset { error: 0, offset, timestamp, leader_epoch }
+        }
+        Err(reason) => ListedOffset {
+            error: code_of(reason).number(),
+            offset: Offset(-1),
+            timestamp: TimestampMs(-1),
+            leader_epoch: LeaderEpoch(-1),
+        },
+    };
+    header.encode(&ListOffsetsResponse { parts: parts.into_iter().map(part).collect() })
 }

@@ -6,19 +6,19 @@ use ringmain_metadata::walk::TopicCursor;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::messages::{ListTopicsRequest, ListTopicsResponse, TopicSummary};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::topics::is_topic_list_incomplete;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// A response that is being built.
 #[derive(Debug)]
 struct TopicListBuilder {
-    form: ResponseContext,
+    form: NativeHeader,
     from: Requester,
     /// Whether to include internal topics.
     internal: bool,
@@ -33,7 +33,7 @@ pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: 
     if is_topic_list_incomplete(&mut host.context(), from, frame) {
         return Flow::Next;
     }
-    let (form, internal) = (ResponseContext::of(frame), request.internal);
+    let (form, internal) = (NativeHeader::of(frame), request.internal);
     host.respond_incrementally(
         from,
         TopicListBuilder { form, from: from.clone(), internal, walk: TopicCursor::new(), topics: Vec::new() },

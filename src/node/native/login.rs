@@ -12,7 +12,7 @@ use super::decode;
 use super::refuse;
 use super::reply;
 use crate::host::connection::Connection;
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::RequestContext;
 

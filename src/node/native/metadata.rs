@@ -13,7 +13,7 @@ use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
 use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::leaders::topic_leaders;
 use super::topics::is_topic_list_incomplete;
@@ -21,9 +21,9 @@ use super::topics::topic_metadata;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::incremental_responses::IncrementalResponse;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
@@ -35,7 +35,7 @@ const PARTITIONS_PER_STEP: usize = 8;
 /// A response that is being built.
 #[derive(Debug)]
 struct MetadataBuilder {
-    form: ResponseContext,
+    form: NativeHeader,
     from: Requester,
     left: RemainingTopics,
     topics: Vec<TopicMetadata>,
@@ -71,7 +71,7 @@ pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Fr
         Some(names) => RemainingTopics::Named(names.into_iter().collect()),
     };
     let (topics, leaders) = (Vec::new(), with_leaders.then(Vec::new));
-    let (form, requester) = (ResponseContext::of(frame), from.clone());
+    let (form, requester) = (NativeHeader::of(frame), from.clone());
     host.respond_incrementally(
         from,
         MetadataBuilder { form, from: requester, left, topics, leaders, partitions: 0 },
@@ -125,7 +125,7 @@ impl MetadataBuilder {
                 "the response would have {} partitions, more than {RESPONSE_PARTITIONS_MAX}; ask for fewer topics",
                 self.partitions
             );
-            return self.form.refuse(&Refusal { reason: Reason::InvalidRequest, message });
+            return super::encode_refusal(self.form, &Refusal { reason: Reason::InvalidRequest, message });
         }
         let topics = core::mem::take(&mut self.topics);
         match self.leaders.take() {

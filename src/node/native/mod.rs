@@ -13,32 +13,31 @@ mod list_offsets;
 mod list_topics;
 mod login;
 mod metadata;
-pub(crate) mod permissions;
+mod permissions;
 mod produce;
 mod producer;
 mod quotas;
 mod registry;
-pub(crate) mod stats;
-pub(crate) mod topics;
+mod response;
+mod stats;
+mod topics;
 mod transactions;
 mod users;
 mod vouching;
-
-pub(crate) use groups::{listed, listings, question as group_question};
 
 use bytes::Bytes;
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
 use ringmain_wire::native::errors::ErrorCode;
-use ringmain_wire::native::frame::{self, Api, Body, Frame, FrameError};
+use ringmain_wire::native::frame::{self, Api, Body, Frame, FrameError, NativeHeader};
 
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::connection::{Connection, Phase};
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::{Mail, Question};
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::native::fence::fence_native;
 use crate::native::fetch::native_fetch;
@@ -71,46 +70,6 @@ use crate::native::vouching::{native_check_password, native_impersonate};
 
 /// Maximum size of a request body: far above any sensible one, but small enough that retaining it is cheap.
 const REQUEST_BODY_BYTES_MAX: usize = 1024 * 1024;
-
-/// The response context: the request fields that a response echoes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ResponseContext {
-    api: u16,
-    correlation: u32,
-}
-
-impl ResponseContext {
-    /// Creates the context for a request that another node received from its client.
-    pub(crate) const fn new(api: u16, correlation: u32) -> Self {
-        Self { api, correlation }
-    }
-
-    fn of(frame: &Frame<'_>) -> Self {
-        Self::new(frame.header.api, frame.header.correlation)
-    }
-
-    pub(crate) const fn api(self) -> u16 {
-        self.api
-    }
-
-    pub(crate) const fn correlation(self) -> u32 {
-        self.correlation
-    }
-
-    fn encode<T: Body>(self, response: &T) -> Bytes {
-        frame::encode(self.api, true, 0, self.correlation, response, 0)
-    }
-
-    fn refuse(self, refusal: &Refusal) -> Bytes {
-        frame::encode_error(self.api, self.correlation, code_of(refusal.reason), refusal.message.as_str())
-    }
-}
-
-impl From<ResponseContext> for crate::host::reply::ResponseContext {
-    fn from(form: ResponseContext) -> Self {
-        Self::Native(form)
-    }
-}
 
 /// Handles the native frame at the start of `bytes`. Returns `None` if it is incomplete.
 pub(crate) fn take_native_frame(
@@ -282,7 +241,7 @@ fn refuse_body(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, error
 
 /// Responds to a request immediately.
 fn reply<T: Body>(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, response: &T) -> Flow {
-    let bytes = ResponseContext::of(frame).encode(response);
+    let bytes = NativeHeader::of(frame).encode(response);
     clients.respond_immediately(from.connection, bytes);
     Flow::Next
 }
@@ -297,4 +256,8 @@ fn refuse(
     message: &str,
 ) {
     clients.respond_immediately(from.connection, frame::encode_error(api, correlation, code, message));
+}
+
+fn encode_refusal(header: NativeHeader, refusal: &Refusal) -> Bytes {
+    frame::encode_error(header.api, header.correlation, code_of(refusal.reason), refusal.message.as_str())
 }

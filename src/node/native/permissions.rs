@@ -10,15 +10,15 @@ use ringmain_wire::native::frame::{self, Api, Frame};
 use ringmain_wire::native::groups::CommittedOffsetsResponse;
 use ringmain_wire::native::permissions::AlterAclsRequest;
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use super::registry::{self, RequiredPermission};
 use crate::host::ShardHost;
 use crate::host::components::Clients;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::words;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
@@ -133,7 +133,7 @@ pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requeste
     };
     let count = body.offsets.len();
     body.offsets.retain(|offset| judge.shows(from, Resource::topic(&offset.topic)));
-    if body.offsets.len() == count { response } else { ResponseContext::of(&response_frame).encode(&body) }
+    if body.offsets.len() == count { response } else { NativeHeader::of(&response_frame).encode(&body) }
 }
 
 pub(super) fn native_alter_acls(
@@ -146,7 +146,7 @@ pub(super) fn native_alter_acls(
     match AlterAcls::parse(request) {
         Ok(alter) => host.submit_to_controller(
             from,
-            ResponseContext::of(frame).into(),
+            NativeHeader::of(frame).into(),
             [Command::AlterAcls(alter)].into(),
             effects,
         ),

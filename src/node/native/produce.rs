@@ -15,15 +15,15 @@ use ringmain_wire::native::messages::{
     ProducedPart as NativePart,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::refuse;
 use super::refuse_body;
 use crate::data::permissions::refuse_records;
 use crate::data::{Acks, Order, PartError, ProducePart, ProducedPart};
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::requests::PARTS_MAX;
 use crate::host::views::Authorizer;
@@ -46,8 +46,8 @@ pub(super) fn native_produce(
     };
     if request.acks == ACKS_CHECK_ONLY {
         let response = match write_authorization_error(host.authorizer(), from, request) {
-            Some(refusal) => ResponseContext::of(frame).refuse(&refusal),
-            None => ResponseContext::of(frame).produced(Vec::new()),
+            Some(refusal) => super::encode_refusal(NativeHeader::of(frame), &refusal),
+            None => encode_response(NativeHeader::of(frame), Vec::new()),
         };
         host.clients.respond_immediately(from.connection, response);
         return Flow::Next;
@@ -66,32 +66,30 @@ pub(super) fn native_produce(
         let partition = PartitionId::new(TopicId(part.topic.0), index);
         Some(ProducePart { partition, order: Order::ByClient, sender: None, batch })
     });
-    let flow = host.produce(now, from, Some(ResponseContext::of(frame).into()), acks, parts, effects);
+    let flow = host.produce(now, from, Some(NativeHeader::of(frame).into()), acks, parts, effects);
     if flow == Flow::Next {
         host.charge_produced(now.mono, from.connection, frame.body.len() + frame.payload.len());
     }
     flow
 }
 
-impl ResponseContext {
-    pub(crate) fn produced(self, parts: Vec<ProducedPart>) -> Bytes {
-        let part = |part: ProducedPart| match part.result {
-            Ok(Appended { base_offset, log_start, duplicate }) => {
-                NativePart { error: 0, base_offset, log_start, duplicate, message: None }
+pub(super) fn encode_response(header: NativeHeader, parts: Vec<ProducedPart>) -> Bytes {
+    let part = |part: ProducedPart| match part.result {
+        Ok(Appended { base_offset, log_start, duplicate }) => {
+            NativePart { error: 0, base_offset, log_start, duplicate, message: None }
+        }
+        Err(PartError { reason, message, .. }) => {
+            let nowhere = Offset(-1);
+            NativePart {
+                error: code_of(reason).number(),
+                base_offset: nowhere,
+                log_start: nowhere,
+                duplicate: false,
+                message,
             }
-            Err(PartError { reason, message, .. }) => {
-                let nowhere = Offset(-1);
-                NativePart {
-                    error: code_of(reason).number(),
-                    base_offset: nowhere,
-                    log_start: nowhere,
-                    duplicate: false,
-                    message,
-                }
-            }
-        };
-        self.encode(&ProduceResponse { parts: parts.into_iter().map(part).collect() })
-    }
+        }
+    };
+    header.encode(&ProduceResponse { parts: parts.into_iter().map(part).collect() })
 }
 
 /// Returns an error unless the client may write to every topic that the request names.

@@ -9,13 +9,13 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::messages::{InitProducerRequest, InitProducerResponse};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
 use crate::host::permissions::words;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 pub(super) fn native_init_producer(
@@ -52,14 +52,12 @@ pub(super) fn native_init_producer(
         );
         return Flow::Next;
     }
-    host.init_producer(from, ResponseContext::of(frame).into(), effects)
+    host.init_producer(from, NativeHeader::of(frame).into(), effects)
 }
 
-impl ResponseContext {
-    pub(crate) fn producer(self, producer: Result<ProducerId, &Refusal>) -> Bytes {
-        match producer {
-            Ok(producer) => self.encode(&InitProducerResponse { producer, epoch: ProducerEpoch(0) }),
-            Err(refusal) => self.refuse(refusal),
-        }
+pub(super) fn encode_response(header: NativeHeader, producer: Result<ProducerId, &Refusal>) -> Bytes {
+    match producer {
+        Ok(producer) => header.encode(&InitProducerResponse { producer, epoch: ProducerEpoch(0) }),
+        Err(refusal) => super::encode_refusal(header, refusal),
     }
 }

@@ -8,20 +8,20 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use crate::host::ShardHost;
 use crate::host::connection::Segment;
-use crate::host::dispatch::Flow;
 use crate::host::incremental_responses::IncrementalResponse;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 
 /// A list response that is being built.
 #[derive(Debug)]
 struct QuotasBuilder {
-    form: ResponseContext,
+    form: NativeHeader,
     last: Option<Entity>,
     quotas: Vec<QuotaEntry>,
 }
@@ -36,7 +36,7 @@ pub(super) fn native_alter_quota(
     match AlterQuota::parse(&request) {
         Ok(alter) => {
             let commands = [Command::AlterQuota(alter)].into();
-            host.submit_to_controller(from, ResponseContext::of(frame).into(), commands, effects)
+            host.submit_to_controller(from, NativeHeader::of(frame).into(), commands, effects)
         }
         Err(problem) => {
             let header = frame.header;
@@ -56,7 +56,7 @@ pub(super) fn native_alter_quota(
 pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
-        QuotasBuilder { form: ResponseContext::of(frame), last: None, quotas: Vec::new() },
+        QuotasBuilder { form: NativeHeader::of(frame), last: None, quotas: Vec::new() },
     )
 }
 

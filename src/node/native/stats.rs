@@ -14,15 +14,15 @@ use ringmain_wire::native::messages::{
     DescribeTopicRequest, StagesResponse, StatsRequest, StatsResponse, TopicSize, TopicSizesResponse,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::hot::hot_partitions;
 use super::permissions::may;
 use super::refuse;
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::{Mail, Question};
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::stats::ShardReports;
 use crate::host::views::Authorizer;
@@ -48,7 +48,7 @@ pub(super) fn native_stats(
     }
     let is_stages = header.api == Api::Stages.number();
     let question = if is_stages { Question::Stages } else { Question::Stats };
-    host.stats(from, ResponseContext::of(frame).into(), question, &wanted, effects)
+    host.stats(from, NativeHeader::of(frame).into(), question, &wanted, effects)
 }
 
 /// Serves a cluster-wide query from the first shard.
@@ -59,7 +59,7 @@ pub(super) fn native_query_first_shard(
     request: Question,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    host.stats(from, ResponseContext::of(frame).into(), request, &[ShardId(0)], effects)
+    host.stats(from, NativeHeader::of(frame).into(), request, &[ShardId(0)], effects)
 }
 
 /// Serves a query for the disk usage of topics on this node.
@@ -70,7 +70,7 @@ pub(super) fn native_topic_sizes(
     effects: &mut Effects<Mail>,
 ) -> Flow {
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, ResponseContext::of(frame).into(), Question::Sizes, &all, effects)
+    host.stats(from, NativeHeader::of(frame).into(), Question::Sizes, &all, effects)
 }
 
 /// Sums the sizes by topic, for the topics that the client may see.
@@ -117,13 +117,13 @@ pub(super) fn native_describe_replicas(
         return Flow::Next;
     };
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
-    host.stats(from, ResponseContext::of(frame).into(), Question::Replicas(topic), &all, effects)
+    host.stats(from, NativeHeader::of(frame).into(), Question::Replicas(topic), &all, effects)
 }
 
 pub(crate) fn native_reports(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: ResponseContext,
+    form: NativeHeader,
     request: Question,
     reports: ShardReports,
 ) -> Bytes {
@@ -136,7 +136,7 @@ pub(crate) fn native_reports(
             Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
-                form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
+                super::encode_refusal(form, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
         Question::Stats => form.encode(&StatsResponse {

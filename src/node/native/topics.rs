@@ -17,7 +17,7 @@ use ringmain_wire::native::messages::{
     DeleteTopicResponse, DescribeTopicRequest, PartitionMetadata, TopicDescription, TopicMetadata,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::permissions::may;
 use super::permissions::may_create;
@@ -25,10 +25,10 @@ use super::refuse;
 use super::reply;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::is_setting_visible;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
@@ -119,7 +119,7 @@ pub(super) fn native_alter_topic(
         return Flow::Next;
     }
     let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
-    host.submit_to_controller(from, ResponseContext::of(frame).into(), [command].into(), effects)
+    host.submit_to_controller(from, NativeHeader::of(frame).into(), [command].into(), effects)
 }
 
 pub(super) fn native_add_partitions(
@@ -170,7 +170,7 @@ fn change_partitions(
     if mutations.admit(&host.state.catalog, &command) {
         return host.submit_mutations(
             from,
-            ResponseContext::of(frame).into(),
+            NativeHeader::of(frame).into(),
             [command].into(),
             &mutations,
             effects,
@@ -193,7 +193,7 @@ fn change_partitions(
 pub(crate) fn native_decision(
     authorizer: Authorizer<'_>,
     from: &Requester,
-    form: ResponseContext,
+    form: NativeHeader,
     decisions: Vec<Decision>,
 ) -> Bytes {
     match decisions.into_iter().next().expect("one was asked for") {
@@ -201,7 +201,7 @@ pub(crate) fn native_decision(
             Some(topic) => form.encode(&description(authorizer, from, topic)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();
-                form.refuse(&Refusal { reason: Reason::UnknownTopicOrPartition, message })
+                super::encode_refusal(form, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
             }
         },
         Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
@@ -209,7 +209,7 @@ pub(crate) fn native_decision(
         Ok(Decided::Valid)
             if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
                 .map(Api::number)
-                .contains(&form.api()) =>
+                .contains(&form.api) =>
         {
             form.encode(&())
         }
@@ -218,7 +218,7 @@ pub(crate) fn native_decision(
             ..TopicDescription::default()
         }),
         Ok(Decided::ProducerIds(_)) => unreachable!("producer ids are asked for by the shard itself"),
-        Err(refusal) => form.refuse(&refusal),
+        Err(refusal) => super::encode_refusal(form, &refusal),
     }
 }
 

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
-use ringmain_coordinators::groups::Request;
+use ringmain_coordinators::groups::{Request, native};
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -17,15 +17,15 @@ use ringmain_wire::native::transactions::{
 };
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
 
+use super::NativeHeader;
 use super::decode;
 use super::permissions::authorize_group_request;
 use super::permissions::may;
 use super::permissions::refuse_unauthorized;
 use super::refuse;
-use super::{ResponseContext, groups};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::hot::push_back;
 use crate::transactions::{Errand, ForwardScope, OffsetsToCommit};
@@ -75,7 +75,7 @@ pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, f
         Some(id) => native_transaction_action(host, from, frame, &id, Wish::Describe),
         None => host.send_transaction_requests(
             from,
-            ResponseContext::of(frame).into(),
+            NativeHeader::of(frame).into(),
             host.state.address_all_coordinators(ForwardScope::Cluster, only_open),
             None,
         ),
@@ -94,7 +94,7 @@ fn native_transaction_action(
         return Flow::Next;
     }
     let request = host.address(ForwardScope::Cluster, id, action);
-    host.send_transaction_requests(from, ResponseContext::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, NativeHeader::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_produce_in_transaction(
@@ -129,7 +129,7 @@ pub(super) fn native_produce_in_transaction(
         push_back(host, now, from.connection, partition, frame.payload.len());
     }
     host.charge_produced(now, from.connection, frame.body.len() + frame.payload.len());
-    host.send_transaction_requests(from, ResponseContext::of(frame).into(), vec![request], None)
+    host.send_transaction_requests(from, NativeHeader::of(frame).into(), vec![request], None)
 }
 
 pub(super) fn native_commit_in_transaction(
@@ -142,7 +142,7 @@ pub(super) fn native_commit_in_transaction(
         return Flow::Next;
     };
     let original = host.state.cluster.is_some().then(|| commit.clone());
-    let commit = groups::commit(commit);
+    let commit = native::commit(commit);
     if !may(&mut host.context(), from, frame, Operation::Write, Resource::transactional_id(&id))
         || !authorize_group_request(&mut host.context(), from, frame, &Request::Commit(commit.clone()))
     {
@@ -151,57 +151,55 @@ pub(super) fn native_commit_in_transaction(
     let request = host.address_add_group(ForwardScope::Cluster, (&id, holder), &commit.from.group, false);
     host.send_transaction_requests(
         from,
-        ResponseContext::of(frame).into(),
+        NativeHeader::of(frame).into(),
         vec![request],
         Some(OffsetsToCommit { holder, commit, original }),
     )
 }
 
-impl ResponseContext {
-    /// Encodes the responses of coordinators or of a leader.
-    pub(crate) fn transactions(self, mut responses: Vec<Answer>) -> Bytes {
-        if self.api == Api::ListTransactions.number() {
-            return self.listed_transactions(responses);
-        }
-        let nothing = TransactionResponse::default();
-        let response = match responses.pop() {
-            Some(Answer::Holder(holder)) => TransactionResponse { holder, ..nothing },
-            Some(Answer::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
-            Some(Answer::Refused(code, message)) => {
-                TransactionResponse { error: code.number(), message, ..nothing }
-            }
-            // A response from another node that does not match the request.
-            _ => TransactionResponse { error: Code::Unavailable.number(), ..nothing },
-        };
-        if self.api == Api::CommitInTransaction.number() {
-            return self.encode(&GroupResults { error: response.error, results: Vec::new() });
-        }
-        self.encode(&response)
+/// Encodes the responses of coordinators or of a leader.
+pub(super) fn encode_response(header: NativeHeader, mut responses: Vec<Answer>) -> Bytes {
+    if header.api == Api::ListTransactions.number() {
+        return listed_transactions(header, responses);
     }
+    let nothing = TransactionResponse::default();
+    let response = match responses.pop() {
+        Some(Answer::Holder(holder)) => TransactionResponse { holder, ..nothing },
+        Some(Answer::Appended(base_offset)) => TransactionResponse { base_offset, ..nothing },
+        Some(Answer::Refused(code, message)) => {
+            TransactionResponse { error: code.number(), message, ..nothing }
+        }
+        // A response from another node that does not match the request.
+        _ => TransactionResponse { error: Code::Unavailable.number(), ..nothing },
+    };
+    if header.api == Api::CommitInTransaction.number() {
+        return header.encode(&GroupResults { error: response.error, results: Vec::new() });
+    }
+    header.encode(&response)
+}
 
-    fn listed_transactions(self, responses: Vec<Answer>) -> Bytes {
-        let mut transactions = Vec::new();
-        for result in responses {
-            let code = match result {
-                Answer::Described(some) => {
-                    transactions.extend(some);
-                    continue;
-                }
-                Answer::Refused(code, _) => code,
-                _ => Code::Unavailable,
-            };
-            return self.encode(&ListTransactionsResponse { error: code.number(), transactions: Vec::new() });
-        }
-        if transactions.iter().map(bytes_max).sum::<usize>() > BODY_BYTES_MAX as usize {
-            let message = format!(
-                "{} transactional ids are too many for one list; list those that are open",
-                transactions.len()
-            );
-            return self.refuse(&Refusal { reason: Reason::MessageTooLarge, message });
-        }
-        transactions.sort_unstable_by(|one, other| one.id.cmp(&other.id));
-        self.encode(&ListTransactionsResponse { error: 0, transactions })
+fn listed_transactions(header: NativeHeader, responses: Vec<Answer>) -> Bytes {
+    let mut transactions = Vec::new();
+    for result in responses {
+        let code = match result {
+            Answer::Described(some) => {
+                transactions.extend(some);
+                continue;
+            }
+            Answer::Refused(code, _) => code,
+            _ => Code::Unavailable,
+        };
+        return header.encode(&ListTransactionsResponse { error: code.number(), transactions: Vec::new() });
     }
+    if transactions.iter().map(bytes_max).sum::<usize>() > BODY_BYTES_MAX as usize {
+        let message = format!(
+            "{} transactional ids are too many for one list; list those that are open",
+            transactions.len()
+        );
+        return super::encode_refusal(header, &Refusal { reason: Reason::MessageTooLarge, message });
+    }
+    transactions.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+    header.encode(&ListTransactionsResponse { error: 0, transactions })
 }
 
 /// Returns an upper bound on the encoded size of a description, in bytes.

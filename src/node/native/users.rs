@@ -9,13 +9,13 @@ use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::users::{AlterUserRequest, UsersResponse};
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use super::reply;
 use crate::host::ShardHost;
-use crate::host::dispatch::Flow;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::RequestContext;
 
@@ -30,7 +30,7 @@ pub(super) fn native_alter_user(
         Ok(alter) => {
             let chance = host.access.login_manager.logins.nonces.draw().into_bytes();
             let commands = VecDeque::from([Command::AlterUser(AlterUser { chance, ..alter })]);
-            host.submit_to_controller(from, ResponseContext::of(frame).into(), commands, effects)
+            host.submit_to_controller(from, NativeHeader::of(frame).into(), commands, effects)
         }
         Err(problem) => {
             let header = frame.header;

@@ -15,15 +15,15 @@ use ringmain_wire::native::vouching::{
     CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
 };
 
-use super::ResponseContext;
+use super::NativeHeader;
 use super::decode;
 use super::login::told;
 use super::refuse;
 use super::reply;
 use crate::host::connection::Connection;
-use crate::host::dispatch::Flow;
 use crate::host::logins::credentials_digest;
 use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
 
@@ -136,7 +136,7 @@ pub(super) fn native_check_password(
         Ok("") if stamp.is_some() && context.state.may_lack_topics() => Err(Refusal::NotNow),
         Ok("") if stamp.is_some() => Err(Refusal::WrongProof),
         Ok(password) => {
-            let form = ResponseContext::of(frame).into();
+            let form = NativeHeader::of(frame).into();
             context.check_callers_password(now, caller, form, (&user, password), effects)
         }
         Err(_) => Err(Refusal::Malformed),
@@ -148,15 +148,13 @@ pub(super) fn native_check_password(
     Flow::Next
 }
 
-impl ResponseContext {
-    /// Encodes the result of a password check for the gateway.
-    pub(crate) fn encode_password_check(self, known: Result<Hidden, Refusal>) -> Bytes {
-        match known {
-            Ok(stamp) => self.encode(&CheckPasswordResponse { stamp }),
-            Err(refusal) => {
-                let (code, problem) = told(refusal);
-                frame::encode_error(self.api, self.correlation, code, problem)
-            }
+/// Encodes the result of a password check for the gateway.
+pub(super) fn encode_response(header: NativeHeader, known: Result<Hidden, Refusal>) -> Bytes {
+    match known {
+        Ok(stamp) => header.encode(&CheckPasswordResponse { stamp }),
+        Err(refusal) => {
+            let (code, problem) = told(refusal);
+            frame::encode_error(header.api, header.correlation, code, problem)
         }
     }
 }

@@ -26,9 +26,9 @@ use crate::groups::audit::describe_commit;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
-use crate::host::dispatch::Flow;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::reply::{Reply, ResponseContext};
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
@@ -138,7 +138,7 @@ impl ShardHost {
             connection.wait_for(reply.key);
         }
         if missing == 0 {
-            self.respond_transactions(reply, Vec::new());
+            reply.respond(self, Response::Transactions(Vec::new()));
             return Flow::Next;
         }
         let change = |request: &RoutedRequest| {
@@ -190,7 +190,7 @@ impl ShardHost {
                     if let Some(offsets) = then {
                         self.access.audit.finish(offsets.1, Outcome::Rejected);
                     }
-                    self.respond_transactions(reply, responses);
+                    reply.respond(self, Response::Transactions(responses));
                 }
             }
         }
@@ -205,10 +205,10 @@ impl ShardHost {
         effects: &mut Effects<Mail>,
     ) {
         let OffsetsToCommit { holder, commit, original } = offsets;
-        let original = match (&reply.form, original) {
-            (&ResponseContext::Native(form), Some(commit)) => {
+        let original = match (reply.form.native, original) {
+            (Some(form), Some(commit)) => {
                 let whole =
-                    frame::encode(form.api(), false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
+                    frame::encode(form.api, false, 0, 0, &EnrolledCommit { holder, enrolled, commit }, 0);
                 Some(OriginalRequest { form, body: whole.slice(frame::HEADER_BYTES..) })
             }
             _ => None,

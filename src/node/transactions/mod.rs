@@ -35,6 +35,7 @@ pub use self::routing::TransactionPost;
 use ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT;
 use ringmain_coordinators::transactions::coordinator::{Coordinator, Delivery};
 use ringmain_peer::Peer;
+use ringmain_scheduling::outbox::Outbox;
 
 use self::slot::Slot;
 use self::topic::TopicCreation;
@@ -42,7 +43,6 @@ use crate::cluster::leader_confirmation::AwaitingConfirmation;
 use crate::coordinator_runtime::{SlotId, Slots};
 use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
-use crate::host::outbox::Outbox;
 
 /// The requester that waits for a response.
 #[derive(Debug)]

@@ -4,6 +4,7 @@
 use core::time::Duration;
 
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::ShardId;
@@ -18,7 +19,6 @@ use super::{Errand, ForwardScope, Origin, Slot, Task};
 use crate::cluster::remote::RemoteRequest;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
-use crate::host::outbox::MailEnvelope;
 
 /// How long another node may take to respond. This is longer than a coordinator keeps any request waiting.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -550,5 +550,26 @@ fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from_le_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
+/// The fields of a request that its response echoes.
+#[derive(Clone, Copy, Debug)]
+pub struct NativeHeader {
+    /// The number of the API.
+    pub api: u16,
+    /// The client's number for the request.
+    pub correlation: u32,
+}
+
+impl NativeHeader {
+    /// Returns the fields of the request in `frame`.
+    pub fn of(frame: &Frame<'_>) -> Self {
+        Self { api: frame.header.api, correlation: frame.header.correlation }
+    }
+
+    /// Encodes a successful response.
+    pub fn encode<T: Body>(self, response: &T) -> Bytes {
+        encode(self.api, true, 0, self.correlation, response, 0)
+    }
+}
+
 #[cfg(test)]
 mod tests;

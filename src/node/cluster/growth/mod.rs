@@ -32,6 +32,7 @@ use super::Cluster;
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
+use crate::host::reply::poll_pending_elections;
 use crate::metadata::messages::MetadataMessage;
 
 pub(crate) use joining::PendingJoin;
@@ -104,14 +105,7 @@ impl Growth {
 
 impl ShardHost {
     /// Runs this module's work for an iteration, after the cluster has applied its metadata.
-    ///
-    /// Calls `on_check` with every periodic check, before this node acts on its own removal from the cluster.
-    pub(crate) fn poll_growth(
-        &mut self,
-        now: Now,
-        effects: &mut Effects<Mail>,
-        on_check: impl FnOnce(&mut Self, Mono),
-    ) {
+    pub(crate) fn poll_growth(&mut self, now: Now, effects: &mut Effects<Mail>) {
         self.poll_claim(now.mono, effects);
         self.state.poll_name();
         self.poll_join_requests(now, effects);
@@ -131,7 +125,8 @@ impl ShardHost {
         }
         self.state.growth.relocation.retry_deferred();
         self.report_moves(counts);
-        on_check(self, now.mono);
+        // Runs before this node acts on its own removal from the cluster.
+        poll_pending_elections(self, now.mono);
         if self.state.identity.shard == ShardId(0) {
             self.check_decommissioned(effects);
             self.state.growth.progress.expire_and_sample(now.mono, &self.state.catalog);

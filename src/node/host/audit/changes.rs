@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use ringmain_access::audit::Description;
 use ringmain_access::permissions::ANONYMOUS;
+use ringmain_scheduling::timers::Task;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use tracing::Level;
@@ -128,6 +129,7 @@ impl Audit {
         entry.outcomes.iter_mut().zip(outcomes).for_each(|(slot, outcome)| *slot = outcome);
         if entry.description.is_frequent && entry.outcomes.iter().any(|&it| it != Outcome::Rejected) {
             self.throttle.admit(entry);
+            self.timers.wake(Task::Audit);
         }
     }
 }

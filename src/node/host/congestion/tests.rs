@@ -171,7 +171,7 @@ fn forwarding_overflow_offers_the_oldest_batch_to_the_store_first() {
         );
         hold(&mut congestion, 1, request, FORWARDED_BYTES_MAX / 2);
     }
-    assert_eq!(congestion.take_excess().map(number), Some(1));
+    assert_eq!(congestion.take_excess().map(RequestSource::ForwardedProduce).map(number), Some(1));
     assert!(congestion.take_excess().is_none());
 }
 

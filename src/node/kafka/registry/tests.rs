@@ -11,8 +11,8 @@ use ringmain_wire::kafka::{
 
 use super::*;
 use crate::host::audit::testing::{add_second_node, lines_after_hanging_up, node, take_lines};
+use crate::host::reply::poll_pending_elections;
 use crate::kafka::describe_configs::{GROUP, TOPIC};
-use crate::kafka::elect_leaders::poll_pending_elections;
 use crate::kafka::testing::{Client, batch};
 
 #[test]

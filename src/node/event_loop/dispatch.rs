@@ -5,23 +5,16 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::{Mono, Now};
 
-use super::ShardHost;
-use super::connection::{Connection, Protocol};
-use super::connection_limiter::AdmitOutcome;
-use super::lifecycle::Lifecycle;
-use super::mail::Mail;
-use super::requester::Requester;
+use crate::host::ShardHost;
+use crate::host::congestion::RequestSource;
+use crate::host::connection::{Connection, Protocol};
+use crate::host::connection_limiter::AdmitOutcome;
+use crate::host::lifecycle::Lifecycle;
+use crate::host::mail::Mail;
+use crate::host::protocol::Flow;
+use crate::host::requester::Requester;
 use crate::kafka::take_kafka_frame;
 use crate::native::take_native_frame;
-
-/// Whether processing may continue with the next frame.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
-    /// The frame was handled.
-    Next,
-    /// The frame, and all after it, must wait. The code that blocks it is responsible for resuming the connection.
-    Wait,
-}
 
 impl ShardHost {
     pub(crate) fn handle_accepted(
@@ -94,15 +87,6 @@ impl ShardHost {
         }
     }
 
-    /// Handles end of input. Outstanding requests still get responses, and a waiting fetch completes immediately.
-    pub(super) fn handle_eof(&mut self, id: ConnectionId, effects: &mut Effects<Mail>) {
-        let Some(connection) = self.clients.connections.get_mut(&id) else { return };
-        connection.close();
-        if let Some(fetch) = connection.fetch() {
-            self.expedite_fetch(fetch, effects);
-        }
-    }
-
     /// Retries the frames that were blocked.
     pub(crate) fn resume_connections(&mut self, now: Now, effects: &mut Effects<Mail>) {
         for id in self.clients.turns.take_postponed() {
@@ -116,6 +100,27 @@ impl ShardHost {
         self.clients.resumed = resumed;
         while let Some(id) = self.peers.admit() {
             self.resume_connection(now, id, effects);
+        }
+    }
+
+    /// Resumes the queued requests that fit now.
+    pub(crate) fn resume_producers(&mut self, now: Now, effects: &mut Effects<Mail>) {
+        self.hot
+            .windows
+            .handle_progress(now.mono, |id| Some(self.state.store.partition(id)?.high_watermark()));
+        while let Some(source) = self
+            .data
+            .congestion
+            .admit(now.mono, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
+        {
+            match source {
+                RequestSource::Connection(id) => {
+                    self.resume_connection(now, id, effects);
+                    // The connection may have closed, or may have too many pending responses to be read.
+                    self.data.congestion.admitted = None;
+                }
+                RequestSource::ForwardedProduce(forwarded) => self.resume_forwarded(now, forwarded, effects),
+            }
         }
     }
 

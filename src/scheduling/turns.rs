@@ -26,13 +26,13 @@ const LARGE_REQUEST_BYTES: usize = 16 * 1024;
 const REQUEST_BYTES_PER_STEP: usize = 128;
 
 /// Whether a request of this size may take several iterations.
-pub(crate) const fn is_large(bytes: usize) -> bool {
+pub const fn is_large(bytes: usize) -> bool {
     bytes >= LARGE_REQUEST_BYTES
 }
 
 /// The iteration statistics and work budget of one shard.
 #[derive(Debug)]
-pub(crate) struct Iterations {
+pub struct Iterations {
     /// The longest iteration since `since`; `previous_longest` is that of the previous period.
     longest: Duration,
     previous_longest: Duration,
@@ -55,7 +55,7 @@ impl Default for Iterations {
 
 impl Iterations {
     /// Records a finished iteration. If it was long, for whatever reason, the next one does half as much deferrable work.
-    pub(crate) fn handle(&mut self, began: Mono, ended: Mono) {
+    pub fn handle(&mut self, began: Mono, ended: Mono) {
         let took = ended.since(began);
         if ended.since(self.since) > REPORTING_PERIOD {
             self.previous_longest = core::mem::take(&mut self.longest);
@@ -71,29 +71,29 @@ impl Iterations {
     }
 
     /// Returns the longest iteration of the last one to two minutes.
-    pub(crate) fn longest_ms(&self) -> u64 {
+    pub fn longest_ms(&self) -> u64 {
         let longest = self.longest.max(self.previous_longest);
         u64::try_from(longest.as_millis()).unwrap_or(u64::MAX)
     }
 
     /// Returns the number of long iterations since startup.
-    pub(crate) fn long_iterations(&self) -> u64 {
+    pub fn long_iterations(&self) -> u64 {
         self.long_iterations
     }
 
     /// Returns the budget left in this iteration for large responses.
-    pub(crate) fn left(&self) -> Allowance {
+    pub fn left(&self) -> Allowance {
         self.left
     }
 
     /// Stores the budget that remains after some was spent.
-    pub(crate) fn set_budget(&mut self, left: Allowance) {
+    pub fn set_budget(&mut self, left: Allowance) {
         self.left = left;
     }
 
     /// Returns whether a request of this size is decoded in this iteration, since large ones have many elements. If not, its connection is
     /// resumed in the next one.
-    pub(crate) fn admit_request(&mut self, connection: ConnectionId, bytes: usize) -> bool {
+    pub fn admit_request(&mut self, connection: ConnectionId, bytes: usize) -> bool {
         if !is_large(bytes) {
             return true;
         }
@@ -106,23 +106,23 @@ impl Iterations {
     }
 
     /// Defers a connection's next request to the next iteration.
-    pub(crate) fn postpone(&mut self, connection: ConnectionId) {
+    pub fn postpone(&mut self, connection: ConnectionId) {
         self.postponed.push(connection);
     }
 
     /// Returns the deferred connections and renews the budget for large responses. Called once an iteration's events have been handled.
-    pub(crate) fn take_postponed(&mut self) -> Vec<ConnectionId> {
+    pub fn take_postponed(&mut self) -> Vec<ConnectionId> {
         self.left = Allowance::new(self.steps);
         core::mem::take(&mut self.postponed)
     }
 
     /// Returns an immediate deadline if a connection is waiting for the next iteration.
-    pub(crate) fn deadline(&self) -> Option<Mono> {
+    pub fn deadline(&self) -> Option<Mono> {
         (!self.postponed.is_empty()).then_some(Mono(0))
     }
 
     /// Returns how many steps of deferrable work the next iteration may do.
-    pub(crate) fn steps(&self) -> usize {
+    pub fn steps(&self) -> usize {
         self.steps
     }
 }

@@ -4,7 +4,7 @@
 use ringmain_wire::ids::ShardId;
 
 /// Maximum number of envelopes of one kind in flight from one shard to another.
-pub(crate) const ENVELOPES_MAX: usize = 32;
+pub const ENVELOPES_MAX: usize = 32;
 /// After this many received envelopes, an acknowledgement is sent even if there are no messages to send.
 const UNACKED_MAX: usize = ENVELOPES_MAX / 2;
 
@@ -18,7 +18,7 @@ pub struct MailEnvelope<Line> {
 
 /// The outbox and flow control for envelopes of one kind, to and from the other shards.
 #[derive(Debug)]
-pub(crate) struct Outbox<Line> {
+pub struct Outbox<Line> {
     others: Vec<Other<Line>>,
     /// A message was queued or an envelope received since the last poll.
     is_dirty: bool,
@@ -36,24 +36,24 @@ struct Other<Line> {
 
 impl<Line> Outbox<Line> {
     /// Creates an outbox for `shards` shards.
-    pub(crate) fn new(shards: u16) -> Self {
+    pub fn new(shards: u16) -> Self {
         let others = (0..shards).map(|_| Other { lines: Vec::new(), under_way: 0, acks: 0 });
         Self { others: others.collect(), is_dirty: false }
     }
 
     /// Whether all queued messages have been sent.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.others.iter().all(|other| other.lines.is_empty())
     }
 
     /// Queues a message.
-    pub(crate) fn push(&mut self, to: ShardId, line: Line) {
+    pub fn push(&mut self, to: ShardId, line: Line) {
         self.is_dirty = true;
         self.others[usize::from(to.get())].lines.push(line);
     }
 
     /// Handles a received envelope and returns its messages.
-    pub(crate) fn open(&mut self, from: ShardId, envelope: MailEnvelope<Line>) -> Vec<Line> {
+    pub fn open(&mut self, from: ShardId, envelope: MailEnvelope<Line>) -> Vec<Line> {
         self.is_dirty = true;
         let other = &mut self.others[usize::from(from.get())];
         other.under_way -= envelope.acks;
@@ -63,7 +63,7 @@ impl<Line> Outbox<Line> {
     }
 
     /// Returns the envelopes to send now.
-    pub(crate) fn poll_envelopes(&mut self) -> impl Iterator<Item = (ShardId, MailEnvelope<Line>)> {
+    pub fn poll_envelopes(&mut self) -> impl Iterator<Item = (ShardId, MailEnvelope<Line>)> {
         let others = if core::mem::take(&mut self.is_dirty) { self.others.len() } else { 0 };
         (0..).zip(&mut self.others[..others]).filter_map(|(to, other)| {
             let has_room = other.under_way < ENVELOPES_MAX;

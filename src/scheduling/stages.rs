@@ -22,7 +22,7 @@ pub struct ProduceTimes {
 
 /// The latencies of one shard, except those that its store measures. Owned by the shard and local to its core.
 #[derive(Debug, Default)]
-pub(crate) struct Stages {
+pub struct Stages {
     socket_read: Latencies,
     mailbox: Latencies,
     validate: Latencies,
@@ -37,7 +37,7 @@ pub(crate) struct Stages {
 
 impl Stages {
     /// Records the time at which the next event, or the end of the iteration, is handled.
-    pub(crate) fn handle_time(&mut self, now: Mono) {
+    pub fn handle_time(&mut self, now: Mono) {
         if self.batches_validated > 0 {
             let latency = now.since(self.event_began);
             self.validate.record(latency, core::mem::take(&mut self.batches_validated));
@@ -47,44 +47,44 @@ impl Stages {
     }
 
     /// Returns the time of the current event.
-    pub(crate) fn event_began(&self) -> Mono {
+    pub fn event_began(&self) -> Mono {
         self.event_began
     }
 
     /// Returns the time by which this iteration's input had arrived; `now` if the iteration has only just begun.
-    pub(crate) fn iteration_began(&self, now: Mono) -> Mono {
+    pub fn iteration_began(&self, now: Mono) -> Mono {
         self.iteration_began.unwrap_or(now)
     }
 
     /// Ends the iteration. Batches validated in its final phase are not measured, because the next iteration may come much later.
-    pub(crate) fn finish_turn(&mut self) {
+    pub fn finish_turn(&mut self) {
         self.iteration_began = None;
         self.batches_validated = 0;
     }
 
     /// Records the start of handling a request whose bytes arrived at `arrived`.
-    pub(crate) fn handle_request(&mut self, now: Mono, arrived: Mono) {
+    pub fn handle_request(&mut self, now: Mono, arrived: Mono) {
         self.socket_read.record(now.since(arrived), 1);
     }
 
     /// Counts a batch that is being validated.
-    pub(crate) fn handle_batch(&mut self) {
+    pub fn handle_batch(&mut self) {
         self.batches_validated += 1;
     }
 
     /// Records the arrival of a batch, or its result, that another shard sent at `sent`.
-    pub(crate) fn handle_mail(&mut self, now: Mono, sent: Mono) {
+    pub fn handle_mail(&mut self, now: Mono, sent: Mono) {
         self.mailbox.record(now.since(sent), 1);
     }
 
     /// Records that the response to a request has been sent.
-    pub(crate) fn handle_replied(&mut self, now: Mono, times: ProduceTimes) {
+    pub fn handle_replied(&mut self, now: Mono, times: ProduceTimes) {
         self.reply.record(now.since(times.settled), 1);
         self.total.record(now.since(times.arrived), 1);
     }
 
     /// Returns the latencies of all stages, in the order in which a request passes through them.
-    pub(crate) fn tell(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
+    pub fn tell(&self, shard: ShardId, store: &StoreStages) -> ShardStages {
         let stages = [
             ("socket_read", &self.socket_read),
             ("mailbox", &self.mailbox),
