@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use ringmain_wire::batch::{self, BatchError, Batches, RecordReader};
 use ringmain_wire::ids::Offset;
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic, PartitionData};
+use ringmain_wire::kafka::{ErrorCode, Records};
 
 use super::super::{Consumer, Partition, ProtocolError};
-use super::error_code;
-use super::message::{Answer, FETCH, Fields, encode_request, put_length, put_string};
+use super::frames;
 
 /// The defaults of Kafka's own consumer.
 const WAIT_MS_MAX: i32 = 500;
@@ -35,30 +36,27 @@ impl KafkaConsumer {
 
     fn ask(&mut self, out: &mut Vec<u8>) {
         self.requests = self.requests.wrapping_add(1);
-        encode_request(FETCH, self.requests, out, |out| {
-            out.extend((-1_i32).to_be_bytes()); // no replica
-            out.extend(WAIT_MS_MAX.to_be_bytes());
-            out.extend(BYTES_MIN.to_be_bytes());
-            out.extend(BYTES_MAX.to_be_bytes());
-            out.push(0); // uncommitted records too
-            out.extend(0_i32.to_be_bytes()); // no session
-            out.extend((-1_i32).to_be_bytes());
-            let topics = || self.positions.chunk_by(|(one, _), (next, _)| one.topic == next.topic);
-            put_length(out, topics().count());
-            for partitions in topics() {
-                put_string(out, &self.topics[partitions[0].0.topic as usize]);
-                put_length(out, partitions.len());
-                for (partition, position) in partitions {
-                    out.extend(partition.index.to_be_bytes());
-                    out.extend((-1_i32).to_be_bytes()); // any leader epoch
-                    out.extend(position.get().to_be_bytes());
-                    out.extend((-1_i64).to_be_bytes()); // no log start, as we are no replica
-                    out.extend(PARTITION_BYTES_MAX.to_be_bytes());
-                }
-            }
-            put_length(out, 0);
-            put_string(out, ""); // no rack
+        let partition = |(partition, position): &(Partition, Offset)| FetchPartition {
+            partition: partition.index.cast_signed(),
+            fetch_offset: position.get(),
+            partition_max_bytes: PARTITION_BYTES_MAX,
+            ..Default::default()
+        };
+        let topics = self.positions.chunk_by(|(one, _), (next, _)| one.topic == next.topic);
+        let topics = topics.map(|positions| FetchTopic {
+            topic: &self.topics[positions[0].0.topic as usize],
+            partitions: positions.iter().map(partition).collect(),
+            ..Default::default()
         });
+        // The defaults ask for uncommitted records too, without a session.
+        let fetch = FetchRequest {
+            max_wait_ms: WAIT_MS_MAX,
+            min_bytes: BYTES_MIN,
+            max_bytes: BYTES_MAX,
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        frames::encode(&fetch, self.requests, None, out);
     }
 
     /// Returns a partition's index in `positions`. Tries `expected` first, because brokers respond in request order.
@@ -77,24 +75,14 @@ impl KafkaConsumer {
         &mut self,
         topic: &str,
         expected: usize,
-        fields: &mut Fields<'_>,
+        data: &PartitionData<'_>,
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<(), ProtocolError> {
-        let index = fields.i32()?;
-        let code = fields.i16()?;
-        let _high_watermark = fields.i64()?;
-        let _last_stable_offset = fields.i64()?;
-        let _log_start = fields.i64()?;
-        for _aborted_transaction in 0..fields.elements()? {
-            let _producer = fields.i64()?;
-            let _first_offset = fields.i64()?;
+        let &PartitionData { partition_index: index, error_code: code, records, .. } = data;
+        if code != ErrorCode::None {
+            return Err(ProtocolError::new(format!("{code} for partition {index} of topic {topic}")));
         }
-        let _preferred_replica = fields.i32()?;
-        let records = fields.bytes()?;
-        if code != error_code::NONE {
-            let name = error_code::name(code);
-            return Err(ProtocolError::new(format!("{name} for partition {index} of topic {topic}")));
-        }
+        let Records::Within(records) = records else { unreachable!("decoded messages hold their records") };
         let slot = self.place_of(topic, index, expected).ok_or_else(|| {
             ProtocolError::new(format!("partition {index} of topic {topic} was not asked for"))
         })?;
@@ -115,18 +103,15 @@ impl Consumer for KafkaConsumer {
         out: &mut Vec<u8>,
         take: &mut dyn FnMut(Partition, &[u8]),
     ) -> Result<usize, ProtocolError> {
-        let Some(Answer { mut fields, length, .. }) = Answer::split(bytes)? else { return Ok(0) };
-        let _throttle_ms = fields.i32()?;
-        let code = fields.i16()?;
-        if code != error_code::NONE {
-            return Err(ProtocolError::new(format!("{} for a fetch", error_code::name(code))));
+        let Some((frame, length)) = frames::split(bytes)? else { return Ok(0) };
+        let (_, response) = frames::decode::<FetchResponse<'_>>(frame)?;
+        if response.error_code != ErrorCode::None {
+            return Err(ProtocolError::new(format!("{} for a fetch", response.error_code)));
         }
-        let _session = fields.i32()?;
         let mut slots = 0..;
-        for _topic in 0..fields.elements()? {
-            let topic = fields.string()?;
-            for (_partition, slot) in (0..fields.elements()?).zip(&mut slots) {
-                self.take_partition(topic, slot, &mut fields, take)?;
+        for topic in &response.responses {
+            for (data, slot) in topic.partitions.iter().zip(&mut slots) {
+                self.take_partition(&topic.topic, slot, data, take)?;
             }
         }
         // Rotate the partitions, so that none starves when responses are full.

@@ -1,8 +1,7 @@
 //! The `kafka://` target: Apache Kafka or any broker that speaks its protocol.
 
-mod error_code;
 mod fetch;
-mod message;
+mod frames;
 mod produce;
 mod session;
 
@@ -180,7 +179,7 @@ fn wait_for_leaders(session: &mut Session, topic: &str, partitions: u32) -> Resu
         let missing = match session.leaders(topic)? {
             Ok(leaders) if leaders.len() == partitions as usize => return Ok(leaders),
             Ok(leaders) => format!("{} of {partitions} partitions have a leader", leaders.len()),
-            Err(code) => error_code::name(code),
+            Err(code) => code.name().to_owned(),
         };
         check_ready_timeout(began, &format!("topic {topic}"), &missing)?;
     }
@@ -196,7 +195,7 @@ fn wait_until_served(
     let mut session = Session::connect(dialler, address)?;
     let began = Stopwatch::start();
     while let Some(code) = session.unserved(topic, partitions)? {
-        check_ready_timeout(began, &format!("topic {topic}"), &error_code::name(code))?;
+        check_ready_timeout(began, &format!("topic {topic}"), code.name())?;
     }
     Ok(())
 }

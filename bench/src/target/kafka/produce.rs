@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::kafka::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use ringmain_wire::kafka::{self, ErrorCode};
 
 use super::super::numbering::Numbering;
 use super::super::{Acks, Answer, Answered, Partition, Producer, ProtocolError, Records};
-use super::error_code;
-use super::message::{self, PRODUCE, encode_request, put_length, put_null_string, put_string};
+use super::frames::{self, only};
 
 /// How long the broker may wait for replicas.
 const TIMEOUT_MS: i32 = 30_000;
@@ -43,29 +46,28 @@ impl KafkaProducer {
 impl Producer for KafkaProducer {
     fn encode(&mut self, request: u32, partition: Partition, records: &Records, out: &mut Vec<u8>) {
         let batch = self.build_batch(request, partition, records);
-        encode_request(PRODUCE, request, out, |out| {
-            put_null_string(out); // no transaction
-            out.extend(i16::from(self.acks.number()).to_be_bytes());
-            out.extend(TIMEOUT_MS.to_be_bytes());
-            put_length(out, 1);
-            put_string(out, &self.topics[partition.topic as usize]);
-            put_length(out, 1);
-            out.extend(partition.index.to_be_bytes());
-            put_length(out, batch.len());
-            out.extend_from_slice(&batch);
-        });
+        let length = u32::try_from(batch.len()).expect("a batch is smaller than 2 GiB");
+        let data = PartitionProduceData {
+            index: partition.index.cast_signed(),
+            records: kafka::Records::Apart(length),
+        };
+        let name = &self.topics[partition.topic as usize];
+        let produce = ProduceRequest {
+            transactional_id: None,
+            acks: self.acks.number().into(),
+            timeout_ms: TIMEOUT_MS,
+            topic_data: vec![TopicProduceData { name, partition_data: vec![data], ..Default::default() }],
+        };
+        frames::encode(&produce, request, Some(batch), out);
     }
 
     fn parse(&mut self, bytes: &[u8], _out: &mut Vec<u8>) -> Result<Answered, ProtocolError> {
-        let Some(message::Answer { correlation, mut fields, length }) = message::Answer::split(bytes)? else {
+        let Some((frame, length)) = frames::split(bytes)? else {
             return Ok(Answered { length: 0, answer: None });
         };
-        fields.one_element()?;
-        let _topic = fields.string()?;
-        fields.one_element()?;
-        let _partition = fields.i32()?;
-        let code = fields.i16()?;
-        let refused = (code != error_code::NONE).then(|| error_code::name(code));
+        let (correlation, response) = frames::decode::<ProduceResponse<'_>>(frame)?;
+        let code = only(&only(&response.responses)?.partition_responses)?.error_code;
+        let refused = (code != ErrorCode::None).then(|| code.name().to_owned());
         if let (Some(_), Some(numbering)) = (&refused, &mut self.numbering) {
             numbering.handle_refused(correlation);
         }

@@ -4,23 +4,34 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use ringmain_wire::ids::{ProducerEpoch, ProducerId};
+use ringmain_wire::kafka::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
+use ringmain_wire::kafka::create_topics::{
+    CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse,
+};
+use ringmain_wire::kafka::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
+};
+use ringmain_wire::kafka::init_producer_id::{InitProducerIdRequest, InitProducerIdResponse};
+use ringmain_wire::kafka::list_offsets::{
+    ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
+};
+use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataRequestTopic, MetadataResponse};
+use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
+use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
+use ringmain_wire::kafka::{Api, ErrorCode, Request, Response};
 
 use super::super::dialling::Dialler;
 use super::super::login::{Login, MECHANISM};
 use super::super::{Control, ProtocolError, Socket, TargetError};
-use super::error_code;
-use super::message::{
-    API_VERSIONS, APIS, Answer, Api, CREATE_TOPICS, DELETE_TOPICS, DESCRIBE_CONFIGS, Fields,
-    INIT_PRODUCER_ID, LIST_OFFSETS, METADATA, SASL_AUTHENTICATE, SASL_HANDSHAKE, encode_request,
-    put_compact_string, put_length, put_null_array, put_null_string, put_string,
-};
+use super::frames::{self, APIS, CLIENT_ID, only};
 
 /// How long the broker may take to create or delete a topic.
 const TIMEOUT_MS: i32 = 10_000;
 /// The `DescribeConfigs` resource type of a topic.
-const TOPIC_RESOURCE: u8 = 2;
+const TOPIC_RESOURCE: i8 = 2;
 /// The `DescribeConfigs` resource type of a broker.
-const BROKER_RESOURCE: u8 = 4;
+const BROKER_RESOURCE: i8 = 4;
 /// A setting that only Ringmain has.
 const RINGMAIN_VERSION: &str = "ringmain.version";
 /// Leaves the number of replicas to the broker (KIP-464).
@@ -31,6 +42,8 @@ const REPLICAS_DEFAULT: i16 = -1;
 pub(super) struct Session {
     control: Control,
     requests: u32,
+    /// The frame of the latest response, which the decoded response borrows from.
+    frame: Vec<u8>,
 }
 
 /// The leader of a partition.
@@ -44,7 +57,7 @@ pub(super) struct Leader {
 
 impl Session {
     pub(super) fn connect(dialler: &Dialler, address: SocketAddr) -> Result<Self, TargetError> {
-        let mut session = Self { control: dialler.connect(address)?, requests: 0 };
+        let mut session = Self { control: dialler.connect(address)?, requests: 0, frame: Vec::new() };
         if let Some(login) = dialler.login() {
             session.log_in(login)?;
         }
@@ -52,46 +65,36 @@ impl Session {
     }
 
     fn log_in(&mut self, login: &Login) -> Result<(), TargetError> {
-        let mechanism = |out: &mut Vec<u8>| put_string(out, MECHANISM.name());
-        let code = self.request(SASL_HANDSHAKE, mechanism, |mut fields| fields.i16())?;
-        refuse(SASL_HANDSHAKE, code, None)?;
+        let response: SaslHandshakeResponse<'_> =
+            self.request(&SaslHandshakeRequest { mechanism: MECHANISM.name() })?;
+        refuse(Api::SaslHandshake, response.error_code, None)?;
         login.carry_out(|message| {
-            let body = |out: &mut Vec<u8>| {
-                put_length(out, message.len());
-                out.extend(&message);
-            };
-            let (code, problem, response) = self.request(SASL_AUTHENTICATE, body, |mut fields| {
-                let (code, problem) = (fields.i16()?, fields.nullable_string()?);
-                Ok((code, problem.map(str::to_owned), fields.bytes()?.to_vec()))
-            })?;
-            refuse(SASL_AUTHENTICATE, code, problem)?;
-            Ok(response)
+            let response: SaslAuthenticateResponse<'_> =
+                self.request(&SaslAuthenticateRequest { auth_bytes: message.as_ref() })?;
+            refuse(Api::SaslAuthenticate, response.error_code, response.error_message.as_deref())?;
+            Ok(response.auth_bytes.to_vec())
         })
     }
 
     /// Checks that the broker supports the required API versions. Returns its `metadata.version` level, which rises with every Kafka
     /// release and is the only version information available; other products may lack it.
     pub(super) fn greet(&mut self) -> Result<Option<i16>, TargetError> {
-        let greeting = self.request(
-            API_VERSIONS,
-            |out| {
-                out.push(0); // no tagged fields in the header
-                put_compact_string(out, "ringmain-bench");
-                put_compact_string(out, env!("CARGO_PKG_VERSION"));
-                out.push(0);
-            },
-            Greeting::read,
-        )?;
-        refuse(API_VERSIONS, greeting.code, None)?;
+        let response: ApiVersionsResponse<'_> = self.request(&ApiVersionsRequest {
+            client_software_name: CLIENT_ID,
+            client_software_version: env!("CARGO_PKG_VERSION"),
+            ..Default::default()
+        })?;
+        refuse(Api::ApiVersions, response.error_code, None)?;
         for api in APIS {
-            let supported = greeting.versions.get(&api.key);
-            if !supported.is_some_and(|&(oldest, newest)| (oldest..=newest).contains(&api.version)) {
-                let message =
-                    format!("the broker has no version {} of it; Kafka 2.4 or newer has", api.version);
-                return Err(TargetError::Refused { request: api.name.to_owned(), message });
+            let version = frames::version(api);
+            let supported = response.api_keys.iter().find(|supported| supported.api_key == api.key());
+            if !supported.is_some_and(|range| (range.min_version..=range.max_version).contains(&version)) {
+                let message = format!("the broker has no version {version} of it; Kafka 2.4 or newer has");
+                return Err(TargetError::Refused { request: api.name().to_owned(), message });
             }
         }
-        Ok(greeting.metadata_version)
+        let feature = response.finalized_features.iter().find(|feature| feature.name == "metadata.version");
+        Ok(feature.map(|feature| feature.max_version_level))
     }
 
     /// Creates a topic. After any error other than a rejection, the topic may still be created.
@@ -102,157 +105,114 @@ impl Session {
         replicas: Option<u16>,
         settings: &[(String, String)],
     ) -> Result<(), TargetError> {
-        let replicas = replicas.map_or(REPLICAS_DEFAULT, u16::cast_signed);
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 1);
-            put_string(out, name);
-            out.extend(partitions.to_be_bytes());
-            out.extend(replicas.to_be_bytes());
-            put_length(out, 0); // the broker places them
-            put_length(out, settings.len());
-            for (key, value) in settings {
-                put_string(out, key);
-                put_string(out, value);
-            }
-            out.extend(TIMEOUT_MS.to_be_bytes());
-            out.push(0); // for real
-        };
-        let (code, message) = self.request(CREATE_TOPICS, body, |mut fields| {
-            let _throttle_ms = fields.i32()?;
-            fields.one_element()?;
-            let _name = fields.string()?;
-            Ok((fields.i16()?, fields.nullable_string()?.map(str::to_owned)))
-        })?;
-        if code == error_code::REQUEST_TIMED_OUT {
+        let configs = settings.iter().map(|(name, value)| CreatableTopicConfig { name, value: Some(value) });
+        let topics = vec![CreatableTopic {
+            name,
+            num_partitions: partitions.cast_signed(),
+            replication_factor: replicas.map_or(REPLICAS_DEFAULT, u16::cast_signed),
+            assignments: Vec::new(),
+            configs: configs.collect(),
+        }];
+        let response: CreateTopicsResponse<'_> =
+            self.request(&CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, validate_only: false })?;
+        let result = only(&response.topics)?;
+        if result.error_code == ErrorCode::RequestTimedOut {
             let error = std::io::ErrorKind::TimedOut.into();
             return Err(TargetError::Io { during: "waiting for the broker to create a topic", error });
         }
-        refuse(CREATE_TOPICS, code, message)
+        refuse(Api::CreateTopics, result.error_code, result.error_message.as_deref())
     }
 
     /// Deletes a topic, if there is one of that name.
     pub(super) fn delete_topic(&mut self, name: &str) -> Result<(), TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 1);
-            put_string(out, name);
-            out.extend(TIMEOUT_MS.to_be_bytes());
-        };
-        let code = self.request(DELETE_TOPICS, body, |mut fields| {
-            let _throttle_ms = fields.i32()?;
-            fields.one_element()?;
-            let _name = fields.string()?;
-            fields.i16()
-        })?;
-        if code == error_code::UNKNOWN_TOPIC_OR_PARTITION {
-            return Ok(());
+        let request =
+            DeleteTopicsRequest { topics: Vec::new(), topic_names: vec![name], timeout_ms: TIMEOUT_MS };
+        let response: DeleteTopicsResponse<'_> = self.request(&request)?;
+        match only(&response.responses)?.error_code {
+            ErrorCode::UnknownTopicOrPartition => Ok(()),
+            code => refuse(Api::DeleteTopics, code, None),
         }
-        refuse(DELETE_TOPICS, code, None)
     }
 
     /// Host and port of every broker of the cluster.
     pub(super) fn brokers(&mut self) -> Result<Vec<(String, u16)>, TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 0); // no topics
-            out.extend([0; 3]); // create nothing, tell no authorizations
-        };
-        self.request(METADATA, body, |mut fields| {
-            let brokers = read_brokers(&mut fields)?;
-            Ok(brokers.into_values().map(|(host, port)| (host.to_owned(), port)).collect())
-        })
+        let response = self.metadata(None)?;
+        Ok(read_brokers(&response)?.into_values().map(|(host, port)| (host.to_owned(), port)).collect())
     }
 
     /// Returns the leaders of all partitions of a topic, or the broker's error code.
-    pub(super) fn leaders(&mut self, topic: &str) -> Result<Result<Vec<Leader>, i16>, TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 1);
-            put_string(out, topic);
-            out.extend([0; 3]); // create nothing, tell no authorizations
-        };
-        self.request(METADATA, body, read_leaders)
+    pub(super) fn leaders(&mut self, topic: &str) -> Result<Result<Vec<Leader>, ErrorCode>, TargetError> {
+        Ok(read_leaders(&self.metadata(Some(topic))?)?)
+    }
+
+    fn metadata(&mut self, topic: Option<&str>) -> Result<MetadataResponse<'_>, TargetError> {
+        let topic = topic.map(|name| MetadataRequestTopic { name: Some(name), ..Default::default() });
+        let topics = Some(topic.into_iter().collect());
+        self.request(&MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() })
     }
 
     /// Returns the error code of the first of `partitions` that the broker does not serve, if any.
-    pub(super) fn unserved(&mut self, topic: &str, partitions: &[u32]) -> Result<Option<i16>, TargetError> {
+    pub(super) fn unserved(
+        &mut self,
+        topic: &str,
+        partitions: &[u32],
+    ) -> Result<Option<ErrorCode>, TargetError> {
         const END: i64 = -1;
-        let body = |out: &mut Vec<u8>| {
-            out.extend((-1_i32).to_be_bytes()); // no replica
-            out.push(0); // uncommitted records too
-            put_length(out, 1);
-            put_string(out, topic);
-            put_length(out, partitions.len());
-            for partition in partitions {
-                out.extend(partition.to_be_bytes());
-                out.extend((-1_i32).to_be_bytes()); // any leader epoch
-                out.extend(END.to_be_bytes());
-            }
+        let partition = |index: &u32| ListOffsetsPartition {
+            partition_index: index.cast_signed(),
+            timestamp: END,
+            ..Default::default()
         };
-        self.request(LIST_OFFSETS, body, |mut fields| {
-            let _throttle_ms = fields.i32()?;
-            fields.one_element()?;
-            let _name = fields.string()?;
-            for _ in 0..fields.elements()? {
-                let (_index, code) = (fields.i32()?, fields.i16()?);
-                let _end = (fields.i64()?, fields.i64()?, fields.i32()?);
-                if code != error_code::NONE {
-                    return Ok(Some(code));
-                }
-            }
-            Ok(None)
-        })
+        let topics =
+            vec![ListOffsetsTopic { name: topic, partitions: partitions.iter().map(partition).collect() }];
+        let response: ListOffsetsResponse<'_> =
+            self.request(&ListOffsetsRequest { replica_id: -1, topics, ..Default::default() })?;
+        let mut codes = only(&response.topics)?.partitions.iter().map(|partition| partition.error_code);
+        Ok(codes.find(|&code| code != ErrorCode::None))
     }
 
     /// Requests an idempotent producer ID. Returns `None` shortly after startup, while the broker has none to assign.
     pub(super) fn init_producer(&mut self) -> Result<Option<(ProducerId, ProducerEpoch)>, TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_null_string(out); // no transactions
-            out.extend(TIMEOUT_MS.to_be_bytes());
-        };
-        let (code, identity) = self.request(INIT_PRODUCER_ID, body, |mut fields| {
-            let _throttle_ms = fields.i32()?;
-            let code = fields.i16()?;
-            Ok((code, (ProducerId(fields.i64()?), ProducerEpoch(fields.i16()?))))
-        })?;
-        if code == error_code::COORDINATOR_LOAD_IN_PROGRESS {
+        let request = InitProducerIdRequest { transaction_timeout_ms: TIMEOUT_MS, ..Default::default() };
+        let response: InitProducerIdResponse = self.request(&request)?;
+        if response.error_code == ErrorCode::CoordinatorLoadInProgress {
             return Ok(None);
         }
-        refuse(INIT_PRODUCER_ID, code, None)?;
-        Ok(Some(identity))
+        refuse(Api::InitProducerId, response.error_code, None)?;
+        Ok(Some((ProducerId(response.producer_id), ProducerEpoch(response.producer_epoch))))
     }
 
     /// Returns a topic's effective settings, including those inherited from the broker.
     pub(super) fn topic_settings(&mut self, topic: &str) -> Result<BTreeMap<String, String>, TargetError> {
         let (code, message, settings) = self.settings(TOPIC_RESOURCE, topic)?;
-        refuse(DESCRIBE_CONFIGS, code, message)?;
+        refuse(Api::DescribeConfigs, code, message.as_deref())?;
         Ok(settings)
     }
 
     /// Returns the broker's version if it identifies as Ringmain, otherwise `None`.
     pub(super) fn ringmain_version(&mut self) -> Result<Option<String>, TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 0); // no topics
-            out.extend([0; 3]); // create nothing, tell no authorizations
-        };
-        let nodes: Vec<i32> =
-            self.request(METADATA, body, |mut fields| Ok(read_brokers(&mut fields)?.into_keys().collect()))?;
+        let nodes: Vec<i32> = read_brokers(&self.metadata(None)?)?.into_keys().collect();
         for node in nodes {
             // A broker only describes its own settings.
             let (code, _, mut settings) = self.settings(BROKER_RESOURCE, &node.to_string())?;
-            if code == error_code::NONE {
+            if code == ErrorCode::None {
                 return Ok(settings.remove(RINGMAIN_VERSION));
             }
         }
         Ok(None)
     }
 
-    fn settings(&mut self, resource: u8, name: &str) -> Result<Settings, TargetError> {
-        let body = |out: &mut Vec<u8>| {
-            put_length(out, 1);
-            out.push(resource);
-            put_string(out, name);
-            put_null_array(out); // all of them
-            out.extend([0; 2]); // without synonyms and documentation
-        };
-        self.request(DESCRIBE_CONFIGS, body, read_settings)
+    fn settings(&mut self, resource_type: i8, resource_name: &str) -> Result<Settings, TargetError> {
+        let resources =
+            vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }];
+        let response: DescribeConfigsResponse<'_> =
+            self.request(&DescribeConfigsRequest { resources, ..Default::default() })?;
+        let result = only(&response.results)?;
+        let settings = result
+            .configs
+            .iter()
+            .map(|config| (config.name.to_string(), config.value.as_deref().unwrap_or_default().to_owned()));
+        Ok((result.error_code, result.error_message.as_deref().map(str::to_owned), settings.collect()))
     }
 
     /// Returns the underlying socket, for the client loop.
@@ -260,138 +220,64 @@ impl Session {
         self.control.into_socket()
     }
 
-    fn request<T>(
-        &mut self,
-        api: Api,
-        body: impl FnOnce(&mut Vec<u8>),
-        read: impl Fn(Fields<'_>) -> Result<T, ProtocolError>,
-    ) -> Result<T, TargetError> {
+    fn request<'s, 'a, T: Response<'s>>(&'s mut self, request: &impl Request<'a>) -> Result<T, TargetError> {
         self.requests += 1;
-        let mut request = Vec::new();
-        encode_request(api, self.requests, &mut request, body);
-        self.control.send(&request)?;
-        self.control.receive(|bytes| {
-            let Some(response) = Answer::split(bytes)? else { return Ok(None) };
-            if response.correlation != self.requests {
-                return Err(ProtocolError::new(format!("an answer to another request than {}", api.name)));
+        let mut out = Vec::new();
+        frames::encode(request, self.requests, None, &mut out);
+        self.control.send(&out)?;
+        self.frame = self.control.receive(|bytes| {
+            let Some((frame, length)) = frames::split(bytes)? else { return Ok(None) };
+            if !frame.starts_with(&self.requests.to_be_bytes()) {
+                return Err(ProtocolError::new(format!(
+                    "an answer to another request than {}",
+                    T::API.name()
+                )));
             }
-            Ok(Some((read(response.fields)?, response.length)))
-        })
+            Ok(Some((frame.to_vec(), length)))
+        })?;
+        Ok(frames::decode(&self.frame)?.1)
     }
 }
 
-fn refuse(api: Api, code: i16, message: Option<String>) -> Result<(), TargetError> {
-    if code == error_code::NONE {
+fn refuse(api: Api, code: ErrorCode, message: Option<&str>) -> Result<(), TargetError> {
+    if code == ErrorCode::None {
         return Ok(());
     }
-    let name = error_code::name(code);
-    let message = message.map_or_else(|| name.clone(), |message| format!("{name}: {message}"));
-    Err(TargetError::Refused { request: api.name.to_owned(), message })
+    let message = message.map_or_else(|| code.to_string(), |message| format!("{code}: {message}"));
+    Err(TargetError::Refused { request: api.name().to_owned(), message })
 }
 
-#[derive(Debug, Default)]
-struct Greeting {
-    code: i16,
-    /// Oldest and newest version of each request, by its key.
-    versions: BTreeMap<i16, (i16, i16)>,
-    metadata_version: Option<i16>,
+/// Returns the host and port of each broker, keyed by node ID.
+fn read_brokers<'a>(
+    response: &'a MetadataResponse<'_>,
+) -> Result<BTreeMap<i32, (&'a str, u16)>, ProtocolError> {
+    let brokers = response.brokers.iter().map(|broker| {
+        let port = u16::try_from(broker.port)
+            .map_err(|_| ProtocolError::new(format!("{} is not a port", broker.port)))?;
+        Ok((broker.node_id, (&*broker.host, port)))
+    });
+    brokers.collect()
 }
 
-impl Greeting {
-    fn read(mut fields: Fields<'_>) -> Result<Self, ProtocolError> {
-        const FINALIZED_FEATURES: u32 = 2;
-        let mut greeting = Self { code: fields.i16()?, ..Self::default() };
-        for _ in 0..fields.compact_elements()? {
-            let key = fields.i16()?;
-            greeting.versions.insert(key, (fields.i16()?, fields.i16()?));
-            fields.tagged(|_, _| Ok(()))?;
-        }
-        let _throttle_ms = fields.i32()?;
-        fields.tagged(|tag, mut fields| {
-            if tag != FINALIZED_FEATURES {
-                return Ok(());
-            }
-            for _ in 0..fields.compact_elements()? {
-                let (name, newest, _oldest) = (fields.compact_string()?, fields.i16()?, fields.i16()?);
-                if name == "metadata.version" {
-                    greeting.metadata_version = Some(newest);
-                }
-                fields.tagged(|_, _| Ok(()))?;
-            }
-            Ok(())
-        })?;
-        Ok(greeting)
+fn read_leaders(response: &MetadataResponse<'_>) -> Result<Result<Vec<Leader>, ErrorCode>, ProtocolError> {
+    let brokers = read_brokers(response)?;
+    let topic = only(&response.topics)?;
+    if topic.error_code != ErrorCode::None {
+        return Ok(Err(topic.error_code));
     }
-}
-
-/// Reads the brokers at the start of a metadata response, keyed by node ID.
-fn read_brokers<'a>(fields: &mut Fields<'a>) -> Result<BTreeMap<i32, (&'a str, u16)>, ProtocolError> {
-    let _throttle_ms = fields.i32()?;
-    let mut brokers = BTreeMap::new();
-    for _ in 0..fields.elements()? {
-        let node = fields.i32()?;
-        let (host, port) = (fields.string()?, fields.i32()?);
-        let port = u16::try_from(port).map_err(|_| ProtocolError::new(format!("{port} is not a port")))?;
-        let _rack = fields.nullable_string()?;
-        brokers.insert(node, (host, port));
-    }
-    Ok(brokers)
-}
-
-fn read_leaders(mut fields: Fields<'_>) -> Result<Result<Vec<Leader>, i16>, ProtocolError> {
-    let brokers = read_brokers(&mut fields)?;
-    let _cluster = fields.nullable_string()?;
-    let _controller = fields.i32()?;
-    fields.one_element()?;
-    let code = fields.i16()?;
-    if code != error_code::NONE {
-        return Ok(Err(code));
-    }
-    let _name = fields.string()?;
-    let _internal = fields.bool()?;
     let mut leaders = BTreeMap::new();
-    for _ in 0..fields.elements()? {
-        let code = fields.i16()?;
-        let index = fields.i32()?;
-        let leader = fields.i32()?;
-        let _epoch = fields.i32()?;
-        let replicas = fields.elements()?;
-        for _ in 0..replicas {
-            fields.i32()?;
+    for partition in &topic.partitions {
+        if partition.error_code != ErrorCode::None {
+            return Ok(Err(partition.error_code));
         }
-        for _in_sync_then_offline in 0..2 {
-            for _ in 0..fields.elements()? {
-                fields.i32()?;
-            }
-        }
-        if code != error_code::NONE {
-            return Ok(Err(code));
-        }
+        let index = partition.partition_index;
         let &(host, port) = brokers
-            .get(&leader)
+            .get(&partition.leader_id)
             .ok_or_else(|| ProtocolError::new(format!("partition {index} is led by an unknown broker")))?;
-        leaders.insert(index, Leader { host: host.to_owned(), port, replicas });
+        leaders
+            .insert(index, Leader { host: host.to_owned(), port, replicas: partition.replica_nodes.len() });
     }
     Ok(Ok(leaders.into_values().collect()))
 }
 
-type Settings = (i16, Option<String>, BTreeMap<String, String>);
-
-fn read_settings(mut fields: Fields<'_>) -> Result<Settings, ProtocolError> {
-    let _throttle_ms = fields.i32()?;
-    fields.one_element()?;
-    let code = fields.i16()?;
-    let message = fields.nullable_string()?.map(str::to_owned);
-    let _resource = (fields.i8()?, fields.string()?);
-    let mut settings = BTreeMap::new();
-    for _ in 0..fields.elements()? {
-        let (key, value) = (fields.string()?, fields.nullable_string()?);
-        let _read_only_source_sensitive = (fields.bool()?, fields.i8()?, fields.bool()?);
-        for _ in 0..fields.elements()? {
-            let _synonym = (fields.string()?, fields.nullable_string()?, fields.i8()?);
-        }
-        let _kind_and_documentation = (fields.i8()?, fields.nullable_string()?);
-        settings.insert(key.to_owned(), value.unwrap_or_default().to_owned());
-    }
-    Ok((code, message, settings))
-}
+type Settings = (ErrorCode, Option<String>, BTreeMap<String, String>);

@@ -154,10 +154,10 @@ fn a_refusal_is_counted_by_its_name() {
 #[test]
 fn names_of_errors_are_those_of_another_implementation() {
     use kafka_protocol::error::ParseResponseErrorCode;
-    for code in (-1..120_i16).filter(|&code| code != error_code::NONE) {
-        let ours = error_code::name(code).replace('_', "").to_lowercase();
+    for code in (-1..120_i16).filter(|&code| code != 0) {
+        let ours = ringmain_wire::kafka::ErrorCode::from_number(code).name().replace('_', "").to_lowercase();
         let theirs = format!("{:?}", code.err().unwrap()).to_lowercase();
-        assert!(ours.starts_with("error ") || theirs.contains(&ours), "{code}: {ours}, {theirs}");
+        assert!(theirs.contains(&ours), "{code}: {ours}, {theirs}");
     }
 }
 
