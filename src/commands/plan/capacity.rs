@@ -100,7 +100,7 @@ fn text(load: &Load, disk: Option<&DiskDocument>) -> String {
     type Cell = fn(&NodeLoad) -> String;
     let rows: [(&str, Cell); 7] = [
         ("in from producers", |share| rate(share.inbound)),
-        ("in with copies", |share| rate(share.received)),
+        ("in + replication", |share| rate(share.received)),
         ("out", |share| rate(share.outbound)),
         ("records", |share| bytes(share.record_bytes)),
         ("logs of shards", |share| bytes(share.log_bytes)),
