@@ -9,6 +9,7 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::default_replication_factor;
 use ringmain_metadata::group_settings::GROUP_SETTINGS;
 use ringmain_shard::effect::Effects;
+use ringmain_shard::event::Listener;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
@@ -190,7 +191,8 @@ fn visible_settings<'a>(
 fn startup_settings(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
     let node = kafka_node_id(&host.state).to_string();
     let Broker { host: address, port, rack, .. } = this_broker(&host.state, &host.kafka, from);
-    let listener = format!("PLAINTEXT://{address}:{port}");
+    let protocol = if from.listener == Listener::KafkaTls { "SSL" } else { "PLAINTEXT" };
+    let listener = format!("{protocol}://{address}:{port}");
     let replicas = default_replication_factor(&host.state.catalog);
     let mut settings = vec![
         ("advertised.listeners", Kind::List, listener.into()),
@@ -239,6 +241,22 @@ mod tests {
         let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
         let response: DescribeConfigsResponse<'_> = answer.read();
         assert_eq!(response.results[0].configs[0].value.as_deref(), Some("104857600"));
+    }
+
+    #[test]
+    fn the_advertised_listener_is_named_after_its_protocol() {
+        let mut client = Client::new(1);
+        let resources = vec![resource(BROKER, "1", Some(vec!["advertised.listeners"]))];
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        for (listener, prefix) in [(Listener::Kafka, "PLAINTEXT://"), (Listener::KafkaTls, "SSL://")] {
+            let connection = client.node.connect(0, listener);
+            client.send(connection, 4, &request);
+            client.node.pass(std::time::Duration::ZERO);
+            let answer = client.answer(connection, 4).expect("a response");
+            let response: DescribeConfigsResponse<'_> = answer.read();
+            let value = response.results[0].configs[0].value.as_deref().expect("a value");
+            assert!(value.starts_with(prefix), "{value}");
+        }
     }
 
     #[test]
