@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 
 use ringmain_access::permissions::{Acl, AclFilter, AlterAcls, CLUSTER, Kind, NamedBy, Operation};
 use ringmain_coordinators::groups::Allowance;
@@ -130,9 +131,7 @@ pub(super) fn kafka_delete_acls(
         if is_off { Err(security_disabled()) } else { acls_to_delete(&host.state, filter, &mut left) }
     };
     let deleting = Deleting(request.filters.iter().map(find).collect());
-    // Several filters may match the same ACL.
-    let remove: BTreeSet<&Acl> = deleting.0.iter().flatten().flatten().collect();
-    let remove: Vec<Acl> = remove.into_iter().cloned().collect();
+    let remove: Vec<Acl> = deleting.distinct_acls().into_iter().cloned().collect();
     let commands = remove.chunks(CHANGED_MAX);
     let commands = commands.map(|remove| AlterAcls { remove: remove.to_vec(), ..AlterAcls::default() });
     let commands = commands.map(Command::AlterAcls).collect();
@@ -210,17 +209,29 @@ impl Creating {
 }
 
 impl Deleting {
+    /// Returns the ACLs in the order in which they are submitted. Several filters may match the same ACL.
+    fn distinct_acls(&self) -> BTreeSet<&Acl> {
+        self.0.iter().flatten().flatten().collect()
+    }
+
+    /// Builds the response from one decision per chunk of ACLs. A filter fails if any of its ACLs is in a rejected chunk.
     pub(super) fn response(&self, decisions: &[Decision]) -> DeleteAclsResponse<'_> {
-        let failed = decisions.iter().find_map(refusal);
-        let result = |found| deleted(found, failed.as_ref());
+        let refusals: Vec<_> = decisions.iter().map(refusal).collect();
+        let per_acl = refusals.iter().flat_map(|refused| iter::repeat_n(refused.as_ref(), CHANGED_MAX));
+        let outcomes = self.distinct_acls().into_iter().zip(per_acl);
+        let failed = outcomes.filter_map(|(acl, refused)| Some((acl, refused?))).collect();
+        let result = |found| deleted(found, &failed);
         DeleteAclsResponse { filter_results: self.0.iter().map(result).collect(), ..Default::default() }
     }
 }
 
 /// Builds the result for the ACLs that a filter matched.
-fn deleted<'a>(found: &'a Result<Vec<Acl>, Refused>, failed: Option<&Refused>) -> DeleteAclsFilterResult<'a> {
+fn deleted<'a>(
+    found: &'a Result<Vec<Acl>, Refused>,
+    failed: &BTreeMap<&Acl, &Refused>,
+) -> DeleteAclsFilterResult<'a> {
     let (acls, refused) = match found {
-        Ok(acls) => (&acls[..], failed.filter(|_| !acls.is_empty())),
+        Ok(acls) => (&acls[..], acls.iter().find_map(|acl| failed.get(acl).copied())),
         Err(refused) => (&[][..], Some(refused)),
     };
     let acls = if refused.is_none() { acls } else { &[] };

@@ -1,5 +1,7 @@
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::{Decided, Refusal};
+use ringmain_shard::reason::Reason;
 use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
@@ -215,4 +217,21 @@ fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
     };
     assert_eq!(next_response(false), [(KafkaError::None, false); 2]);
     assert_eq!(next_response(true), [(KafkaError::TopicAuthorizationFailed, false); 2]);
+}
+
+#[test]
+fn a_rejected_chunk_fails_only_the_filters_with_acls_in_it() {
+    let acl = |number| read_creation(&creation(2, &format!("topic-{number:05}"), 3)).unwrap();
+    let acls: Vec<Acl> = (0..=CHANGED_MAX).map(acl).collect();
+    let (first, second) = acls.split_at(CHANGED_MAX);
+    let matched = [second, first, &acls[CHANGED_MAX - 1..], &[]];
+    let deleting = Deleting(matched.map(|acls| Ok(acls.to_vec())).into());
+    let results = |decisions: [Decision; 2]| -> Vec<_> {
+        let results = deleting.response(&decisions).filter_results;
+        results.iter().map(|result| (result.error_code, result.matching_acls.len())).collect()
+    };
+    let rejected = || Err(Refusal { reason: Reason::NotLeader, message: String::new() });
+    let (failed, done) = ((KafkaError::NotController, 0), |count| (KafkaError::None, count));
+    assert_eq!(results([Ok(Decided::Valid), rejected()]), [failed, done(CHANGED_MAX), failed, done(0)]);
+    assert_eq!(results([rejected(), Ok(Decided::Valid)]), [done(1), failed, failed, done(0)]);
 }
