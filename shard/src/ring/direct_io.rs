@@ -19,13 +19,20 @@ const PROBE_NAME: &str = ".direct-io-probe";
 /// Returns an error if no file can be created or written in the directory at all.
 pub fn probe_direct_io(directory: &Path) -> io::Result<bool> {
     let path = directory.join(PROBE_NAME);
-    let outcome = fs::write(&path, b"").and_then(|()| write_block(&path));
-    let is_direct = !falls_back_to_page_cache(&path);
-    let removed = fs::remove_file(&path);
+    let created = fs::write(&path, b"");
+    // Without a file nothing is known, and only the page cache works on every filesystem.
+    let is_possible = created.is_ok();
+    let outcome = created.and_then(|()| write_block(&path));
+    let is_direct = is_possible && !falls_back_to_page_cache(&path);
+    interpret(outcome, is_direct, fs::remove_file(&path))
+}
+
+/// Combines the outcome of the write, what the filesystem reports about the probe file, and the outcome of removing it.
+fn interpret(outcome: io::Result<()>, is_direct: bool, removed: io::Result<()>) -> io::Result<bool> {
     match outcome {
         Ok(()) => removed.map(|()| is_direct),
         // A full disk does not rule out direct IO, and must still be served: its data can be read and deleted.
-        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT)) => Ok(true),
+        Err(error) if matches!(error.raw_os_error(), Some(libc::ENOSPC | libc::EDQUOT)) => Ok(is_direct),
         Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EOPNOTSUPP)) => Ok(false),
         Err(error) => Err(error),
     }
@@ -66,5 +73,15 @@ mod tests {
         assert_eq!(fs::read_dir(directory.path()).expect("readable").count(), 0);
         let missing = probe_direct_io(&directory.path().join("missing")).expect_err("no such directory");
         assert_eq!(missing.kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn a_full_disk_does_not_override_what_the_filesystem_reports() {
+        for code in [libc::ENOSPC, libc::EDQUOT] {
+            for is_direct in [false, true] {
+                let full = Err(io::Error::from_raw_os_error(code));
+                assert_eq!(interpret(full, is_direct, Ok(())).expect("a full disk is served"), is_direct);
+            }
+        }
     }
 }
