@@ -27,6 +27,7 @@ pub enum Demand {
 
 impl Demand {
     /// Returns the corresponding value of `--auth`.
+    #[doc(hidden)]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
@@ -36,6 +37,7 @@ impl Demand {
     }
 
     /// The inverse of `as u8`. A mode that this release does not know counts as the strictest.
+    #[doc(hidden)]
     pub const fn of_number(number: u8) -> Self {
         match number {
             0 => Self::Off,
@@ -47,6 +49,7 @@ impl Demand {
 
 /// The SASL mechanism that a client has chosen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
 pub enum Way {
     /// SCRAM, which does not reveal the password.
     Scram(Mechanism),
@@ -77,6 +80,7 @@ impl Way {
 
 /// The authentication settings and state of a shard.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct Logins {
     /// The effective mode, which is the cluster's. It can change while the node runs.
     pub demand: Demand,
@@ -141,6 +145,7 @@ impl Default for Logins {
 
 /// A client's progress in authenticating.
 #[derive(Debug, Default)]
+#[doc(hidden)]
 pub enum Login {
     /// The client has not started to authenticate.
     #[default]
@@ -155,6 +160,7 @@ pub enum Login {
 
 /// The next step of an authentication exchange.
 #[derive(Debug)]
+#[doc(hidden)]
 pub enum Step {
     /// Send this challenge to the client.
     Challenge(String),
@@ -165,6 +171,7 @@ pub enum Step {
 }
 
 /// A password to be checked.
+#[doc(hidden)]
 pub struct PasswordCheck {
     credentials: Credentials,
     password: String,

@@ -11,11 +11,14 @@ use ringmain_wire::native::users::{
 use super::scram::{Credentials, SALT_BYTES_MAX};
 
 /// Maximum length of a user name, in bytes. Certificate subjects can be long.
+#[doc(hidden)]
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// Maximum number of users.
+#[doc(hidden)]
 pub const USERS_MAX: usize = 100_000;
 
 /// Returns whether `name` is a valid user name.
+#[doc(hidden)]
 pub fn is_name(name: &str) -> bool {
     (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control)
 }
@@ -47,6 +50,7 @@ impl User {
 }
 
 /// Returns Kafka's code for a mechanism.
+#[doc(hidden)]
 pub const fn number_of(mechanism: Mechanism) -> u8 {
     match mechanism {
         Mechanism::Sha256 => 1,
@@ -55,6 +59,7 @@ pub const fn number_of(mechanism: Mechanism) -> u8 {
 }
 
 /// Returns the mechanism for one of Kafka's codes.
+#[doc(hidden)]
 pub fn mechanism_of(number: u8) -> Option<Mechanism> {
     Mechanism::ALL.into_iter().find(|&mechanism| number_of(mechanism) == number)
 }
@@ -71,6 +76,7 @@ pub fn kept_of(credentials: &Credentials) -> KeptPassword {
 }
 
 /// Converts credentials from their wire format. Returns `None` if they are invalid.
+#[doc(hidden)]
 pub fn credentials_from_wire(mechanism: Mechanism, stored: KeptPassword) -> Option<Credentials> {
     let KeptPassword { salt, iterations, stored_key, server_key } = stored;
     Credentials::of_keys(mechanism, salt, iterations, stored_key, server_key)
@@ -95,6 +101,7 @@ pub struct AlterUser {
 
 impl AlterUser {
     /// Parses a request, or returns why it is invalid.
+    #[doc(hidden)]
     pub fn parse(request: AlterUserRequest) -> Result<Self, String> {
         let AlterUserRequest { name, is_new, must_exist, is_super, logins } = request;
         let login = |LoginChange { mechanism, kept: stored }| {
@@ -117,6 +124,7 @@ impl AlterUser {
     }
 
     /// Converts the change back to a request.
+    #[doc(hidden)]
     pub fn request(self) -> AlterUserRequest {
         let Self { name, is_new, must_exist, is_super, logins, .. } = self;
         let login = |(mechanism, credentials): (Mechanism, Option<Credentials>)| LoginChange {
@@ -136,6 +144,7 @@ impl AlterUser {
     ///
     /// Replacing the password of one mechanism removes the credentials of the other, which still accept the old password. Adding a
     /// mechanism removes nothing. So a tool that sets one mechanism after the other ends up with both.
+    #[doc(hidden)]
     pub fn apply(&self, user: &User) -> User {
         let mut user = user.clone();
         let replaces = |(mechanism, new): &(Mechanism, Option<Credentials>)| {
@@ -208,6 +217,7 @@ impl Users {
     }
 
     /// Returns the secret to record with the next change. It is created once, from `chance`, and never changes.
+    #[doc(hidden)]
     pub fn secret_with(&self, chance: &[u8]) -> Secret {
         if self.secret.0.is_empty() { Secret(chance.to_vec()) } else { self.secret.clone() }
     }
@@ -218,6 +228,7 @@ impl Users {
     }
 
     /// Stores the new state of a user.
+    #[doc(hidden)]
     pub fn set(&mut self, name: &str, user: &User, secret: &Secret) {
         if self.secret.0.is_empty() {
             self.secret = secret.clone();

@@ -11,6 +11,7 @@ use super::layout::{LayoutChange, Move};
 
 impl Command {
     /// Describes what the command changes. `None` if it makes no change that a client has requested.
+    #[doc(hidden)]
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,

@@ -23,6 +23,7 @@ use super::layout::{Layout, Places};
 use super::level::Level;
 
 /// The default replication factor, if the cluster has that many nodes.
+#[doc(hidden)]
 pub const REPLICATION_FACTOR_DEFAULT: u16 = 3;
 
 /// The maximum number of deleted topics that are remembered.
@@ -40,6 +41,7 @@ pub struct Topic {
     /// The number of replicas of the first partition.
     pub replication_factor: u16,
     /// The replication factor is low only for lack of nodes, and is raised as soon as there are enough.
+    #[doc(hidden)]
     pub wants_replicas: bool,
     /// Settings that differ from the defaults, by Kafka's key.
     pub configs: BTreeMap<String, String>,
@@ -48,6 +50,7 @@ pub struct Topic {
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
     /// The placement of the partitions' replicas.
+    #[doc(hidden)]
     pub places: Places,
 }
 
@@ -80,6 +83,7 @@ impl Topic {
 
     /// Returns a message for users if the topic can never accept records with acks=all, because it requires more in-sync replicas than it
     /// has replicas.
+    #[doc(hidden)]
     pub fn in_sync_problem(&self) -> Option<String> {
         let (needed, copies) = (self.min_insync_replicas(), u32::from(self.replication_factor));
         let name = &self.name;
@@ -100,6 +104,7 @@ impl Topic {
     }
 
     /// See [`Catalog::copies`].
+    #[doc(hidden)]
     pub fn copies(&self, index: PartitionIndex) -> Vec<NodeId> {
         self.places.copies(index)
     }
@@ -154,6 +159,7 @@ impl Catalog {
     }
 
     /// Returns whether a topic is known to have been deleted, as opposed to being unknown.
+    #[doc(hidden)]
     pub fn was_deleted(&self, id: TopicId) -> bool {
         self.deleted.contains(&id)
     }
@@ -215,6 +221,7 @@ impl Catalog {
     }
 
     /// Returns the nodes' authentication settings.
+    #[doc(hidden)]
     pub const fn auth(&self) -> &AuthSettings {
         &self.auth
     }

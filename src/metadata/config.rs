@@ -43,6 +43,7 @@ pub struct SettingsInForce {
     /// `delete.retention.ms`).
     pub compaction: CompactionLimits,
     /// `cleanup.policy` is the empty list: nothing is deleted or compacted, regardless of `cleanup` and the retention limits.
+    #[doc(hidden)]
     pub keeps_everything: bool,
 }
 
@@ -83,8 +84,10 @@ pub struct TopicSettings {
 }
 
 /// Kafka's key for the minimum number of in-sync replicas.
+#[doc(hidden)]
 pub const IN_SYNC_MIN: &str = "min.insync.replicas";
 /// A key that Kafka accepts, but lists only for topics that have set it.
+#[doc(hidden)]
 pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
@@ -244,6 +247,7 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 
 /// Normalizes a value for storage. Kafka also accepts surrounding whitespace and Java's other number notations, which earlier releases of
 /// this broker would treat as unset.
+#[doc(hidden)]
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
     if key == DIRTY_RATIO {

@@ -31,6 +31,7 @@ use super::{permissions, quotas, users};
 use crate::offsets_topic::offsets_topic;
 
 /// The maximum length of a topic name, as in Kafka.
+#[doc(hidden)]
 pub const NAME_BYTES_MAX: usize = 249;
 /// The maximum number of partitions of a topic.
 pub const PARTITIONS_MAX: u32 = 100_000;
@@ -41,6 +42,7 @@ pub(crate) fn nodes(catalog: &Catalog) -> u16 {
 }
 
 /// Returns the replication factor of a topic that is created now without specifying one.
+#[doc(hidden)]
 pub fn default_replication_factor(catalog: &Catalog) -> u16 {
     nodes(catalog).min(REPLICATION_FACTOR_DEFAULT)
 }
@@ -73,6 +75,7 @@ pub enum Command {
 
 impl Command {
     /// Returns whether the command is idempotent: repeating it has the same effect and gives the same response.
+    #[doc(hidden)]
     pub fn is_repeatable(&self) -> bool {
         match self {
             Self::Alter(_)
@@ -87,6 +90,7 @@ impl Command {
     }
 
     /// Returns an error if clients must not issue this command because it changes an internal topic.
+    #[doc(hidden)]
     pub fn reject_if_internal(&self) -> Option<Refusal> {
         let name = match self {
             Self::Create(create) => &create.name,
@@ -224,6 +228,7 @@ impl Controller {
     }
 
     /// Stops deciding until this is called with `None`, which happens at `until` at the latest.
+    #[doc(hidden)]
     pub fn set_paused(&mut self, until: Option<Mono>) {
         self.paused_until = until;
     }
@@ -455,6 +460,7 @@ fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {
 
 /// Returns the error for a request whose controller was lost before it responded. A client that retried automatically could be told that
 /// the topic it has just created already exists.
+#[doc(hidden)]
 pub fn outcome_unknown() -> Refusal {
     let message = "the cluster lost its controller meanwhile, and the change may have been made; check before you retry";
     Refusal { reason: Reason::TimedOut, message: message.to_owned() }
@@ -469,6 +475,7 @@ pub fn unknown_topic(name: &str) -> Refusal {
 }
 
 /// Validates a topic name.
+#[doc(hidden)]
 pub fn check_name(name: &str) -> Result<(), Refusal> {
     let allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
     if !name.is_empty()
@@ -495,6 +502,7 @@ fn check_partitions(partitions: u32) -> Result<(), Refusal> {
 }
 
 /// Identifies a request among those of the shard that sent it.
+#[doc(hidden)]
 pub type RequestNumber = u64;
 
 #[cfg(test)]

@@ -39,11 +39,13 @@ impl Level {
     /// Adds transactions.
     pub const TRANSACTIONS: Self = Self(5);
     /// Adds records that guard the cluster against a misconfigured node, such as whether authentication is required.
+    #[doc(hidden)]
     pub const SAFEGUARDS: Self = Self(6);
     /// The highest level that this release reads.
     pub const NEWEST: Self = Self::SAFEGUARDS;
 
     /// The error message for transactions while the level is too low.
+    #[doc(hidden)]
     pub const TRANSACTIONS_TOO_EARLY: &str =
         "not every node has reported that it supports transactions; start all nodes with a release that does";
 
@@ -66,6 +68,7 @@ impl Level {
 }
 
 /// The name prefix of the counters for nodes that hold the level back. The node id follows.
+#[doc(hidden)]
 pub const HELD_BACK_PREFIX: &str = "metadata_level_held_back_by_node_";
 
 #[cfg(test)]

@@ -37,6 +37,7 @@ pub struct Acl {
 
 impl Acl {
     /// Parses an ACL from a request, or returns why it is invalid.
+    #[doc(hidden)]
     pub fn parse(entry: AclEntry) -> Result<Self, String> {
         let AclEntry { principal, kind, name, is_prefix, operation, is_allowed, host } = entry;
         let kind = Kind::of_number(kind).ok_or_else(|| format!("unknown resource type {kind}"))?;
@@ -48,6 +49,7 @@ impl Acl {
     }
 
     /// Converts the ACL to its wire format.
+    #[doc(hidden)]
     pub fn entry(&self) -> AclEntry {
         AclEntry {
             principal: self.principal.clone(),
@@ -61,6 +63,7 @@ impl Acl {
     }
 
     /// Validates the ACL.
+    #[doc(hidden)]
     pub fn check(&self) -> Result<(), String> {
         let texts = [("name", &self.name), ("principal", &self.principal), ("address", &self.host)];
         for (what, text) in texts {

@@ -20,6 +20,7 @@ pub use self::filter::{AclFilter, NamedBy};
 pub use self::resources::{CLUSTER, Kind, Operation, Resource};
 
 /// Maximum number of ACLs.
+#[doc(hidden)]
 pub const ACLS_MAX: usize = 100_000;
 
 /// The client that requests an operation.
@@ -51,6 +52,7 @@ pub struct AlterAcls {
 
 impl AlterAcls {
     /// Parses a request, or returns why it is invalid.
+    #[doc(hidden)]
     pub fn parse(request: AlterAclsRequest) -> Result<Self, String> {
         let AlterAclsRequest { add, remove, trial } = request;
         let parse =
@@ -59,6 +61,7 @@ impl AlterAcls {
     }
 
     /// Converts the change back to a request.
+    #[doc(hidden)]
     pub fn request(&self) -> AlterAclsRequest {
         let entries = |acls: &[Acl]| acls.iter().map(Acl::entry).collect();
         AlterAclsRequest { add: entries(&self.add), remove: entries(&self.remove), trial: self.trial }
@@ -170,6 +173,7 @@ impl Permissions {
     }
 
     /// The ACLs that name a user.
+    #[doc(hidden)]
     pub fn of_user(&self, name: &str) -> impl Iterator<Item = &Acl> {
         self.acls.get(&format!("{USER}{name}")).into_iter().flatten()
     }
@@ -180,6 +184,7 @@ impl Permissions {
     }
 
     /// Iterates over the ACLs after `last`.
+    #[doc(hidden)]
     pub fn after<'a>(&'a self, last: Option<&'a Acl>) -> impl Iterator<Item = &'a Acl> {
         let from = last.map_or(Bound::Unbounded, |last| Bound::Included(last.principal.as_str()));
         let behind = last.map_or(Bound::Unbounded, Bound::Excluded);
@@ -193,6 +198,7 @@ impl Permissions {
     }
 
     /// Returns whether exactly this ACL exists.
+    #[doc(hidden)]
     pub fn has(&self, acl: &Acl) -> bool {
         self.acls.get(&acl.principal).is_some_and(|acls| acls.contains(acl))
     }
@@ -203,6 +209,7 @@ impl Permissions {
     }
 
     /// Applies a change.
+    #[doc(hidden)]
     pub fn alter(&mut self, change: &AlterAcls) {
         for acl in &change.remove {
             let Some(acls) = self.acls.get_mut(&acl.principal) else { continue };

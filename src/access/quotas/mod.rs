@@ -1,6 +1,8 @@
 //! Per-node quotas for users, clients and addresses. The quota that applies to a client is chosen by Kafka's precedence rules.
 
+#[doc(hidden)]
 pub mod connection_state;
+#[doc(hidden)]
 pub mod meters;
 
 mod entity;
@@ -20,6 +22,7 @@ pub use self::limit::REQUEST_PERCENTAGE;
 pub use self::limit::{Key, Rate};
 
 /// Maximum number of entities with quotas.
+#[doc(hidden)]
 pub const ENTITIES_MAX: usize = 100_000;
 
 /// The quotas of one entity.
@@ -84,22 +87,26 @@ impl AlterQuota {
     }
 
     /// Returns the entity as [`Quotas`] stores it.
+    #[doc(hidden)]
     pub fn owner(&self) -> Entity {
         Entity { request_percentage: None, ..self.entity.clone() }
     }
 
     /// Every key that is named, with its new value.
+    #[doc(hidden)]
     pub fn values(&self) -> impl Iterator<Item = (&'static str, Option<Rate>)> {
         let percentage = self.entity.request_percentage.map(|Percentage(rate)| (REQUEST_PERCENTAGE, rate));
         self.limits.iter().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
     }
 
     /// Whether it names `request_percentage`, which releases before metadata level 6 cannot read.
+    #[doc(hidden)]
     pub const fn names_percentage(&self) -> bool {
         self.entity.request_percentage.is_some()
     }
 
     /// Drops the entries that would not change `quotas`.
+    #[doc(hidden)]
     pub fn retain_changes(&mut self, quotas: &Quotas) {
         let owner = self.owner();
         self.limits
@@ -111,6 +118,7 @@ impl AlterQuota {
 }
 
 /// Returns an entity's quotas in the format of the native protocol.
+#[doc(hidden)]
 pub fn entry(entity: &Entity, limits: impl Iterator<Item = (&'static str, Option<Rate>)>) -> QuotaEntry {
     let limit = |(key, rate): (&str, Option<Rate>)| QuotaLimit {
         key: key.to_owned(),
@@ -150,6 +158,7 @@ impl Quotas {
     }
 
     /// Iterates over the keys and values set on exactly this entity.
+    #[doc(hidden)]
     pub fn values(&self, entity: &Entity) -> impl Iterator<Item = (&'static str, Rate)> {
         let percentage = self.percentages.get(entity).map(|&rate| (REQUEST_PERCENTAGE, rate));
         self.get(entity).into_iter().flatten().map(|(key, &rate)| (key.word(), rate)).chain(percentage)
@@ -183,6 +192,7 @@ impl Quotas {
     }
 
     /// Applies a change.
+    #[doc(hidden)]
     pub fn alter(&mut self, change: &AlterQuota) {
         let owner = change.owner();
         match change.entity.request_percentage {

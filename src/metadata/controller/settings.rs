@@ -46,6 +46,7 @@ pub(super) fn alter(
 }
 
 /// Validates a change of settings.
+#[doc(hidden)]
 pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
         Some(topic) => altered(topic, request).map(drop),

@@ -22,10 +22,13 @@ pub struct KafkaSettings {
     /// The default number of partitions of a topic (`num.partitions`).
     pub partitions: u32,
     /// The address that the listener is bound to, if it is bound to a single one.
+    #[doc(hidden)]
     pub bound_host: Option<String>,
     /// The total and free space of the data disk.
+    #[doc(hidden)]
     pub disk: DiskSpaceGauge,
     /// The TLS listener, if enabled: its port, advertised host and advertised port.
+    #[doc(hidden)]
     pub tls: Option<Box<Self>>,
 }
 

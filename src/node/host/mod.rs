@@ -1,7 +1,7 @@
 //! What one shard of a broker does with connections, requests and mail: logic without IO.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads. [`ShardHost`] is a
-//! [`Host`]; the ring drives it in production, the simulator in tests.
+//! [`Host`](ringmain_shard::host::Host); the ring drives it in production, the simulator in tests.
 //!
 //! Reading order: `connection` (bytes to frames), `mail` and `requests` (what waits), `reply` (responses), `lifecycle` (stopping).
 //! Events arrive through `event_loop`. Records are dealt with in `data`, topics in [`metadata`](ringmain_metadata).
@@ -262,6 +262,7 @@ impl ShardHost {
     }
 
     /// Sets the longest transaction timeout that a producer may request.
+    #[doc(hidden)]
     pub fn set_transaction_timeout_max(&mut self, timeout: Duration) {
         self.transactions.timeout_max = timeout;
     }

@@ -25,11 +25,13 @@ pub struct EncryptionStats {
 
 impl ShardHost {
     /// Sets the ports to which clients on the wrong port are referred.
+    #[doc(hidden)]
     pub fn set_client_ports(&mut self, ports: ClientPorts) {
         self.clients.wrong_ports = WrongPorts::new(ports);
     }
 
     /// Sets the node's certificate state and TLS statistics.
+    #[doc(hidden)]
     pub fn set_encryption(&mut self, encryption: Option<EncryptionStats>) {
         self.access.encryption = encryption;
     }

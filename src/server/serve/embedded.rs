@@ -19,6 +19,7 @@ pub struct Beside {
     driver: Driver,
     stop: UnboundedSender<StopRequest>,
     /// For a gateway without a port.
+    #[doc(hidden)]
     pub voucher: ringmain_access::gateway_auth::ImpersonationAuth,
     /// `None` once the thread has been joined.
     thread: Option<JoinHandle<Result<(), ServeError>>>,
