@@ -101,7 +101,7 @@ impl Host for ShardHost {
         self.poll_handing_over(now.mono, effects);
         if !self.life.is_serving() {
             // A shard that is stopping does not wait for timers.
-            tasks::wake_all(&self.state.timers);
+            tasks::wake_remaining(&self.state.timers);
         }
         self.poll_transactions(now, effects);
         self.poll_groups(now, effects);

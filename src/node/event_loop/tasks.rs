@@ -22,8 +22,9 @@ fn all() -> impl Iterator<Item = Task> {
     [BEFORE_REQUESTS, BEFORE_WRITE, AFTER_WRITE].into_iter().flatten().copied()
 }
 
-pub(super) fn wake_all(timers: &Timers) {
-    all().for_each(|task| timers.wake(task));
+/// Wakes the tasks that are still to come in an iteration whose requests have been processed.
+pub(super) fn wake_remaining(timers: &Timers) {
+    BEFORE_WRITE.iter().chain(AFTER_WRITE).for_each(|&task| timers.wake(task));
 }
 
 /// Runs those of `tasks` that are due, and schedules their next run.
