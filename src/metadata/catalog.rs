@@ -6,6 +6,7 @@
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::storage::{STORAGE_CHANGE, Storage, StorageChange};
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
@@ -131,7 +132,7 @@ pub struct PartitionChanges {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
     pub(super) topics: BTreeMap<TopicId, Topic>,
-    names: BTreeMap<String, TopicId>,
+    pub(super) names: BTreeMap<String, TopicId>,
     /// The most recently deleted topics, oldest first. Only recorded once the cluster supports transactions.
     deleted: VecDeque<TopicId>,
     producer_next: i64,
@@ -143,6 +144,7 @@ pub struct Catalog {
     permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,
+    pub(super) storage: Storage,
     /// The highest level of all applied changes.
     level: Level,
 }
@@ -178,7 +180,7 @@ impl Catalog {
         self.by_id(partition.topic).filter(|topic| partition.index.get() < topic.partitions)
     }
 
-    /// Returns all topics in name order.
+    /// Returns all topics that have a name, in name order.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.names.values().filter_map(|id| self.topics.get(id))
     }
@@ -265,9 +267,19 @@ impl Catalog {
                 self.topics.insert(*id, topic);
                 self.place(*id, 0);
             }
+            Change::AlterTopic { id: STORAGE_CHANGE, .. } => {
+                if let Some(change) = StorageChange::of_change(change) {
+                    changes = self.apply_storage(change);
+                }
+            }
             Change::AlterTopic { id: AUTH_SETTINGS, configs } => self.auth = AuthSettings::of(configs),
             Change::AlterTopic { id, configs } => match self.topics.get_mut(id) {
-                Some(topic) => topic.configure(configs),
+                Some(topic) => {
+                    topic.configure(configs);
+                    if !topic.settings.tier.is_enabled {
+                        self.storage.drop_starts(*id);
+                    }
+                }
                 None => self.apply_availability(*id, configs),
             },
             Change::AlterGroups { configs, .. } => {
@@ -290,7 +302,11 @@ impl Catalog {
             }
             Change::DeleteTopic { id } => {
                 if let Some(topic) = self.topics.remove(id) {
-                    self.names.remove(&topic.name);
+                    // The name of a hidden topic may belong to another by now.
+                    if self.storage.hidden.remove(id).is_none() {
+                        self.names.remove(&topic.name);
+                    }
+                    self.storage.drop_starts(*id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);
                     self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));

@@ -1,5 +1,6 @@
 //! Metadata changes and their encoding in the metadata log.
 
+use crate::storage::{self, STORAGE_CHANGE, StorageChange};
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
@@ -167,6 +168,8 @@ const KIND_AUTH: u8 = 7;
 const KIND_UNAVAILABLE: u8 = 8;
 /// A topic with an empty `cleanup.policy`. Encoded as in format 1, under a kind that is rejected by releases that would delete its records.
 const KIND_EMPTY_POLICY: u8 = 9;
+/// A [`StorageChange`].
+const KIND_STORAGE: u8 = 10;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,6 +220,7 @@ impl Change {
                 Level::SAFEGUARDS
             }
             Self::Layout(_) => Level::LAYOUT,
+            Self::AlterTopic { id: STORAGE_CHANGE, .. } => Level::STORAGE,
             Self::AlterTopic { id: AUTH_SETTINGS | UNAVAILABLE, .. } => Level::SAFEGUARDS,
             Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
             Self::CreateTopic { .. }
@@ -231,6 +235,9 @@ impl Change {
     /// Encodes the change as a record value.
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
+            Self::AlterTopic { id: STORAGE_CHANGE, configs } => {
+                [vec![FORMAT_KINDS, KIND_STORAGE, 1], storage::payload(&configs)].concat()
+            }
             Self::AlterTopic { id, configs } if has_empty_policy(&configs) => record(
                 &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1],
                 rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }),
@@ -328,6 +335,9 @@ impl Change {
             [FORMAT_KINDS, KIND_QUOTA, 1 | 2, body @ ..] => {
                 let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;
                 AlterQuota::parse(&request).map(Self::AlterQuota).map_err(|_| UnreadableChange::Malformed)
+            }
+            [FORMAT_KINDS, KIND_STORAGE, 1, body @ ..] => {
+                rkyv::from_bytes(body).map(StorageChange::into_change).map_err(malformed)
             }
             &[FORMAT_KINDS, kind, version, ..] => Err(UnreadableChange::Kind { kind, version }),
             [] | [FORMAT_KINDS, ..] => Err(UnreadableChange::Malformed),

@@ -3,6 +3,7 @@
 mod differences;
 mod known_keys;
 mod suggestions;
+mod tier;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,6 +16,8 @@ use ringmain_wire::native::messages::ConfigEntry;
 pub use differences::difference;
 use known_keys::{Expected, IGNORED_SETTINGS, LONG_MAX, SETTINGS, Setting};
 use suggestions::nearest;
+#[doc(hidden)]
+pub use tier::TierSettings;
 
 /// The default of `max.message.bytes`, as in Kafka.
 pub const MAX_MESSAGE_BYTES_DEFAULT: u32 = 1_048_588;
@@ -45,6 +48,9 @@ pub struct SettingsInForce {
     /// `cleanup.policy` is the empty list: nothing is deleted or compacted, regardless of `cleanup` and the retention limits.
     #[doc(hidden)]
     pub keeps_everything: bool,
+    /// The settings for the tier.
+    #[doc(hidden)]
+    pub tier: TierSettings,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -126,6 +132,7 @@ impl Default for SettingsInForce {
             cleanup: Cleanup::Delete,
             compaction: CompactionLimits::default(),
             keeps_everything: false,
+            tier: TierSettings::default(),
         }
     }
 }
@@ -156,6 +163,7 @@ impl SettingsInForce {
             retention_bytes: retention_bytes.filter(|_| deletes),
             flush: self.records.flush(),
             compaction: self.is_compacted().then_some(self.compaction),
+            pin: None,
         }
     }
 

@@ -7,6 +7,7 @@ mod settings;
 
 use std::collections::VecDeque;
 
+use crate::storage::{self, StorageChange};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TopicId};
@@ -330,6 +331,9 @@ impl Controller {
     }
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
+        if let Some(change) = StorageChange::of_command(&command) {
+            return storage::decide(catalog, change, self.level);
+        }
         match command {
             Command::Create(request)
                 if request.name == TRANSACTIONS_TOPIC && self.level < Level::TRANSACTIONS =>
@@ -390,7 +394,9 @@ impl Controller {
         let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
         let set = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone()));
-        config::check_together(&set.collect()).map_err(refuse_config)?;
+        let set = set.collect();
+        config::check_together(&set).map_err(refuse_config)?;
+        storage::check_tier_settings(catalog, None, &set)?;
         if catalog.by_name(&name).is_some() {
             let message = format!("topic {name:?} exists; see `topic describe {name}`");
             return Err(Refusal { reason: Reason::TopicExists, message });

@@ -20,5 +20,6 @@ pub mod health;
 pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;
+pub mod storage;
 pub mod users;
 pub mod walk;

@@ -21,6 +21,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("src/peer/", &["tls", "shard", "wire"]),
     ("src/hot/", &["shard", "wire"]),
     ("src/scheduling/", &["coordinators", "shard", "wire"]),
+    ("src/tier/", &["coordinators", "metadata", "shard", "wire"]),
     ("src/traces/", &["shard", "wire"]),
     (
         "src/node/",
@@ -29,6 +30,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "peer",
             "hot",
             "scheduling",
+            "tier",
             "traces",
             "metadata",
             "tls",
@@ -46,6 +48,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "node",
             "gateway",
+            "tier",
+            "buckets",
             "peer",
             "traces",
             "coordinators",

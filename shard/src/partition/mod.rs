@@ -49,6 +49,8 @@ pub struct Partition {
     log_start: Offset,
     /// The log start most recently written to the log, which may not be durable yet.
     log_start_logged: Offset,
+    /// Retention has asked to delete the records below this offset. A [pin](crate::store::Pin) may keep them.
+    pub expired_upto: Offset,
     end: Offset,
     high_watermark: Offset,
     epochs: EpochTable,
@@ -117,6 +119,7 @@ impl Partition {
             leader_epoch,
             log_start: Offset::ZERO,
             log_start_logged: Offset::ZERO,
+            expired_upto: Offset::ZERO,
             end: Offset::ZERO,
             high_watermark: Offset::ZERO,
             epochs: EpochTable::default(),

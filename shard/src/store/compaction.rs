@@ -295,7 +295,7 @@ impl Store {
         })
     }
 
-    /// Returns whether the running compaction drops records that must now be kept. That is so if the topic is no longer compacted, or if a
+    /// Returns whether the running compaction drops records that must now be kept. That is so if the topic is no longer compacted, if they are pinned, or if a
     /// replica was reset, which may receive a deleted record and then needs its tombstone too.
     fn drops_needed_records(&self) -> bool {
         let Some(under_way) = self.compaction.under_way.as_ref().filter(|under_way| !under_way.only_aborted)
@@ -307,7 +307,9 @@ impl Store {
         here.is_some_and(|here| {
             let is_held =
                 !here.partition.is_replicated() || here.fully_replicated_upto >= under_way.deletions_upto;
-            here.limits.compaction.is_none() || !is_held
+            let last = under_way.groups.last().and_then(|group| group.sources.last());
+            let is_pinned = last.is_some_and(|last| last.end > here.limits.pinned_from(&here.partition));
+            here.limits.compaction.is_none() || !is_held || is_pinned
         })
     }
 
@@ -428,7 +430,7 @@ impl Store {
     }
 }
 
-/// Returns the oldest segments, up to the first one that is open or has a record that is unstable or too young to compact.
+/// Returns the oldest segments, up to the first one that is open or has a record that is unstable, pinned or too young to compact.
 fn old_enough<'a>(
     partition: &'a Partition,
     limits: &PartitionLimits,
@@ -441,7 +443,7 @@ fn old_enough<'a>(
     let is_young = |extent: &SegmentExtent| {
         lag_ms > 0 && newest_timestamp(extent).get() > now.get().saturating_sub(lag_ms)
     };
-    let stable_end = partition.stable_end();
+    let stable_end = partition.stable_end().min(limits.pinned_from(partition));
     let end = extents
         .iter()
         .position(|extent| Some(extent.base) == open || is_young(extent) || extent.end > stable_end);

@@ -1,6 +1,8 @@
 //! Per-partition limits on segment size, retention, compaction and syncing.
 
+use crate::partition::Partition;
 use ringmain_wal::commit::FlushBound;
+use ringmain_wire::ids::{LeaderEpoch, Offset};
 
 /// Limits of one partition, as its topic sets them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +21,17 @@ pub struct PartitionLimits {
     pub flush: Option<FlushBound>,
     /// If set, only the last record of each key is kept; `None` keeps all.
     pub compaction: Option<CompactionLimits>,
+    /// If set, retention and compaction leave the records alone that have not been uploaded.
+    pub pin: Option<Pin>,
+}
+
+/// Keeps a partition's records from `offset` on. In any leader epoch but `epoch` it keeps all, because the log may have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Pin {
+    /// The leader epoch in which the offset was determined.
+    pub epoch: LeaderEpoch,
+    /// The first offset that must not be deleted or compacted.
+    pub offset: Offset,
 }
 
 /// When a partition is compacted, and how long tombstones are kept.
@@ -36,6 +49,12 @@ pub struct CompactionLimits {
 }
 
 impl PartitionLimits {
+    /// Returns the offset from which records must stay as they are.
+    pub(super) fn pinned_from(&self, partition: &Partition) -> Offset {
+        let offset = |pin: Pin| if pin.epoch == partition.leader_epoch() { pin.offset } else { Offset::ZERO };
+        self.pin.map_or(Offset(i64::MAX), offset)
+    }
+
     /// Returns the milliseconds after which an expired or superseded record must be gone from the disk. Kafka's maximum value means never.
     pub(super) fn lifetime_ms(&self) -> u64 {
         let replaced_ms = self.compaction.map_or(u64::MAX, |compaction| compaction.lag_max_ms);
@@ -71,6 +90,7 @@ impl Default for PartitionLimits {
             retention_bytes: None,
             flush: None,
             compaction: None,
+            pin: None,
         }
     }
 }

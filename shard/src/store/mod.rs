@@ -55,7 +55,7 @@ use crate::partition::tail::LogPosition;
 use crate::time::{Mono, Now};
 
 pub use counters::StoreCounters;
-pub use limits::{CompactionLimits, PartitionLimits};
+pub use limits::{CompactionLimits, PartitionLimits, Pin};
 pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
 pub use reads::{Found, Read, ReadCompletion, TimestampQuery};

@@ -86,8 +86,13 @@ impl Store {
             .collect();
         doubted.into_iter().for_each(|segment| self.request_newest_time(segment));
         for (id, start) in starts {
-            // This fails only while the log is closing. The next run checks again.
-            let _ = self.move_log_start(id, start, None);
+            let here = super::resident(&mut self.partition_entries, self.slots[&id]);
+            here.partition.expired_upto = start;
+            let start = start.min(here.limits.pinned_from(&here.partition));
+            if start > here.partition.log_start_logged() {
+                // This fails only while the log is closing. The next run checks again.
+                let _ = self.move_log_start(id, start, None);
+            }
         }
     }
 }

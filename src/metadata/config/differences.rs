@@ -9,7 +9,7 @@ pub fn difference(key: &str, value: &str) -> Option<String> {
     let value = normalized(key, value);
     match key {
         "compression.type" if value != "producer" => Some(
-            "batches are stored as their producer compressed them; set compression.type in the producer"
+            "applies to the tier and backups only: local disks store batches as their producer compressed them"
                 .to_owned(),
         ),
         "max.message.bytes" if value.parse().is_ok_and(|bytes: u32| bytes > MAX_MESSAGE_BYTES_LIMIT) => {

@@ -2,6 +2,7 @@
 
 use core::fmt::Display;
 
+use ringmain_wire::batch::Codec;
 use ringmain_wire::batch::TimestampType;
 
 use super::{
@@ -23,6 +24,16 @@ pub(super) struct Setting {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Expected(pub(super) String);
 
+/// The values of `compression.type`.
+const CODECS: &[(&str, Option<Codec>)] = &[
+    ("producer", None),
+    ("uncompressed", Some(Codec::None)),
+    ("gzip", Some(Codec::Gzip)),
+    ("snappy", Some(Codec::Snappy)),
+    ("lz4", Some(Codec::Lz4)),
+    ("zstd", Some(Codec::Zstd)),
+];
+
 /// The settings that have an effect.
 pub(super) const SETTINGS: &[Setting] = &[
     Setting {
@@ -42,13 +53,11 @@ pub(super) const SETTINGS: &[Setting] = &[
     },
     Setting {
         key: "compression.type",
-        read: |_, value| {
-            one_of(
-                value,
-                &["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"].map(|codec| (codec, ())),
-            )
+        read: |settings, value| put(&mut settings.tier.codec, one_of(value, CODECS)),
+        show: |settings| {
+            let named = CODECS.iter().find(|(_, codec)| *codec == settings.tier.codec);
+            named.map_or("producer", |(name, _)| name).to_owned()
         },
-        show: |_| "producer".to_owned(),
     },
     Setting {
         key: "delete.retention.ms",
@@ -64,6 +73,16 @@ pub(super) const SETTINGS: &[Setting] = &[
         key: "flush.ms",
         read: |settings, value| put(&mut settings.records.flush_ms, number(value, 0, LONG_MAX)),
         show: |settings| settings.records.flush_ms.to_string(),
+    },
+    Setting {
+        key: "local.retention.bytes",
+        read: |settings, value| put(&mut settings.tier.local_retention_bytes, number(value, -2, i64::MAX)),
+        show: |settings| settings.tier.local_retention_bytes.to_string(),
+    },
+    Setting {
+        key: "local.retention.ms",
+        read: |settings, value| put(&mut settings.tier.local_retention_ms, number(value, -2, i64::MAX)),
+        show: |settings| settings.tier.local_retention_ms.to_string(),
     },
     Setting {
         key: LAG_MAX,
@@ -119,6 +138,21 @@ pub(super) const SETTINGS: &[Setting] = &[
         show: |settings| settings.min_insync_replicas.to_string(),
     },
     Setting {
+        key: "remote.log.copy.disable",
+        read: |settings, value| put(&mut settings.tier.is_copy_disabled, flag(value)),
+        show: |settings| settings.tier.is_copy_disabled.to_string(),
+    },
+    Setting {
+        key: "remote.log.delete.on.disable",
+        read: |settings, value| put(&mut settings.tier.deletes_on_disable, flag(value)),
+        show: |settings| settings.tier.deletes_on_disable.to_string(),
+    },
+    Setting {
+        key: "remote.storage.enable",
+        read: |settings, value| put(&mut settings.tier.is_enabled, flag(value)),
+        show: |settings| settings.tier.is_enabled.to_string(),
+    },
+    Setting {
         key: "retention.bytes",
         read: |settings, value| {
             put(&mut settings.records.retention_bytes, number_or_no_limit(value, i64::MIN))
@@ -165,9 +199,7 @@ const fn ignored(
     IgnoredSetting { key, default, actual_behavior, check }
 }
 
-const NO_COMPRESSION: &str = "the broker does not compress batches";
-const NO_TIER: &str =
-    "there is no tiered storage, and records stay on the local disks as retention.ms and retention.bytes say";
+const NO_COMPRESSION: &str = "uploads are compressed at the codec's default level";
 const ALL_THROTTLED: &str = "a replication throttle applies to all replicas that a move is filling";
 const OWN_INDEXES: &str = "the broker sizes its indexes itself";
 
@@ -182,12 +214,7 @@ pub(super) const IGNORED_SETTINGS: &[IgnoredSetting] = &[
     ignored("index.interval.bytes", "4096", OWN_INDEXES, |value| int(value, 0, i32::MAX)),
     ignored(INTERNAL_SEGMENT_BYTES, "", "segment.bytes sets the size of segments", |value| int(value, i32::MIN, i32::MAX)),
     ignored("leader.replication.throttled.replicas", "", ALL_THROTTLED, replicas),
-    ignored("local.retention.bytes", "-2", NO_TIER, |value| long(value, -2)),
-    ignored("local.retention.ms", "-2", NO_TIER, |value| long(value, -2)),
     ignored("preallocate", "false", "segment files grow as they are written", boolean),
-    ignored("remote.log.copy.disable", "false", NO_TIER, boolean),
-    ignored("remote.log.delete.on.disable", "false", NO_TIER, boolean),
-    ignored("remote.storage.enable", "false", NO_TIER, boolean),
     ignored("segment.index.bytes", "10485760", OWN_INDEXES, |value| int(value, 4, i32::MAX)),
     ignored("segment.jitter.ms", "0", "segments are closed without jitter", |value| long(value, 0)),
     ignored("unclean.leader.election.enable", "false", "a replica that lacks committed records leads only after `ringmain cluster recover`", boolean),
@@ -219,9 +246,13 @@ fn long(value: &str, min: i64) -> Result<(), Expected> {
     number(value, min, i64::MAX).map(drop)
 }
 
-/// Validates a boolean, which Kafka parses case-insensitively.
+/// Parses a boolean, case-insensitively as Kafka does.
+fn flag(value: &str) -> Result<bool, Expected> {
+    one_of(&value.to_ascii_lowercase(), &[("true", true), ("false", false)])
+}
+
 fn boolean(value: &str) -> Result<(), Expected> {
-    one_of(&value.to_ascii_lowercase(), &[("true", ()), ("false", ())])
+    flag(value).map(drop)
 }
 
 /// Validates a list of throttled replicas in the format of Kafka's tools.

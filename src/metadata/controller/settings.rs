@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::storage::check_tier_settings;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
@@ -25,6 +26,7 @@ pub(super) fn alter(
 ) -> Result<(Decided, Option<Change>), Refusal> {
     let topic = known(catalog, &request.name)?;
     let configs = altered(topic, request)?;
+    check_tier_settings(catalog, Some(topic.id), &configs)?;
     let configs =
         for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
     if configs.iter().map(|entry| (&entry.key, &entry.value)).eq(&topic.configs) {
@@ -49,7 +51,7 @@ pub(super) fn alter(
 #[doc(hidden)]
 pub fn check_alter(catalog: &Catalog, request: &AlterTopic) -> Result<(), Refusal> {
     match catalog.by_name(&request.name) {
-        Some(topic) => altered(topic, request).map(drop),
+        Some(topic) => check_tier_settings(catalog, Some(topic.id), &altered(topic, request)?),
         None => request.set.iter().try_for_each(|entry| check_config(&request.name, entry)),
     }
 }

@@ -231,6 +231,6 @@ impl Catalog {
 
     /// Returns all partitions, topic by topic.
     pub fn partitions(&self) -> impl Iterator<Item = PartitionId> {
-        self.topics().flat_map(|topic| topic.partition_ids())
+        self.stored_topics().flat_map(|topic| topic.partition_ids())
     }
 }

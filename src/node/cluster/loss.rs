@@ -141,7 +141,7 @@ impl ShardHost {
                 && self.state.catalog.is_replicated(id)
                 && self.state.catalog.has_copy(here, id)
         };
-        let lacks_leader = self.state.catalog.topics().flat_map(|topic| topic.partition_ids()).any(is_orphan);
+        let lacks_leader = self.state.catalog.partitions().any(is_orphan);
         if !lacks_leader && accepted == Acceptance::Command {
             return;
         }

@@ -57,7 +57,7 @@ impl ShardHost {
             }
         }
         self.state.apply_move_throttle();
-        let topics: Vec<_> = self.state.catalog.topics().map(|topic| topic.id).collect();
+        let topics: Vec<_> = self.state.catalog.stored_topics().map(|topic| topic.id).collect();
         for topic in topics {
             let partitions =
                 self.state.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());

@@ -251,7 +251,8 @@ impl ShardHost {
             Kind::LeaseGrant => self.state.handle_lease_grant(frame),
             Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
             Kind::AcceptLoss => self.state.handle_loss_accepted(),
-            Kind::Alive
+            Kind::Tier
+            | Kind::Alive
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refusal

@@ -167,7 +167,7 @@ pub struct ShardHost {
 impl ShardHost {
     /// Creates a shard that serves as soon as its log is ready; see [`is_ready`](Self::is_ready).
     pub fn new(config: HostConfig) -> Self {
-        let topics: Vec<TopicId> = config.catalog.topics().map(|topic| topic.id).collect();
+        let topics: Vec<TopicId> = config.catalog.stored_topics().map(|topic| topic.id).collect();
         let mut host = Self::of(config);
         topics.into_iter().for_each(|topic| host.state.set_limits(topic));
         host

@@ -208,7 +208,7 @@ fn handle_native_frame(
             | Api::DescribeGroup
             | Api::DeleteGroup),
         ) => native_groups(host, now, from, frame, api, effects),
-        None => {
+        None | Some(Api::DescribeStorage | Api::AlterStorage) => {
             let problem = format!("this broker has no API {}", header.api);
             refuse(
                 &mut host.clients,

@@ -26,10 +26,14 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::DescribeCluster
         | Api::ListUsers
         | Api::ListAcls
+        | Api::DescribeStorage
         | Api::Layout => (RequiredPermission::Cluster(Operation::Describe), ReadOnly),
-        Api::AlterUser | Api::AlterAcls | Api::Reassign | Api::Decommission | Api::Recover => {
-            (RequiredPermission::Cluster(Operation::Alter), Audited)
-        }
+        Api::AlterUser
+        | Api::AlterAcls
+        | Api::Reassign
+        | Api::Decommission
+        | Api::Recover
+        | Api::AlterStorage => (RequiredPermission::Cluster(Operation::Alter), Audited),
         Api::ListQuotas => (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly),
         Api::AlterQuota => (RequiredPermission::Cluster(Operation::AlterConfigs), Audited),
         Api::Metadata

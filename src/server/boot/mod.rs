@@ -331,7 +331,7 @@ fn distribute(
     (node, shards): (NodeId, u16),
 ) -> Vec<Vec<Partition>> {
     let mut partitions: Vec<Vec<Partition>> = (0..shards).map(|_| Vec::new()).collect();
-    let ids = catalog.topics().flat_map(|topic| topic.partition_ids());
+    let ids = catalog.partitions();
     for id in ids.filter(|&id| catalog.has_copy(node, id)) {
         let mut partition = recovered.take(id, created.get(&id).copied().unwrap_or_default());
         // A sole replica gains other replicas as it would while serving: after the epochs of its own runs.

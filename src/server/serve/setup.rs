@@ -44,6 +44,7 @@ pub struct Setup {
     /// Whether the node id comes from the data directory or is assigned by a cluster.
     pub(super) has_auto_id: bool,
     pub(super) traces: Option<TraceSettings>,
+    pub(super) tier: Option<ringmain_tier::settings::Settings>,
 }
 
 /// A node's cluster settings.
@@ -114,7 +115,15 @@ impl Setup {
             connection_limits: ConnectionLimits { of_node: None, of_address: None },
             has_auto_id: false,
             traces: None,
+            tier: None,
         }
+    }
+
+    /// Gives the node a tier, a backup to restore, or both.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_tier(self, settings: ringmain_tier::settings::Settings) -> Self {
+        Self { tier: Some(settings), ..self }
     }
 
     /// Makes the node part of a cluster: it listens for other nodes at `rpc` and finds them at `peers`. An entry for the node itself is

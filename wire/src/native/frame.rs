@@ -154,6 +154,10 @@ pub enum Api {
     ListTransactions = 49,
     /// Returns the partitions that cause most of their shard's load, and their most frequent keys.
     HotPartitions = 50,
+    /// Describes the tier and its backups.
+    DescribeStorage = 51,
+    /// Makes or restores a backup, or claims the tier.
+    AlterStorage = 52,
 }
 
 impl Api {
@@ -210,6 +214,8 @@ impl Api {
         Self::AbortTransaction,
         Self::ListTransactions,
         Self::HotPartitions,
+        Self::DescribeStorage,
+        Self::AlterStorage,
     ];
 
     /// Returns the wire encoding.
@@ -276,6 +282,8 @@ impl Api {
             Self::AbortTransaction => "abort_transaction",
             Self::ListTransactions => "list_transactions",
             Self::HotPartitions => "hot_partitions",
+            Self::DescribeStorage => "describe_storage",
+            Self::AlterStorage => "alter_storage",
         }
     }
 }

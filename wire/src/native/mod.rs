@@ -15,6 +15,7 @@ pub mod leaders;
 pub mod messages;
 pub mod permissions;
 pub mod quotas;
+pub mod storage;
 pub mod transactions;
 pub mod users;
 pub mod vouching;

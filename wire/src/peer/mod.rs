@@ -63,7 +63,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 13;
+pub const VERSION: u16 = 14;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -94,6 +94,8 @@ pub const HEAT_VERSION: u16 = 11;
 pub const PACE_VERSION: u16 = 12;
 /// The first version that reads level 6 of the metadata log, in which the cluster records whether it requires authentication.
 pub const SAFEGUARDS_VERSION: u16 = 13;
+/// The first version with the trash, the tier and backups.
+pub const STORAGE_VERSION: u16 = 14;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -217,6 +219,9 @@ pub enum Kind {
     LeaseGrant = KINDS_FROM + 48,
     /// The authentication mode that the sender was started with: [`AuthMode`].
     AuthMode = KINDS_FROM + 49,
+    /// A message between the tier services of two nodes. It has no body; the payload is defined by that service.
+    #[doc(hidden)]
+    Tier = KINDS_FROM + 50,
 }
 
 impl Kind {
@@ -272,6 +277,7 @@ impl Kind {
         Self::LeaseRequest,
         Self::LeaseGrant,
         Self::AuthMode,
+        Self::Tier,
     ];
 
     /// Returns the wire encoding.
@@ -327,6 +333,7 @@ impl Kind {
                 SAFEGUARDS_VERSION
             }
             Self::SyncReport => SAFEGUARDS_VERSION,
+            Self::Tier => STORAGE_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

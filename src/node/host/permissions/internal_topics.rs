@@ -3,8 +3,10 @@
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::controller::unknown_topic;
 use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
+use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::reason::Reason;
 
 use super::{AclEvaluator, words};
@@ -19,6 +21,10 @@ pub(crate) fn refuse_command(
 ) -> Option<Refusal> {
     if let Some(refusal) = command.reject_if_internal() {
         return Some(refusal);
+    }
+    if StorageChange::of_command(command).is_some() {
+        // Only the broker's own code builds these. A client could otherwise smuggle one in as a topic's settings.
+        return Some(unknown_topic("/storage"));
     }
     match command {
         Command::Create(create) if create.name == KEYS_TOPIC && !from.is_node_itself => Some(Refusal {

@@ -284,6 +284,8 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::CheckPassword
         | Api::TopicSizes
         | Api::HotPartitions
+        | Api::DescribeStorage
+        | Api::AlterStorage
         | Api::InitTransactions
         | Api::ProduceInTransaction
         | Api::CommitInTransaction

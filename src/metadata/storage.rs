@@ -1,0 +1,266 @@
+//! Metadata about records that are not simply on the local disks: hidden topics (deleted, or being restored), the tier, and restores.
+//!
+//! [`Change`] and [`Command`] are public and cannot gain variants, so a [`StorageChange`] travels inside their `Alter` variants.
+
+#![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
+
+mod deciding;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
+use ringmain_wire::native::frame;
+use ringmain_wire::native::messages::ConfigEntry;
+use rkyv::{Archive, Deserialize, Serialize};
+
+pub(crate) use self::deciding::{check_tier_settings, decide};
+use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
+use crate::controller::{AlterTopic, Command};
+
+/// The reserved topic id of a [`Change`] that carries a [`StorageChange`].
+pub const STORAGE_CHANGE: TopicId = TopicId([0xfa; 16]);
+/// The topic name of a [`Command`] that carries a [`StorageChange`]. No topic can have it.
+const STORAGE_COMMAND: &str = "/storage";
+
+/// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum StorageChange {
+    /// Moves a topic to the trash. It loses its name, and keeps its partitions.
+    Trash {
+        /// The topic.
+        id: TopicId,
+        /// When it was deleted.
+        at: TimestampMs,
+    },
+    /// Deletes a topic for good, whether or not it is hidden. Only a request: it is logged as [`Change::DeleteTopic`].
+    Purge(TopicId),
+    /// Gives a hidden topic a name.
+    Reveal {
+        /// The topic.
+        id: TopicId,
+        /// Its name from now on.
+        name: String,
+    },
+    /// Adds a token with which the cluster marks the bucket and its objects as its own.
+    Claim {
+        /// A random number.
+        token: u64,
+        /// The tier's URL, for messages.
+        url: String,
+    },
+    /// Sets where partitions begin in the tier.
+    SetStarts(Vec<StartUpdate>),
+    /// Begins restoring a whole cluster from the cut with this key. Clients are turned away until the restore ends.
+    BeginRestore(String),
+    /// Creates a hidden topic that is to be filled from a backup.
+    CreateRestored(RestoredTopic),
+    /// Repeats an encoded change to users, ACLs, quotas or producer ids from a backup. Only a request: it is logged as that change.
+    Replay(Vec<u8>),
+    /// Ends the restore of a whole cluster.
+    EndRestore,
+}
+
+/// Where a tiered partition begins. The records from here up to the local log start are in the bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct TierStart {
+    /// The first offset that clients can read, unless the local log starts earlier.
+    pub offset: Offset,
+    /// The time from which the age of the first object counts, so that retention needs no request until that expires. 0 if unknown.
+    pub oldest: TimestampMs,
+    /// The epoch of the leader that set it.
+    pub epoch: LeaderEpoch,
+}
+
+/// A conditional update of a [`TierStart`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct StartUpdate {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The update is dropped if the current start differs from this, or was set in a later epoch.
+    pub expected: Option<Offset>,
+    /// The new start.
+    pub start: TierStart,
+}
+
+/// A topic to be filled from a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct RestoredTopic {
+    /// The new topic's id.
+    pub id: TopicId,
+    /// The name that it gets once it is complete.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// The number of replicas per partition.
+    pub replication_factor: u16,
+    /// Settings that differ from the defaults.
+    pub configs: Vec<ConfigEntry>,
+    /// Where its records come from.
+    pub source: RestoreSource,
+}
+
+/// A topic in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct RestoreSource {
+    /// The key of the cut.
+    pub cut: String,
+    /// The topic's id in that cut.
+    pub topic: TopicId,
+}
+
+/// Why a topic has no name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Hidden {
+    /// It was deleted at this time, and can still be undeleted.
+    Trashed(TimestampMs),
+    /// It is being filled from a backup.
+    Restoring(RestoreSource),
+}
+
+/// The state of the restore of a whole cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum ClusterRestore {
+    /// The cluster does not come from a backup.
+    #[default]
+    None,
+    /// The cut with this key is being restored.
+    Running(String),
+    /// The restore is complete.
+    Done,
+}
+
+/// The part of the [`Catalog`] that [`StorageChange`]s build.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Storage {
+    /// The topics without a name.
+    pub hidden: BTreeMap<TopicId, Hidden>,
+    /// All tokens that this cluster has used.
+    pub tokens: BTreeSet<u64>,
+    /// The current token, and the URL at which it was claimed.
+    pub claim: Option<(u64, String)>,
+    /// The starts of the partitions that have records in the tier.
+    pub starts: BTreeMap<PartitionId, TierStart>,
+    /// Whether the cluster comes from a backup.
+    pub restore: ClusterRestore,
+}
+
+impl Storage {
+    /// Returns whether any partition of `topic` has records in the tier.
+    pub fn has_starts(&self, topic: TopicId) -> bool {
+        let first = PartitionId::new(topic, ringmain_wire::ids::PartitionIndex(0));
+        self.starts.range(first..).next().is_some_and(|(id, _)| id.topic == topic)
+    }
+
+    /// Returns the first offset that clients can read in a partition whose local log starts at `log_start`.
+    pub fn start(&self, id: PartitionId, log_start: Offset) -> Offset {
+        self.starts.get(&id).map_or(log_start, |start| start.offset.min(log_start))
+    }
+
+    /// Forgets a topic's records in the tier.
+    pub(crate) fn drop_starts(&mut self, topic: TopicId) {
+        if self.has_starts(topic) {
+            self.starts.retain(|id, _| id.topic != topic);
+        }
+    }
+}
+
+impl StorageChange {
+    /// Wraps the change for the metadata log.
+    pub fn into_change(self) -> Change {
+        Change::AlterTopic { id: STORAGE_CHANGE, configs: self.wrap() }
+    }
+
+    /// Wraps the change as a request to the controller.
+    pub fn into_command(self) -> Command {
+        Command::Alter(AlterTopic {
+            name: STORAGE_COMMAND.to_owned(),
+            set: self.wrap(),
+            ..AlterTopic::default()
+        })
+    }
+
+    /// The inverse of [`into_change`](Self::into_change).
+    pub fn of_change(change: &Change) -> Option<Self> {
+        let Change::AlterTopic { id: STORAGE_CHANGE, configs } = change else { return None };
+        frame::decode(&payload(configs)).ok()
+    }
+
+    /// The inverse of [`into_command`](Self::into_command).
+    pub fn of_command(command: &Command) -> Option<Self> {
+        let Command::Alter(AlterTopic { name, set, .. }) = command else { return None };
+        (name == STORAGE_COMMAND).then(|| frame::decode(&payload(set)).ok())?
+    }
+
+    fn wrap(&self) -> Vec<ConfigEntry> {
+        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a change is plain data");
+        vec![ConfigEntry { key: String::new(), value: BASE64_STANDARD.encode(bytes) }]
+    }
+}
+
+/// Returns the archived [`StorageChange`] inside a wrapper.
+pub(crate) fn payload(entries: &[ConfigEntry]) -> Vec<u8> {
+    entries.first().and_then(|entry| BASE64_STANDARD.decode(&entry.value).ok()).unwrap_or_default()
+}
+
+#[doc(hidden)]
+impl Catalog {
+    /// Returns the hidden topics, the tier and restores.
+    pub const fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
+    /// Returns all topics that have partitions, including the hidden ones, in the order of their ids.
+    pub fn stored_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.topics.values()
+    }
+
+    /// Returns whether a topic keeps old records in the tier.
+    pub fn is_tiered(&self, topic: &Topic) -> bool {
+        let settings = topic.settings_in_force();
+        settings.tier.is_enabled && !settings.is_compacted() && self.storage.claim.is_some()
+    }
+
+    pub(crate) fn apply_storage(&mut self, change: StorageChange) -> PartitionChanges {
+        match change {
+            StorageChange::Trash { id, at } => self.hide(id, Hidden::Trashed(at)),
+            StorageChange::Reveal { id, name } => {
+                if let Some(topic) =
+                    self.topics.get_mut(&id).filter(|_| self.storage.hidden.remove(&id).is_some())
+                {
+                    topic.name.clone_from(&name);
+                    self.names.insert(name, id);
+                }
+            }
+            StorageChange::Claim { token, url } => {
+                self.storage.tokens.insert(token);
+                self.storage.claim = Some((token, url));
+            }
+            StorageChange::SetStarts(updates) => {
+                self.storage
+                    .starts
+                    .extend(updates.into_iter().map(|update| (update.partition, update.start)));
+            }
+            StorageChange::BeginRestore(cut) => self.storage.restore = ClusterRestore::Running(cut),
+            StorageChange::EndRestore => self.storage.restore = ClusterRestore::Done,
+            StorageChange::CreateRestored(restored) => {
+                let RestoredTopic { id, name, partitions, replication_factor, configs, source } = restored;
+                // The controller has checked that the name is free.
+                let changes =
+                    self.apply(&Change::CreateTopic { id, name, partitions, replication_factor, configs });
+                self.hide(id, Hidden::Restoring(source));
+                return changes;
+            }
+            StorageChange::Purge(_) | StorageChange::Replay(_) => {}
+        }
+        PartitionChanges::default()
+    }
+
+    fn hide(&mut self, id: TopicId, reason: Hidden) {
+        if let Some(topic) = self.topics.get(&id).filter(|_| !self.storage.hidden.contains_key(&id)) {
+            self.names.remove(&topic.name);
+            self.storage.hidden.insert(id, reason);
+        }
+    }
+}
