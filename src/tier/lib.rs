@@ -1,5 +1,43 @@
-//! Tiered storage, backups and restores. No IO.
+//! Tiered storage, backups and restores. No IO: the service is a future over a [`Bucket`](bucket::Bucket), a [`Runtime`] and channels to the
+//! shards, which a thread of the server drives in production, and the simulator in tests.
+//!
+//! Three rules keep records safe:
+//!
+//! 1. Only committed records below the last stable offset are uploaded, so all leaders upload the same. Where objects overlap, the one from
+//!    the latest leader epoch counts; that sorts out records which a partition has lost since.
+//! 2. A tiered partition's log start moves only over records whose object has been read back. Everything between its start in the metadata
+//!    and its log start is therefore in the bucket, and the replication protocol needs no knowledge of the tier.
+//! 3. Only the controller deletes objects, and only while the cluster owns the prefix.
+//!
+//! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
+//! `reader`, `ownership`, then `cut`, `backup`, `restore` and `cleanup`.
 
 pub mod bucket;
+pub mod cut;
+pub mod object;
+pub mod port;
 pub mod settings;
+pub mod shard;
 pub mod stats;
+
+mod admin;
+mod backup;
+mod cleanup;
+mod cut_reader;
+mod fill;
+mod freeze;
+mod leader;
+mod listing;
+mod ownership;
+mod reader;
+mod remote;
+mod restore;
+mod rpc;
+mod service;
+mod starts;
+mod upload;
+
+pub use service::{Runtime, ServicePort, run};
+
+/// The message for a request that needs a tier on a node without one.
+pub const NO_TIER: &str = "this node has no tier; start all nodes with --tier URL";

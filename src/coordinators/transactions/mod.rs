@@ -19,6 +19,7 @@ use core::time::Duration;
 use std::sync::Arc;
 
 pub use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
+pub use record::PendingCommits;
 pub use transaction::State;
 
 /// A transactional id.

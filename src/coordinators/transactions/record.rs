@@ -93,3 +93,25 @@ fn take_incarnation(bytes: &mut &[u8]) -> Option<Incarnation> {
     let producer = ProducerId(bytes.try_get_i64().ok()?);
     Some(Incarnation { producer, epoch: ProducerEpoch(bytes.try_get_i16().ok()?) })
 }
+
+/// Finds the transactions that are committed but may lack markers, by replaying the log.
+#[derive(Debug, Default)]
+pub struct PendingCommits(std::collections::BTreeMap<Name, ProducerId>);
+
+impl PendingCommits {
+    /// Applies the next record.
+    pub fn apply(&mut self, record: Record<'_>) {
+        match read(record) {
+            Some((id, Some(transaction))) if transaction.state == State::PrepareCommit => {
+                self.0.insert(id, transaction.holder.producer);
+            }
+            Some((id, _)) => drop(self.0.remove(&id)),
+            None => {}
+        }
+    }
+
+    /// Returns the producers of those transactions.
+    pub fn producers(&self) -> impl Iterator<Item = ProducerId> {
+        self.0.values().copied()
+    }
+}

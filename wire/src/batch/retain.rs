@@ -1,6 +1,7 @@
 //! Rewrites a batch for compaction, keeping some of its records at their original offsets.
 
-use super::attributes::CODEC_MASK;
+use super::Record;
+use CODEC_MASK;
 use super::stamp::stamp_crc;
 use super::varint::{read_i32, read_i64, write_i64};
 use super::{
@@ -130,6 +131,26 @@ fn put_record(attributes: u8, timestamp_delta: i64, behind: &[u8], out: &mut Vec
     out.push(attributes);
     out.extend_from_slice(&delta);
     out.extend_from_slice(behind);
+}
+
+/// Returns the batch that `reader` has opened, uncompressed, after `edit` has changed the values of its records in place. `edit` gets the
+/// key and the value of each record that has both.
+///
+/// # Errors
+/// Returns the errors of [`Records`](super::Records) for malformed records.
+pub fn edit_values(reader: &RecordReader<'_>, mut edit: impl FnMut(&[u8], &mut [u8])) -> Result<Vec<u8>, BatchError> {
+    let body = reader.body();
+    let mut batch = [&[0; HEADER_BYTES][..], body].concat();
+    for record in reader.records() {
+        if let Record { key: Some(key), value: Some(value), .. } = record? {
+            let position = HEADER_BYTES + value.as_ptr().addr() - body.as_ptr().addr();
+            edit(key, &mut batch[position..position + value.len()]);
+        }
+    }
+    let attributes = Attributes(reader.header().attributes.0 & !CODEC_MASK);
+    BatchHeader { length: batch.len() as u32, attributes, ..*reader.header() }.write(&mut batch);
+    stamp_crc(&mut batch);
+    Ok(batch)
 }
 
 #[cfg(test)]

@@ -66,3 +66,13 @@ pub(super) fn stamp_crc(batch: &mut [u8]) {
     let crc = crc32c::crc32c(&batch[CHECKED_FROM..]);
     batch[CRC].copy_from_slice(&crc.to_be_bytes());
 }
+
+/// Turns one whole batch of an idempotent or transactional producer into a plain one, and recomputes its checksum.
+///
+/// # Panics
+/// Panics if `batch` is shorter than a header.
+pub fn strip_producer(batch: &mut [u8]) {
+    let attributes = Attributes(u16::from_be_bytes([batch[ATTRIBUTES.start], batch[ATTRIBUTES.start + 1]]));
+    batch[ATTRIBUTES].copy_from_slice(&(attributes.0 & !Attributes::OF_TRANSACTION.0).to_be_bytes());
+    stamp_producer(batch, super::NO_PRODUCER_ID, super::NO_PRODUCER_EPOCH, super::NO_PRODUCER_SEQUENCE);
+}

@@ -14,6 +14,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 pub(super) use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
+use ringmain_wire::batch::{RecordReader, edit_values};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 
 pub(super) use self::consumer::ConsumerRecord;
@@ -195,6 +196,21 @@ impl Record {
         let record = ConsumerRecord::decode(kind, &mut key, value)?;
         Ok(record.map(|(group, record)| Self::Consumer { group, record }))
     }
+}
+
+/// Returns a batch of this topic in which committed offsets name no leader epoch, or `None` if it is malformed. For another cluster: a
+/// consumer that has seen an epoch ignores leaders with a lower one.
+pub fn without_leader_epochs(batch: &[u8]) -> Option<Vec<u8>> {
+    /// The position of the epoch in a value: after the version and the offset.
+    const EPOCH: core::ops::Range<usize> = 10..14;
+    let number = |bytes: &[u8]| bytes.first_chunk().map(|number| i16::from_be_bytes(*number));
+    let edit = |key: &[u8], value: &mut [u8]| {
+        if number(key).is_some_and(|kind| OFFSET_KEYS.contains(&kind)) && number(value) >= Some(OFFSET_VALUE)
+            && let Some(epoch) = value.get_mut(EPOCH) {
+            epoch.copy_from_slice(&(-1_i32).to_be_bytes());
+        }
+    };
+    edit_values(&RecordReader::new(batch, super::BATCH_BYTES_MAX).ok()?, edit).ok()
 }
 
 fn encode_offset(committed: &Committed) -> Vec<u8> {

@@ -1,0 +1,333 @@
+//! Makes backups, on the controller: takes cuts, has the leaders upload their records, and writes each cut once they have.
+
+use core::cell::{Cell, RefCell};
+use core::convert::Infallible;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use futures_channel::oneshot;
+use ringmain_shard::partition::epochs::EpochTable;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
+use ringmain_wire::native::storage::BackupReport;
+
+use crate::cut::{self, Cut, CutName, Entry};
+use crate::freeze;
+use crate::leader::{Target, Uploaded};
+use crate::port::Role;
+use crate::remote::{Error, Result};
+use crate::rpc::{self, Rpc};
+use crate::service::{Notify, Service, compute};
+
+/// How often a cut is taken if anything has changed, unless the backup interval is shorter.
+const CUT_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// A partition whose leader has not reported for this long is backed up as it was in the previous cut.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long `backup now` keeps trying after failures, and how long it waits without any progress. The latter is above the default limit of
+/// a transaction's duration, because uploads wait for open transactions.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(30);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(16 * 60);
+/// The number of cuts that may wait for their uploads.
+const PENDING_MAX: usize = 64;
+/// The number of partitions that one warning names.
+const NAMED_MAX: usize = 10;
+
+type Waiter = oneshot::Sender<Result<BackupReport>>;
+
+#[derive(Default)]
+pub(crate) struct State {
+    requests: RefCell<Vec<Waiter>>,
+    wake: Notify,
+    /// A time at which the latest backup was current.
+    pub(crate) backed_up_at: Cell<Option<TimestampMs>>,
+    /// When this node last worked on a backup as the controller.
+    pub(crate) active_at: Cell<Option<Mono>>,
+    /// Set while objects are deleted on the assumption that no backup needs them.
+    pub(crate) is_blocked: Cell<bool>,
+    /// The start of the last chain that this node began.
+    pub(crate) last_chain: Cell<TimestampMs>,
+}
+
+/// A cut that waits for its uploads.
+struct PendingCut {
+    cut: Cut,
+    /// Partitions that are backed up as they were in the previous cut.
+    stale: BTreeSet<PartitionId>,
+    /// Partitions whose first records were deleted before they were uploaded.
+    shortened: BTreeSet<PartitionId>,
+    waiters: Vec<Waiter>,
+    is_urgent: bool,
+}
+
+/// The backups of one controller, from its election on.
+struct Backups {
+    /// The last cut that was written.
+    previous: Option<Cut>,
+    pending: VecDeque<PendingCut>,
+    /// The state of the nodes before the last cut.
+    fingerprints: BTreeMap<NodeId, u64>,
+    next_cut: Mono,
+    next_upload: Mono,
+    /// When a leader last reported on each awaited partition, and how far it had come.
+    reports: BTreeMap<PartitionId, (Mono, Option<Offset>)>,
+    progressed_at: Mono,
+}
+
+/// Makes a backup and waits until it is complete.
+pub(crate) async fn back_up(service: &Service) -> Result<BackupReport> {
+    service.tier()?;
+    let (waiter, done) = oneshot::channel();
+    service.backup.requests.borrow_mut().push(waiter);
+    service.backup.wake.notify();
+    done.await.unwrap_or_else(|_| Err(Error::Retry("the controller changed during the backup; try again".to_owned())))
+}
+
+pub(crate) fn handle_backed_up(service: &Service, time: TimestampMs) {
+    service.backup.backed_up_at.update(|known| known.max(Some(time)));
+}
+
+/// Lists the cluster's own cuts, oldest first.
+pub(crate) async fn own_cuts(service: &Service) -> Result<Vec<CutName>> {
+    let mut cuts = cut::list(service.tier()?).await?;
+    cuts.retain(|cut| service.catalog().storage().tokens.contains(&cut.token));
+    Ok(cuts)
+}
+
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let (state, started) = (&service.backup, service.runtime.now().wall);
+    let (mut backups, mut failing_since) = (None::<Backups>, None);
+    loop {
+        let is_awaited = backups.as_ref().is_some_and(Backups::is_urgent) || !state.requests.borrow().is_empty();
+        let pause = if is_awaited && failing_since.is_none() { POLL_INTERVAL } else { Duration::from_secs(1) };
+        service.within(pause, state.wake.notified()).await;
+        if let Some(interval) = service.settings.backup_interval {
+            let age_ms = service.runtime.now().wall.get() - state.backed_up_at.get().unwrap_or(started).get();
+            let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
+            service.stats.backup_age_seconds.set(age.as_secs());
+            service.stats.backup_overdue.set(age > (3 * interval).max(CUT_INTERVAL));
+        } else if !is_awaited && state.requests.borrow().is_empty() {
+            // Another controller may make the next backup.
+            backups = None;
+            continue;
+        }
+        let role = service.role().await;
+        if !role.is_controller() {
+            backups = None;
+            state.requests.take();
+            continue;
+        }
+        state.active_at.set(Some(service.now()));
+        let Err(error) = step(service, &role, &mut backups).await else {
+            failing_since = None;
+            continue;
+        };
+        tracing::debug!("a backup is retried: {error}");
+        if service.now() >= *failing_since.get_or_insert(service.now()) + FAILURE_TIMEOUT {
+            tracing::warn!("backups fail: {error}");
+            failing_since = None;
+            let pending = backups.iter_mut().flat_map(|backups| &mut backups.pending);
+            for waiter in pending.flat_map(|pending| core::mem::take(&mut pending.waiters)).chain(state.requests.take()) {
+                let _ = waiter.send(Err(error.clone()));
+            }
+            backups.take_if(|_| service.settings.backup_interval.is_none());
+        }
+    }
+}
+
+async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> Result<()> {
+    if service.backup.is_blocked.get() {
+        return Ok(());
+    }
+    service.ownership.token()?;
+    let now = service.now();
+    let backups = match backups {
+        Some(backups) => backups,
+        None => {
+            let previous = match own_cuts(service).await?.pop() {
+                Some(last) => match cut::load(service.tier()?, &last.key).await {
+                    Err(Error::Damaged(_)) => None,
+                    loaded => Some(loaded?),
+                },
+                None => None,
+            };
+            let (pending, fingerprints, reports) = Default::default();
+            backups.insert(Backups { previous, pending, fingerprints, next_cut: now, next_upload: now, reports, progressed_at: now })
+        }
+    };
+    let interval = service.settings.backup_interval;
+    let is_requested = !service.backup.requests.borrow().is_empty();
+    let is_due = interval.is_some() && now >= backups.next_cut;
+    if is_requested || is_due {
+        backups.take_cut(service, role, is_requested).await?;
+        backups.next_cut = now + interval.unwrap_or_default().min(CUT_INTERVAL);
+    }
+    if let Some(interval) = interval.filter(|_| now >= backups.next_upload && !backups.pending.is_empty()) {
+        backups.pending.iter_mut().for_each(|pending| pending.is_urgent = true);
+        backups.next_upload = now + interval;
+    }
+    if is_due || backups.is_urgent() {
+        backups.poll_leaders(service).await;
+        backups.write_complete_cuts(service).await?;
+    }
+    backups.check_progress(service).await
+}
+
+impl Backups {
+    fn is_urgent(&self) -> bool {
+        self.pending.iter().any(|pending| pending.is_urgent)
+    }
+
+    async fn take_cut(&mut self, service: &Service, role: &Role, is_requested: bool) -> Result<()> {
+        let began = service.runtime.now().wall;
+        let fingerprints = freeze::fingerprints(service).await;
+        if fingerprints == self.fingerprints && !is_requested {
+            if self.pending.is_empty() {
+                rpc::call_all::<()>(service, &Rpc::BackedUp(began), rpc::TIMEOUT).await;
+            }
+            return Ok(());
+        }
+        let nodes: Vec<NodeId> = fingerprints.keys().copied().collect();
+        let (mut cut, unknown) = freeze::take_cut(service, role, &nodes).await?;
+        self.fingerprints = fingerprints;
+        // Cuts must stay in order even if the clock is set back.
+        let last = self.pending.back().map(|pending| &pending.cut).or(self.previous.as_ref());
+        cut.at = cut.at.max(last.map_or(cut.at, |last| TimestampMs(last.at.get() + 1)));
+        for entry in &mut cut.entries {
+            let before = self.previous.as_ref().and_then(|previous| previous.entry(entry.partition));
+            if let Some(before) = before.filter(|before| (before.end, before.epoch) == (entry.end, entry.epoch)) {
+                (entry.start, entry.location) = (entry.start.max(before.start), before.location);
+            }
+        }
+        if self.pending.len() >= PENDING_MAX {
+            let dropped = self.pending.pop_back().into_iter().flat_map(|dropped| dropped.waiters);
+            service.backup.requests.borrow_mut().extend(dropped);
+        }
+        if !self.is_urgent() {
+            self.progressed_at = service.now();
+        }
+        let (waiters, stale) = (service.backup.requests.take(), unknown.into_iter().collect());
+        let is_urgent = !waiters.is_empty();
+        self.pending.iter_mut().for_each(|earlier| earlier.is_urgent |= is_urgent);
+        self.pending.push_back(PendingCut { cut, stale, shortened: BTreeSet::new(), waiters, is_urgent });
+        Ok(())
+    }
+
+    /// Tells the leaders what the pending cuts need, and applies their reports.
+    async fn poll_leaders(&mut self, service: &Service) {
+        let is_urgent = self.is_urgent();
+        let cuts = self.pending.iter().filter(|pending| pending.is_urgent == is_urgent);
+        let awaited = cuts.flat_map(|pending| &pending.cut.entries).filter(|entry| !entry.is_uploaded());
+        let ends: BTreeMap<PartitionId, Offset> = awaited.map(|entry| (entry.partition, entry.end)).collect();
+        let targets = ends.iter().map(|(&partition, &end)| Target { partition, end }).collect();
+        let nodes = rpc::call_all::<Vec<Uploaded>>(service, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT).await;
+        let mut reports: Vec<Uploaded> = nodes.into_values().flatten().collect();
+        // A deposed leader may report too. The later report replaces the earlier.
+        reports.sort_by_key(|report| report.location.leader_epoch);
+        let reports: BTreeMap<PartitionId, Uploaded> = reports.into_iter().map(|report| (report.partition, report)).collect();
+        let (now, catalog) = (service.now(), service.catalog());
+        self.reports.retain(|id, _| is_urgent && ends.contains_key(id));
+        for &id in ends.keys().filter(|_| is_urgent) {
+            let known = self.reports.entry(id).or_insert((now, None));
+            if let Some(end) = reports.get(&id).map(|report| report.offsets.map(|(_, end)| end)) {
+                self.progressed_at = if known.1 == end { self.progressed_at } else { now };
+                *known = (now, end);
+            }
+        }
+        let is_lost = |id: PartitionId| {
+            let is_silent = self.reports.get(&id).is_some_and(|(heard, _)| now >= *heard + LEADER_TIMEOUT);
+            // The catalog may lack a topic that is being created, but then its partitions are empty.
+            id != PartitionId::METADATA && (is_silent || catalog.topic_of(id).is_none())
+        };
+        self.pending.retain_mut(|PendingCut { cut, stale, shortened, waiters, is_urgent }| {
+            let mut is_valid = true;
+            cut.entries.retain_mut(|entry| {
+                let (id, start) = (entry.partition, entry.start);
+                match reports.get(&id) {
+                    _ if entry.is_uploaded() => {}
+                    Some(report) => is_valid &= apply_report(entry, report),
+                    None if is_lost(id) => return !stale.insert(id),
+                    None => {}
+                }
+                shortened.extend((entry.start > start).then_some(id));
+                true
+            });
+            if !is_valid {
+                tracing::debug!("the cut of {} is dropped: it has records that are no longer in a log", cut::format_time(cut.at));
+                service.backup.requests.borrow_mut().append(waiters);
+                self.fingerprints.clear();
+                if *is_urgent {
+                    (self.next_cut, self.next_upload) = (now, now);
+                }
+            }
+            is_valid
+        });
+    }
+
+    async fn write_complete_cuts(&mut self, service: &Service) -> Result<()> {
+        while let Some(pending) = self.pending.front().filter(|pending| pending.cut.entries.iter().all(Entry::is_uploaded)) {
+            let mut cut = pending.cut.clone();
+            let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
+            cut.entries.extend(earlier.cloned());
+            cut.entries.sort_by_key(|entry| entry.partition);
+            cut.tokens = service.catalog().storage().tokens.iter().copied().collect();
+            cut.warnings.extend(warning(service, &pending.stale, "unavailable or deleted, and backed up as in the previous backup"));
+            cut.warnings.extend(warning(service, &pending.shortened, "records at the start were deleted before they were uploaded"));
+            let key = cut::key(cut.at, service.ownership.token()?);
+            let (cut, stored) = compute(&*service.runtime, move || {
+                let stored = cut.encode();
+                (cut, stored)
+            })
+            .await;
+            service.tier()?.put(&key, vec![stored]).await?;
+            cut.warnings.iter().for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
+            rpc::call_all::<()>(service, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
+            for waiter in self.pending.pop_front().into_iter().flat_map(|written| written.waiters) {
+                let _ = waiter.send(Ok(cut.report(|_| true)));
+            }
+            self.previous = Some(cut);
+        }
+        Ok(())
+    }
+
+    /// Returns an error if uploads are awaited and do not advance.
+    async fn check_progress(&self, service: &Service) -> Result<()> {
+        let waited = service.now().since(self.progressed_at);
+        if !self.is_urgent() || waited < LEADER_TIMEOUT {
+            return Ok(());
+        }
+        let nodes = rpc::call_all::<ringmain_wire::native::storage::NodeTier>(service, &Rpc::Status, rpc::TIMEOUT).await;
+        let failing = nodes.into_values().find_map(|node| Some((node.node, node.problems.into_iter().find(|problem| !problem.contains(crate::admin::OVERDUE))?)));
+        match failing {
+            Some((node, problem)) => Err(Error::Retry(format!("node {node}: {problem}"))),
+            None if waited < PROGRESS_TIMEOUT => Ok(()),
+            None => {
+                let reason = "uploads do not advance, probably because of an open transaction (see `ringmain txn list`)";
+                Err(Error::Retry(warning(service, &self.reports.keys().copied().collect(), reason).unwrap_or_default()))
+            }
+        }
+    }
+}
+
+/// Completes an entry if its leader has uploaded it. Returns false if that can never happen.
+fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
+    if report.location.leader_epoch < entry.epoch {
+        return true;
+    }
+    // A log forgets the epochs of records that it has deleted, and deletes only committed ones.
+    let epoch = report.epochs.iter().copied().collect::<EpochTable>().at(Offset(entry.end.get() - 1));
+    if entry.end > report.log_end || epoch.is_some_and(|epoch| epoch != entry.epoch) {
+        return false;
+    }
+    let Some((from, _)) = report.offsets.filter(|&(_, end)| end >= entry.end) else { return true };
+    entry.start = entry.start.max(from).min(entry.end);
+    entry.location = Some(report.location);
+    entry.end >= report.horizon
+}
+
+fn warning(service: &Service, partitions: &BTreeSet<PartitionId>, reason: &str) -> Option<String> {
+    let names: Vec<String> = partitions.iter().take(NAMED_MAX).map(|&id| service.catalog().name_of(id)).collect();
+    let more = partitions.len() - names.len();
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))
+}

@@ -1,0 +1,135 @@
+//! Deletes expired backups, and the objects that neither the tier nor a backup needs. Runs on the controller.
+
+use core::convert::Infallible;
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, TryStreamExt};
+use ringmain_metadata::catalog::Catalog;
+use ringmain_wire::ids::{PartitionId, TimestampMs};
+
+use crate::cut::{self, Cut};
+use crate::leader::{self, BACKUP_LEASE};
+use crate::object::{ObjectName, TOPICS};
+use crate::remote::Result;
+use crate::service::Service;
+use crate::{fill, ownership};
+
+/// The bucket is listed at least this often, for objects that arrived after their topic was deleted.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
+/// How far the clocks of two nodes may differ.
+const CLOCK_SKEW_MS: i64 = 60 * 60 * 1_000;
+const CONCURRENT_DELETES: usize = 8;
+/// The number of objects that are deleted on the strength of one check of the ownership.
+const ROUND_OBJECTS: usize = 100_000;
+
+pub(crate) async fn run(service: &Service) -> Infallible {
+    // When the bucket was last listed, and the catalog's version and the oldest cut at the time.
+    let mut swept = None;
+    loop {
+        service.sleep(service.settings.cleanup_interval).await;
+        if !service.role().await.is_controller() || service.ownership.token().is_err() || !fill::restoring(service).is_empty() {
+            continue;
+        }
+        let cleaned = async {
+            let oldest = expire_cuts(service).await?;
+            drop(service.catalog());
+            let state = (service.catalog_version.get(), oldest.as_ref().map(|cut| cut.at));
+            if swept.is_none_or(|(at, before)| before != state || service.now() >= at + SWEEP_INTERVAL)
+                && sweep(service, oldest.as_ref()).await?
+            {
+                swept = Some((service.now(), state));
+            }
+            Ok(())
+        };
+        let result: Result<()> = cleaned.await;
+        service.backup.is_blocked.set(false);
+        if let Err(error) = result {
+            tracing::warn!("unneeded objects are deleted later: {error}");
+        }
+    }
+}
+
+fn keep_from(service: &Service) -> TimestampMs {
+    let keep_ms = i64::try_from(service.settings.backup_keep.as_millis()).unwrap_or(i64::MAX);
+    TimestampMs(service.runtime.now().wall.get().saturating_sub(keep_ms))
+}
+
+/// Deletes the cuts that have expired, and returns the oldest that is left.
+async fn expire_cuts(service: &Service) -> Result<Option<Cut>> {
+    let (tier, keep_from) = (service.tier()?, keep_from(service));
+    let cuts = cut::list(tier).await?;
+    let (mut own, copies): (Vec<_>, Vec<_>) = cuts.into_iter().partition(|cut| service.catalog().storage().tokens.contains(&cut.token));
+    let trusts_clock = leader::statuses(service, &[PartitionId::METADATA]).await.iter().any(|status| !status.distrusts_clock);
+    // The last cut before the limit shows the cluster as it was at the limit.
+    let count = if trusts_clock { own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1) } else { 0 };
+    let expired: Vec<_> = own.drain(..count).chain(copies.into_iter().filter(|cut| trusts_clock && cut.at < keep_from)).collect();
+    if !expired.is_empty() {
+        ownership::confirm(service).await?;
+    }
+    // Oldest first, because the objects that are kept depend on the oldest cut.
+    for cut in expired {
+        tier.delete(&cut.key).await?;
+    }
+    match own.first() {
+        Some(oldest) => cut::load(tier, &oldest.key).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
+async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
+    let tier = service.tier()?;
+    if oldest.is_none() {
+        // Leaders count on what they have uploaded for a backup until their lease ends.
+        let is_active = service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
+        if is_active || leader::backs_up(service) {
+            return Ok(false);
+        }
+        service.backup.is_blocked.set(true);
+    }
+    let is_needed = |object: &ObjectName| is_needed(object, &service.catalog(), oldest, keep_from(service));
+    let (mut after, mut unneeded) = (None, Vec::new());
+    loop {
+        let mut page = tier.list_page(TOPICS, after.as_deref()).await?;
+        unneeded.extend(page.keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|object| !is_needed(object)));
+        after = page.keys.pop().filter(|_| page.is_truncated);
+        if unneeded.len() >= ROUND_OBJECTS || after.is_none() && !unneeded.is_empty() {
+            // The catalog may have been older than the listing. After this it is not.
+            ownership::confirm(service).await?;
+            if oldest.is_none() && !crate::backup::own_cuts(service).await?.is_empty() {
+                return Ok(false);
+            }
+            let keys: BTreeSet<String> = unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
+            let delete = async |key: &String| { service.ownership.token()?; tier.delete(key).await };
+            futures_util::stream::iter(&keys).map(Ok).try_for_each_concurrent(CONCURRENT_DELETES, delete).await?;
+            tracing::debug!("deleted {} objects that are no longer needed", keys.len());
+        }
+        if after.is_none() {
+            return Ok(true);
+        }
+    }
+}
+
+/// Decides on an object, given the oldest cut that is kept. Starts and chains only advance, so later cuts need nothing that lies before it.
+fn is_needed(object: &ObjectName, catalog: &Catalog, oldest: Option<&Cut>, keep_from: TimestampMs) -> bool {
+    if !catalog.storage().tokens.contains(&object.token) {
+        return object.uploaded >= keep_from;
+    }
+    let topic = catalog.topic_of(object.partition);
+    let start = catalog.storage().starts.get(&object.partition);
+    let is_tiered = topic.is_some_and(|topic| catalog.is_tiered(topic)) && object.chain.is_none();
+    if is_tiered && start.is_none_or(|start| object.offsets.end > start.offset) {
+        return true;
+    }
+    let Some(oldest) = oldest else { return false };
+    let is_after = |skew_ms| object.uploaded.get() + skew_ms >= oldest.at.get();
+    let Some(entry) = oldest.entry(object.partition) else { return topic.is_some() || is_after(CLOCK_SKEW_MS) };
+    match (object.chain, entry.location.and_then(|location| location.chain)) {
+        (None, None) => object.offsets.end > entry.start || is_after(0),
+        (Some(chain), Some(oldest)) => chain >= oldest,
+        // The cleanup policy has changed.
+        (Some(_), None) => is_after(CLOCK_SKEW_MS),
+        (None, Some(_)) => is_after(CLOCK_SKEW_MS) || topic.is_some_and(|topic| !topic.settings_in_force().is_compacted()),
+    }
+}

@@ -1,0 +1,260 @@
+//! Fills the partitions of topics that are being restored, on their leaders. A new leader continues at the end of its log.
+//!
+//! Records keep their offsets. Transactions are resolved on the way: committed records become plain ones, and all else empty batches. The
+//! restored partitions therefore know no producers, and no survivor of the old cluster can continue a transaction that lacks records.
+
+use core::cell::RefCell;
+use core::convert::Infallible;
+use core::ops::Range;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes};
+use futures_util::StreamExt;
+use futures_util::future::join;
+use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource};
+use ringmain_shard::reason::Reason;
+use ringmain_wire::batch::{Batches, blank, strip_producer};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::cut::{self, Cut, Entry};
+use crate::cut_reader::{self, CutReader, Piece};
+use crate::port::{Request, Status};
+use crate::remote::{Error, Remote, Result};
+use crate::service::{Service, compute};
+use crate::{leader, starts};
+
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of partitions that a node fills at once.
+const PARTITIONS_MAX: usize = 8;
+
+#[derive(Default)]
+pub(crate) struct State {
+    backups: RefCell<BTreeMap<String, Rc<Backup>>>,
+    /// The records that this node could not restore.
+    losses: RefCell<BTreeMap<PartitionId, Vec<String>>>,
+}
+
+/// A cut, and what its metadata and transaction logs say.
+pub(crate) struct Backup {
+    pub(crate) cut: Cut,
+    pub(crate) catalog: Catalog,
+    /// The producers whose open transactions count as committed.
+    commits: BTreeSet<ProducerId>,
+}
+
+/// A leader's report on a partition that is being restored.
+#[derive(Clone, Debug, Archive, Serialize, Deserialize)]
+pub(crate) struct Filled {
+    pub(crate) partition: PartitionId,
+    pub(crate) start: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) losses: Vec<String>,
+}
+
+/// Returns the prefix that topics are restored from.
+pub(crate) fn source(service: &Service) -> Result<&Remote> {
+    if !matches!(service.catalog().storage().restore, ClusterRestore::Running(_)) {
+        return service.tier();
+    }
+    service.source.as_ref().ok_or_else(|| Error::Invalid("the cluster is being restored; start this node with --restore too".to_owned()))
+}
+
+/// Returns the backup with this key.
+pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
+    if let Some(backup) = service.fill.backups.borrow().get(key) {
+        return Ok(Rc::clone(backup));
+    }
+    let remote = source(service)?;
+    let cut = cut::load(remote, key).await?;
+    let (catalog, _) = cut_reader::read_metadata(remote, &cut).await?;
+    let has_open = cut.entries.iter().any(|entry| !entry.open.is_empty());
+    let commits = if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { BTreeSet::new() };
+    let backup = Rc::new(Backup { cut, catalog, commits });
+    service.fill.backups.borrow_mut().insert(key.to_owned(), Rc::clone(&backup));
+    Ok(backup)
+}
+
+/// Returns the partitions that are being restored, and where from.
+pub(crate) fn restoring(service: &Service) -> BTreeMap<PartitionId, RestoreSource> {
+    let catalog = service.catalog();
+    let topics = catalog.storage().hidden.iter().filter_map(|(&id, hidden)| match hidden {
+        Hidden::Restoring(source) => Some((catalog.by_id(id)?, source)),
+        Hidden::Trashed(_) => None,
+    });
+    topics.flat_map(|(topic, source)| topic.partition_ids().map(|id| (id, source.clone()))).collect()
+}
+
+impl Backup {
+    /// Returns the entry from which the partition `id` is filled, if it had any records.
+    pub(crate) fn entry(&self, source: &RestoreSource, id: PartitionId) -> Option<&Entry> {
+        self.cut.entry(PartitionId::new(source.topic, id.index))
+    }
+}
+
+pub(crate) async fn progress(service: &Service) -> Vec<Filled> {
+    let statuses = leader::statuses(service, &restoring(service).into_keys().collect::<Vec<_>>()).await;
+    let filled = |Status { partition, log_start, high_watermark, .. }| Filled {
+        partition,
+        start: service.catalog().storage().start(partition, log_start),
+        high_watermark,
+        losses: service.fill.losses.borrow().get(&partition).cloned().unwrap_or_default(),
+    };
+    statuses.into_iter().map(filled).collect()
+}
+
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let mut logged = String::new();
+    loop {
+        let sources = restoring(service);
+        service.sleep(if sources.is_empty() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+        service.fill.backups.borrow_mut().retain(|key, _| sources.values().any(|source| source.cut == *key));
+        service.fill.losses.borrow_mut().retain(|id, _| sources.contains_key(id));
+        let filled = async {
+            let mut jobs = Vec::new();
+            for status in leader::statuses(service, &sources.keys().copied().collect::<Vec<_>>()).await {
+                let source = &sources[&status.partition];
+                jobs.push((status, source, backup(service, &source.cut).await?));
+            }
+            let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| match backup.entry(source, status.partition) {
+                Some(entry) => fill(service, &backup, entry, status).await,
+                None => Ok(()),
+            };
+            let results: Vec<_> = futures_util::stream::iter(jobs).map(job).buffer_unordered(PARTITIONS_MAX).collect().await;
+            results.into_iter().collect::<Result<()>>()
+        };
+        match filled.await {
+            Err(error @ (Error::Invalid(_) | Error::Damaged(_))) if error.to_string() != logged => {
+                logged = error.to_string();
+                tracing::error!("a restore cannot continue: {logged}");
+            }
+            Err(error) => tracing::debug!("a restore is retried: {error}"),
+            Ok(()) => {}
+        }
+    }
+}
+
+async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status) -> Result<()> {
+    let (id, mut end) = (status.partition, status.end);
+    let is_offsets = backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
+    let aborted: BTreeMap<_, _> = entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
+    let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
+    let mut next = reader.next().await?;
+    while let Some(piece) = next {
+        let batches;
+        (batches, end) = match piece {
+            Piece::Batches(batches) => {
+                let aborted = aborted.clone();
+                compute(&*service.runtime, move || resolve(&batches, end, &aborted, is_offsets)).await
+            }
+            Piece::Lost(offsets, problem) => {
+                let loss = cut_reader::describe_loss(&backup.catalog.name_of(entry.partition), &offsets, &problem);
+                tracing::error!("restoring {loss}");
+                service.fill.losses.borrow_mut().entry(id).or_default().push(loss);
+                (blanks(end..offsets.end), offsets.end)
+            }
+        };
+        let (appended, following) = join(append(service, status, batches.into(), end), reader.next()).await;
+        next = appended.and(following)?;
+    }
+    append(service, status, blanks(end..entry.end).into(), entry.end).await?;
+    if service.catalog().storage().start(id, status.log_start) < entry.start {
+        starts::prepare_deletion(service, id, entry.start).await?;
+        service.send(service.owner(id), Request::MoveLogStart(id, entry.start));
+    }
+    Ok(())
+}
+
+/// Appends batches that end at `end`, and waits until they are committed, so that a restore leaves capacity for producers.
+async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offset) -> Result<()> {
+    let (partition, mut committed) = (status.partition, status.high_watermark);
+    while committed < end {
+        if !batches.is_empty() {
+            match service.ask(service.owner(partition), |reply| Request::Append { partition, batches: batches.clone(), reply }).await {
+                Ok(taken) => batches.advance(taken),
+                Err(Reason::OverBudget) => {}
+                Err(reason @ (Reason::MessageTooLarge | Reason::DiskFull)) => {
+                    return Err(Error::Invalid(format!("{}: {reason}", service.catalog().name_of(partition))));
+                }
+                Err(reason) => return Err(Error::Retry(reason.to_string())),
+            }
+        }
+        service.sleep(Duration::from_millis(2)).await;
+        let current = leader::statuses(service, &[partition]).await.pop().filter(|current| current.epoch == status.epoch);
+        committed = current.ok_or_else(|| Error::Retry("the partition has a new leader".to_owned()))?.high_watermark;
+    }
+    Ok(())
+}
+
+/// Returns empty batches that cover `offsets`.
+fn blanks(offsets: Range<Offset>) -> Vec<u8> {
+    const OFFSETS_MAX: u32 = i32::MAX as u32;
+    let bases = (offsets.start.get()..offsets.end.get()).step_by(OFFSETS_MAX as usize).map(Offset);
+    bases.flat_map(|base| blank(base, base.plus(OFFSETS_MAX).min(offsets.end), LeaderEpoch(0))).collect()
+}
+
+/// Converts batches for a log that ends at `end`, and returns them with the new end. `aborted` has the first offsets of the open
+/// transactions that were not committed.
+fn resolve(batches: &[u8], mut end: Offset, aborted: &BTreeMap<ProducerId, Offset>, is_offsets: bool) -> (Vec<u8>, Offset) {
+    let (mut out, mut next) = (Vec::with_capacity(batches.len()), end);
+    for (header, batch) in Batches::new(batches).map_while(Result::ok) {
+        next = next.max(header.next_offset());
+        let is_aborted = header.is_transactional() && aborted.get(&header.producer).is_some_and(|&first| header.base_offset >= first);
+        if header.records == 0 || header.is_control() || is_aborted || header.base_offset < end {
+            continue;
+        }
+        out.extend(blanks(end..header.base_offset));
+        let position = out.len();
+        match is_offsets.then(|| record::without_leader_epochs(batch)).flatten() {
+            Some(rewritten) => out.extend(rewritten),
+            None => out.extend_from_slice(batch),
+        }
+        if header.is_idempotent() {
+            strip_producer(&mut out[position..]);
+        }
+        end = header.next_offset();
+    }
+    out.extend(blanks(end..next));
+    (out, next)
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::batch::{BatchBuilder, Codec, check, stamp};
+    use ringmain_wire::ids::{ProducerEpoch, ProducerSequence, TimestampMs};
+
+    use super::*;
+
+    fn transactional(producer: i64, offset: i64) -> Vec<u8> {
+        let mut builder = BatchBuilder::new(Codec::None);
+        builder.set_producer(ProducerId(producer), ProducerEpoch(0), ProducerSequence(0));
+        builder.set_transactional();
+        builder.append(TimestampMs(1), None, Some(b"x"), &[]);
+        let mut batch = builder.finish().unwrap().to_vec();
+        stamp(&mut batch, Offset(offset), LeaderEpoch(3));
+        batch
+    }
+
+    #[test]
+    fn committed_records_become_plain_and_the_rest_leaves_no_gap() {
+        let batches = [transactional(1, 5), transactional(2, 6), transactional(1, 7)].concat();
+        let (out, end) = resolve(&batches, Offset(0), &[(ProducerId(1), Offset(7))].into(), false);
+        let row = |(_, batch)| {
+            let header = check(batch).unwrap();
+            assert!(!header.is_transactional() && !header.is_idempotent());
+            (header.base_offset.get(), header.next_offset().get(), header.records)
+        };
+        let rows: Vec<_> = Batches::new(&out).map(Result::unwrap).map(row).collect();
+        assert_eq!((rows, end), (vec![(0, 5, 0), (5, 6, 1), (6, 7, 1), (7, 8, 0)], Offset(8)));
+    }
+
+    #[test]
+    fn a_start_beyond_the_reach_of_one_batch_takes_several() {
+        let ends: Vec<_> = Batches::new(&blanks(Offset(0)..Offset(5_000_000_000))).map(|batch| batch.unwrap().0.next_offset()).collect();
+        assert_eq!((ends.len(), ends.last()), (3, Some(&Offset(5_000_000_000))));
+    }
+}

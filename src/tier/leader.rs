@@ -1,0 +1,367 @@
+//! Tracks the partitions that this node leads: decides which need work, and tells the shards which records to keep.
+
+use core::cell::{Cell, RefCell};
+use core::convert::Infallible;
+use core::pin::pin;
+use core::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
+
+use futures_util::StreamExt;
+use futures_util::future::{pending, select};
+use futures_util::stream::FuturesUnordered;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::store::Pin;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::cut::Location;
+use crate::object::Chain;
+use crate::port::{Progress, Request, Status};
+use crate::service::{Notify, Service};
+use crate::{starts, upload};
+
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+/// Partitions per request to a shard, so that none takes long.
+const PAGE_PARTITIONS: usize = 256;
+/// Concurrent uploads of full objects, and of small ones.
+const JOBS_MAX: [usize; 2] = [2, 14];
+/// The size limit of a small object.
+pub(crate) const SMALL_BYTES: usize = 256 << 10;
+/// How long retention waits for uploads that only a backup needs.
+pub(crate) const RETENTION_WAIT: Duration = Duration::from_secs(10);
+/// How long compaction waits for uploads.
+const COMPACTION_WAIT: Duration = Duration::from_secs(60 * 60);
+/// A partition is reported if it has waited this long for an upload.
+const OVERDUE_AFTER: Duration = Duration::from_secs(60);
+/// How long a node without `--backup-interval` keeps track of all partitions after the controller has asked for uploads.
+pub(crate) const BACKUP_LEASE: Duration = Duration::from_secs(90);
+/// A chain is replaced when it exceeds twice the size of the local log by this much.
+const CHAIN_SLACK_BYTES: u64 = 4 << 20;
+
+#[derive(Default)]
+pub(crate) struct State {
+    led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
+    /// What the shards were told last.
+    published: RefCell<BTreeMap<PartitionId, Progress>>,
+    backs_up_until: Cell<Mono>,
+    pub(crate) wake: Notify,
+}
+
+/// Why a partition is uploaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// For the tier, and for backups. With `false`, uploads for the tier are disabled.
+    Tiered(bool),
+    /// For backups.
+    Plain,
+    /// For backups, in chains.
+    Compacted,
+}
+
+/// A partition during one epoch of this node's leadership.
+pub(crate) struct Led {
+    pub(crate) mode: Mode,
+    pub(crate) status: Cell<Status>,
+    /// The offsets that are in the bucket without a gap. `None` until it has been listed, or a chain has begun.
+    pub(crate) uploaded: Cell<Option<(Offset, Offset)>>,
+    /// The current chain, and the first offset at which it can show the partition.
+    pub(crate) chain: Cell<Option<(Chain, Offset)>>,
+    /// The size of the current chain, or of a tiered partition's objects if they have been counted.
+    pub(crate) remote_bytes: Cell<Option<u64>>,
+    /// The end at the first scan. Only later records count towards a full object until the bucket is listed, so that an idle partition
+    /// costs no request.
+    first_end: Offset,
+    /// A backup needs the records below the first offset, and waits for those below the second.
+    pub(crate) target: Cell<(Offset, Offset)>,
+    /// Since when something has been waiting for an upload without any progress.
+    pub(crate) waiting_since: Cell<Option<Mono>>,
+    pub(crate) uploaded_at: Cell<Mono>,
+    pub(crate) trimmed_at: Cell<Option<Mono>>,
+    is_busy: Cell<bool>,
+}
+
+/// A controller's request to upload a partition up to an offset.
+#[derive(Clone, Copy, Debug, Archive, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub(crate) partition: PartitionId,
+    pub(crate) end: Offset,
+}
+
+/// A leader's report of what it has uploaded.
+#[derive(Clone, Debug, Archive, Serialize, Deserialize)]
+pub(crate) struct Uploaded {
+    pub(crate) partition: PartitionId,
+    pub(crate) location: Location,
+    /// The offsets that are in the bucket without a gap, if they are known.
+    pub(crate) offsets: Option<(Offset, Offset)>,
+    /// Compaction may have removed records that a cut before this offset needs.
+    pub(crate) horizon: Offset,
+    pub(crate) log_end: Offset,
+    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+impl Led {
+    pub(crate) fn uploaded_end(&self) -> Option<Offset> {
+        self.uploaded.get().map(|(_, end)| end)
+    }
+
+    /// Estimates the bytes that have not been uploaded.
+    fn backlog_bytes(&self) -> u64 {
+        let Status { log_start, stable_end, end, bytes, .. } = self.status.get();
+        let from = self.uploaded_end().unwrap_or(self.first_end).max(log_start);
+        let offsets = |from: Offset, upto: Offset| u128::try_from(upto.get() - from.get()).unwrap_or(0);
+        (u128::from(bytes) * offsets(from, stable_end) / offsets(log_start, end).max(1)) as u64
+    }
+
+    /// Returns whether retention or a backup waits for an upload.
+    fn is_awaited(&self) -> bool {
+        let (status, (_, urgent)) = (self.status.get(), self.target.get());
+        let is_pinned = match self.mode {
+            Mode::Tiered(copies) => copies,
+            Mode::Plain => true,
+            Mode::Compacted => self.chain.get().is_some(),
+        };
+        let expired = if is_pinned { status.expired_upto } else { Offset::ZERO };
+        match self.uploaded_end() {
+            Some(end) => expired.max(urgent) > end,
+            None => expired > status.log_start || urgent > Offset::ZERO,
+        }
+    }
+
+    /// Returns whether an upload is due, or a listing that may show that it is not.
+    pub(crate) fn needs_upload(&self, service: &Service) -> bool {
+        let is_full = match self.mode {
+            Mode::Compacted if self.chain.get().is_none() => return self.target.get().0 > Offset::ZERO,
+            Mode::Compacted if service.now() >= self.uploaded_at.get() + COMPACTION_WAIT / 2 => true,
+            Mode::Tiered(false) => false,
+            _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
+        };
+        (is_full || self.is_awaited()) && self.uploaded_end().is_none_or(|end| end < self.status.get().stable_end)
+    }
+
+    fn progress(&self, now: Mono, catalog: &Catalog) -> Progress {
+        let (status, uploaded_end) = (self.status.get(), self.uploaded_end());
+        let end = uploaded_end.unwrap_or_default();
+        let has_waited = self.waiting_since.get().is_some_and(|since| now >= since + RETENTION_WAIT);
+        let offset = match self.mode {
+            Mode::Tiered(false) => None,
+            // Clients find the uploaded records only through the start in the metadata.
+            Mode::Tiered(true) if !catalog.storage().starts.contains_key(&status.partition) => Some(Offset::ZERO),
+            Mode::Tiered(true) => Some(end),
+            Mode::Compacted if self.chain.get().is_none() => None,
+            Mode::Plain | Mode::Compacted => Some(if has_waited { end.max(status.expired_upto) } else { end }),
+        };
+        Progress { uploaded_end, pin: offset.map(|offset| Pin { epoch: status.epoch, offset }) }
+    }
+
+    /// Ends the current chain. The next target begins another.
+    fn drop_chain(&self) {
+        self.chain.set(None);
+        self.uploaded.set(None);
+    }
+}
+
+pub(crate) fn backs_up(service: &Service) -> bool {
+    service.settings.backup_interval.is_some() || service.now() < service.leaders.backs_up_until.get()
+}
+
+fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
+    let topic = catalog.topic_of(id);
+    match topic.map(|topic| (topic, topic.settings_in_force())) {
+        Some((topic, settings)) if catalog.is_tiered(topic) => Some(Mode::Tiered(!settings.tier.is_copy_disabled)),
+        Some((_, settings)) if settings.is_compacted() => backs_up.then_some(Mode::Compacted),
+        _ => (backs_up && (topic.is_some() || id == PartitionId::METADATA)).then_some(Mode::Plain),
+    }
+}
+
+/// Returns the state of those of `partitions` that this node leads.
+pub(crate) async fn statuses(service: &Service, partitions: &[PartitionId]) -> Vec<Status> {
+    let mut statuses = Vec::new();
+    for shard in service.shard_ids() {
+        let owned: Vec<PartitionId> = partitions.iter().copied().filter(|&id| service.owner(id) == shard).collect();
+        for page in owned.chunks(PAGE_PARTITIONS) {
+            statuses.extend(service.ask(shard, |reply| Request::Status(page.to_vec(), reply)).await);
+        }
+    }
+    statuses
+}
+
+/// Updates and returns those of `partitions` that this node leads and uploads.
+pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Vec<Rc<Led>> {
+    let statuses = statuses(service, partitions).await;
+    let (catalog, backs_up, now) = (service.catalog(), backs_up(service), service.now());
+    let mut all = service.leaders.led.borrow_mut();
+    let update = |status: Status| {
+        let id = status.partition;
+        let mode = mode_of(&catalog, id, backs_up)?;
+        if let Some(led) = all.get(&id).filter(|led| (led.mode, led.status.get().epoch) == (mode, status.epoch)) {
+            led.status.set(status);
+            return Some(Rc::clone(led));
+        }
+        // Objects from before a partition was tiered may be in the middle of being deleted.
+        let is_first = mode == Mode::Tiered(true) && !catalog.storage().starts.contains_key(&id);
+        let led = Rc::new(Led {
+            mode,
+            status: Cell::new(status),
+            uploaded: Cell::new(is_first.then_some((status.log_start, status.log_start))),
+            chain: Cell::new(None),
+            remote_bytes: Cell::new(None),
+            first_end: status.stable_end,
+            target: Cell::default(),
+            waiting_since: Cell::new(None),
+            uploaded_at: Cell::new(now),
+            trimmed_at: Cell::new(None),
+            is_busy: Cell::new(false),
+        });
+        all.insert(id, Rc::clone(&led));
+        Some(led)
+    };
+    statuses.into_iter().filter_map(update).collect()
+}
+
+/// Tells the shards how far these partitions are uploaded, where that has changed, and waits until their pins are in force.
+pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
+    for page in partitions.chunks(PAGE_PARTITIONS) {
+        let mut changed: BTreeMap<ShardId, Vec<(PartitionId, Progress)>> = BTreeMap::new();
+        for &id in page {
+            let progress = service.leaders.led.borrow().get(&id).map(|led| led.progress(service.now(), &service.catalog()));
+            let mut published = service.leaders.published.borrow_mut();
+            let before = match progress {
+                Some(progress) => published.insert(id, progress),
+                None => published.remove(&id),
+            };
+            if before != progress {
+                changed.entry(service.owner(id)).or_default().push((id, progress.unwrap_or_default()));
+            }
+        }
+        // All are sent before anything else runs, so that shards get them in the order in which they were determined.
+        let sent = changed.into_iter().map(|(shard, all)| service.ask(shard, |reply| Request::SetProgress(all, reply)));
+        futures_util::future::join_all(sent).await;
+    }
+}
+
+/// Refreshes all partitions, and returns those that need work.
+async fn scan(service: &Service) -> Vec<Rc<Led>> {
+    let candidates: Vec<PartitionId> = {
+        let (catalog, backs_up) = (service.catalog(), backs_up(service));
+        let topics = catalog.stored_topics().filter(|topic| backs_up || catalog.is_tiered(topic));
+        topics.flat_map(|topic| topic.partition_ids()).chain(backs_up.then_some(PartitionId::METADATA)).collect()
+    };
+    let mut known: Vec<PartitionId> = service.leaders.led.borrow().keys().copied().collect();
+    let (all, now) = (refresh(service, &candidates).await, service.now());
+    let mut current: Vec<PartitionId> = all.iter().map(|led| led.status.get().partition).collect();
+    current.sort_unstable();
+    known.retain(|id| current.binary_search(id).is_err());
+    known.iter().for_each(|id| drop(service.leaders.led.borrow_mut().remove(id)));
+    for led in &all {
+        led.waiting_since.set(led.is_awaited().then(|| led.waiting_since.get().unwrap_or(now)));
+        if led.uploaded_end() >= Some(led.status.get().stable_end) {
+            led.uploaded_at.set(now);
+        } else if led.chain.get().is_some() && !led.is_busy.get() && now >= led.uploaded_at.get() + COMPACTION_WAIT {
+            led.drop_chain();
+        }
+    }
+    let is_overdue = |led: &&Rc<Led>| led.waiting_since.get().is_some_and(|since| now >= since + OVERDUE_AFTER);
+    service.stats.overdue_partitions.set(all.iter().filter(is_overdue).count() as u64);
+    service.stats.backlog_bytes.set(all.iter().map(|led| led.backlog_bytes()).sum::<u64>());
+    publish(service, &[known, current].concat()).await;
+    all.into_iter().filter(|led| needs_work(service, led)).collect()
+}
+
+fn needs_work(service: &Service, led: &Led) -> bool {
+    !led.is_busy.get() && service.ownership.token().is_ok() && (led.needs_upload(service) || starts::is_due(service, led))
+}
+
+/// Scans the partitions, and runs a bounded number of jobs on those that need work, in turn.
+pub(crate) async fn run(service: &Service) -> Infallible {
+    let queues: RefCell<[VecDeque<Rc<Led>>; 2]> = RefCell::default();
+    let queued = Notify::default();
+    let enqueue = |led: Rc<Led>| {
+        led.is_busy.set(true);
+        queues.borrow_mut()[usize::from(led.backlog_bytes() < SMALL_BYTES as u64)].push_back(led);
+        queued.notify();
+    };
+    let scanning = async {
+        loop {
+            scan(service).await.into_iter().for_each(enqueue);
+            service.within(SCAN_INTERVAL, service.leaders.wake.notified()).await;
+        }
+    };
+    let failures = Cell::new(0);
+    let job = async |size: usize, led: Rc<Led>| {
+        let bytes_max = [service.settings.object_bytes, SMALL_BYTES.min(service.settings.object_bytes)][size];
+        let result = upload::work_on(service, &led, bytes_max).await;
+        if let Err(error) = &result {
+            tracing::debug!("work on {} in the tier is retried: {error}", led.status.get().partition);
+            // The job keeps its slot, which bounds the requests to a failing store.
+            failures.update(|failures: u32| (failures + 1).min(40));
+            service.sleep(Duration::from_millis(100) * failures.get()).await;
+        } else {
+            failures.set(0);
+        }
+        led.is_busy.set(false);
+        if matches!(result, Ok(true)) && needs_work(service, &led) {
+            enqueue(led);
+        }
+        size
+    };
+    let working = async {
+        let (mut jobs, mut running) = (FuturesUnordered::new(), [0; 2]);
+        loop {
+            for size in 0..2 {
+                while running[size] < JOBS_MAX[size]
+                    && let Some(led) = queues.borrow_mut()[size].pop_front()
+                {
+                    running[size] += 1;
+                    jobs.push(job(size, led));
+                }
+            }
+            let finished = async {
+                match jobs.next().await {
+                    Some(size) => running[size] -= 1,
+                    None => pending().await,
+                }
+            };
+            select(pin!(finished), pin!(queued.notified())).await;
+        }
+    };
+    select(pin!(scanning), pin!(working)).await.factor_first().0
+}
+
+/// Handles a controller's targets for a backup, and reports on those of their partitions that this node leads.
+pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urgent: bool) -> Vec<Uploaded> {
+    if service.tier().is_err() {
+        return Vec::new();
+    }
+    service.leaders.backs_up_until.set(service.now() + BACKUP_LEASE);
+    let ends: BTreeMap<PartitionId, Offset> = targets.iter().map(|target| (target.partition, target.end)).collect();
+    let report = async |led: Rc<Led>| {
+        let Status { partition, epoch, end: log_end, bytes, .. } = led.status.get();
+        let (chain, offsets) = (led.chain.get(), led.uploaded.get());
+        let (needed, urgent) = led.target.get();
+        let end = ends[&partition].min(log_end);
+        // Only when the chain has all that earlier cuts need, which this report tells the controller.
+        let is_long = led.remote_bytes.get() > Some(2 * bytes + CHAIN_SLACK_BYTES);
+        if chain.is_some() && is_long && end > needed && led.uploaded_end() >= Some(needed) && !led.is_busy.get() {
+            led.drop_chain();
+        }
+        led.target.set((needed.max(end), if is_urgent { urgent.max(end) } else { urgent }));
+        if needs_work(service, &led) {
+            service.leaders.wake.notify();
+        }
+        let epochs = service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await?;
+        Some(Uploaded {
+            partition,
+            location: Location { chain: chain.map(|(chain, _)| chain), leader_epoch: epoch },
+            offsets,
+            horizon: chain.map_or(Offset::ZERO, |(_, horizon)| horizon),
+            log_end,
+            epochs: epochs.rows().to_vec(),
+        })
+    };
+    let all = refresh(service, &ends.keys().copied().collect::<Vec<_>>()).await;
+    let reports = futures_util::stream::iter(all).map(report).buffered(PAGE_PARTITIONS);
+    reports.filter_map(core::future::ready).collect().await
+}

@@ -1,0 +1,220 @@
+//! Ensures that one cluster owns a prefix.
+//!
+//! The cluster's id does not settle that, because a copied data directory has the same. So each controller commits a random token to the
+//! metadata and then writes it to `owners/`. A node uploads, and a controller deletes, only while that directory has the cluster's latest
+//! token and none that the cluster does not know. Objects carry a token too, and those with an unknown one are ignored.
+
+use core::cell::{Cell, RefCell};
+use core::convert::Infallible;
+use core::time::Duration;
+
+use bytes::Bytes;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::storage::StorageChange;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::TopicId;
+
+use crate::bucket::{BucketError, ErrorKind};
+use crate::port::Role;
+use crate::remote::{Error, Remote, Result};
+use crate::service::Service;
+
+const OWNERS: &str = "owners/";
+/// How often an owner confirms that it still is one.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a node checks while it is no owner.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// How often a controller replaces the token, so that a copy made before that notices that it is one.
+const TOKEN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+/// A node that is no owner for less than this has probably only seen a token before it was applied or written.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// The token for uploads, while the cluster owns the prefix.
+    token: Cell<Option<u64>>,
+    /// Why it does not, and since when.
+    problem: RefCell<Option<(String, Mono)>>,
+    /// When this node, as the controller, last wrote a token.
+    claimed_at: Cell<Option<Mono>>,
+    /// Whether any check in this run has found that the prefix is not another cluster's.
+    has_passed: Cell<bool>,
+}
+
+impl State {
+    pub(crate) fn token(&self) -> Result<u64> {
+        let unknown = || "this node has not yet confirmed that its cluster owns the prefix".to_owned();
+        self.token.get().ok_or_else(|| Error::Retry(self.problem().unwrap_or_else(unknown)))
+    }
+
+    pub(crate) fn problem(&self) -> Option<String> {
+        self.problem.borrow().as_ref().map(|(problem, _)| problem.clone())
+    }
+}
+
+/// An entry of `owners/`.
+struct Owner {
+    key: String,
+    /// Whether it names this cluster's id.
+    is_ours: bool,
+    token: Option<u64>,
+}
+
+fn key_prefix(cluster: [u8; 16]) -> String {
+    format!("{OWNERS}{}-", TopicId(cluster))
+}
+
+async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
+    let owner = |key: String| Owner {
+        is_ours: key.starts_with(&key_prefix(cluster)),
+        token: key.rsplit('-').next().and_then(|token| token.parse().ok()),
+        key,
+    };
+    Ok(tier.list(OWNERS).await?.into_iter().map(owner).collect())
+}
+
+/// Checks the store and the prefix before the node serves. A store that is merely unavailable does not stop a cluster that has used it.
+pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
+    let tier = service.tier()?;
+    let checked = async {
+        check(service, &service.role().await).await?;
+        probe(service, tier).await
+    };
+    match checked.await {
+        Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })) if service.catalog().storage().claim.is_some() => Ok(()),
+        Ok(()) | Err(Error::Retry(_)) => Ok(()),
+        Err(error) => Err(Error::Invalid(format!("the tier {} cannot be used: {error}", tier.bucket.url()))),
+    }
+}
+
+/// Proves that PUT, ranged GET, sorted LIST and DELETE work.
+async fn probe(service: &Service, tier: &Remote) -> Result<()> {
+    let directory = format!("probes/{}/", service.runtime.random());
+    let keys = ["a", "b", "c"].map(|name| format!("{directory}{name}"));
+    for key in [&keys[2], &keys[0], &keys[1]] {
+        tier.put(key, vec![Bytes::from_static(b"probe")]).await?;
+    }
+    let (read, listed) = (tier.get(&keys[0], Some(1..4)).await?, tier.list_page(&directory, Some(&keys[0])).await?);
+    for key in &keys {
+        tier.delete(key).await?;
+    }
+    let lacks = match (read == b"rob"[..], listed.keys == keys[1..]) {
+        (true, true) => return Ok(()),
+        (false, _) => "reads of byte ranges",
+        (_, false) => "sorted listings that start after a key and show new objects at once",
+    };
+    Err(Error::Invalid(format!("the store lacks {lacks}; use a general-purpose S3 bucket")))
+}
+
+/// Keeps checking. Returns only if the first check finds that the prefix belongs to another cluster.
+pub(crate) async fn run(service: &Service) -> Result<Infallible> {
+    let (state, mut checked_at) = (&service.ownership, service.now());
+    loop {
+        let role = service.role().await;
+        if !role.is_controller() {
+            state.claimed_at.set(None);
+        }
+        let latest = service.catalog().storage().claim.as_ref().map(|(token, _)| *token);
+        let is_settled = state.token.get().is_some() && (!role.is_controller() || state.claimed_at.get().is_some());
+        let is_new = state.token.get().is_none() && state.problem.borrow().as_ref().is_none_or(|(_, since)| service.now() < *since + WARN_AFTER);
+        let interval = match (is_settled, is_new && latest.is_some()) {
+            (true, _) => CHECK_INTERVAL,
+            (_, true) => Duration::ZERO,
+            _ => RECHECK_INTERVAL,
+        };
+        if service.now() >= checked_at + interval {
+            checked_at = service.now();
+            if let Err(Error::Invalid(problem)) = check(service, &role).await {
+                return Err(Error::Invalid(format!("the tier {} cannot be used: {problem}", service.tier()?.bucket.url())));
+            }
+        }
+        service.sleep(if is_settled { RECHECK_INTERVAL } else { RECHECK_INTERVAL / 4 }).await;
+    }
+}
+
+/// Lists the owners, and claims the prefix if that is due. The store's failures leave the state as it is.
+pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
+    let (state, tier) = (&service.ownership, service.tier()?);
+    let Some(cluster) = role.cluster else { return Ok(()) };
+    // A token that is committed during the listing need not be in it.
+    let latest = service.catalog().storage().claim.clone();
+    let owners = owners(tier, cluster).await?;
+    let is_known = |owner: &Owner| owner.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token));
+    let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
+    let is_elsewhere = owners.is_empty() && !service.catalog().storage().starts.is_empty();
+    let may_claim = role.is_controller() && role.level >= Level::STORAGE;
+    let problem = if is_foreign {
+        "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
+    } else if is_elsewhere {
+        let url = latest.as_ref().map_or("", |(_, url)| url);
+        format!("it lacks this cluster's objects, which were in {url}; all nodes need that tier, or a complete copy of it")
+    } else if !owners.iter().all(is_known) {
+        if may_claim && state.token.get().is_some() {
+            // The other cluster may know all our tokens so far. A new one stops it too.
+            claim(service, cluster, &[]).await?;
+        }
+        "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other".to_owned()
+    } else if may_claim && state.claimed_at.get().is_none_or(|at| service.now() >= at + TOKEN_LIFETIME) {
+        return claim(service, cluster, &owners).await;
+    } else if let Some((token, _)) = latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token))) {
+        set_owner(service, token);
+        return Ok(());
+    } else if role.level < Level::STORAGE {
+        "the tier is used once all nodes run a release that supports it".to_owned()
+    } else {
+        state.claimed_at.set(None);
+        "the controller's token is not in the prefix; start all nodes with the same --tier".to_owned()
+    };
+    if (is_foreign || is_elsewhere) && !state.has_passed.get() {
+        return Err(Error::Invalid(problem));
+    }
+    state.has_passed.set(true);
+    state.token.set(None);
+    let since = state.problem.take().map_or(service.now(), |(_, since)| since);
+    if service.now() >= since + WARN_AFTER && service.stats.not_owner.get() == 0 {
+        service.stats.not_owner.set(true);
+        tracing::error!("nothing is uploaded to {}: {problem}", tier.bucket.url());
+    }
+    state.problem.replace(Some((problem, since)));
+    Ok(())
+}
+
+fn set_owner(service: &Service, token: u64) {
+    service.ownership.token.set(Some(token));
+    service.ownership.problem.take();
+    service.ownership.has_passed.set(true);
+    service.stats.not_owner.set(false);
+}
+
+/// Commits and writes a new token, and removes the entries of the `replaced` owners.
+async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Result<()> {
+    let (tier, token) = (service.tier()?, service.runtime.random());
+    // The metadata log keeps every token, so none is committed while the store takes no writes.
+    if tier.failure().is_some() {
+        probe(service, tier).await?;
+    }
+    service.submit(StorageChange::Claim { token, url: tier.bucket.url().to_owned() }).await?;
+    service.ownership.claimed_at.set(None);
+    tier.put(&format!("{}{token}", key_prefix(cluster)), Vec::new()).await?;
+    for owner in replaced {
+        tier.delete(&owner.key).await?;
+    }
+    service.ownership.claimed_at.set(Some(service.now()));
+    set_owner(service, token);
+    Ok(())
+}
+
+/// Proves that this node's catalog is current and its cluster owns the prefix, by committing a new token.
+pub(crate) async fn confirm(service: &Service) -> Result<()> {
+    let role = service.role().await;
+    service.ownership.claimed_at.set(None);
+    check(service, &role).await?;
+    service.ownership.token()?;
+    service.ownership.claimed_at.get().map(drop).ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))
+}
+
+/// Takes the prefix from copies of this cluster. Their objects are ignored, and expire like backups.
+pub(crate) async fn take_over(service: &Service) -> Result<()> {
+    let cluster = service.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))?;
+    claim(service, cluster, &owners(service.tier()?, cluster).await?).await
+}
