@@ -34,6 +34,8 @@ pub(crate) struct FakeBroker {
     pub(crate) freeze_after: Option<u32>,
     /// Stalls produce requests and everything after them on the same connection.
     pub(crate) holds_produces: bool,
+    /// The number of `AlterStorage` requests received. They get no response, and stall their connection.
+    pub(crate) storage_requests: u32,
     /// Rejects every hello, as if at the connection limit.
     pub(crate) has_no_room: bool,
     /// Reports every topic as unknown.
@@ -102,6 +104,7 @@ struct Served {
     node: usize,
     shard: ShardId,
     greeted: bool,
+    is_stalled: bool,
     received: Vec<u8>,
     output: Vec<u8>,
     parked: Option<(u32, FetchRequest, Duration)>,
@@ -115,6 +118,7 @@ impl FakeBroker {
             frozen: false,
             freeze_after: None,
             holds_produces: false,
+            storage_requests: 0,
             has_no_room: false,
             hides_topics: false,
             has_not_joined: false,
@@ -170,7 +174,8 @@ impl FakeBroker {
     /// Opens a connection to a shard of the given node.
     pub(crate) fn open_at(&mut self, node: usize, connection: ConnectionId, shard: ShardId) {
         let (received, output) = (Vec::new(), Vec::new());
-        let served = Served { node, shard, greeted: false, received, output, parked: None };
+        let served =
+            Served { node, shard, greeted: false, is_stalled: false, received, output, parked: None };
         self.connections.insert(connection, served);
     }
 
@@ -257,7 +262,7 @@ impl FakeBroker {
         };
         let (header, body, payload) = (found.header, found.body.to_vec(), found.payload.to_vec());
         let is_produce = [Api::Produce, Api::ProduceToLeader].map(Api::number).contains(&header.api);
-        if self.holds_produces && is_produce {
+        if self.holds_produces && is_produce || served.is_stalled {
             return false;
         }
         served.received.drain(..bytes);
@@ -321,6 +326,9 @@ impl FakeBroker {
                 };
                 let topics = self.topics.iter().map(summary).collect();
                 self.answer(connection, &header, &ListTopicsResponse { topics });
+            }
+            Api::AlterStorage => {
+                (served.is_stalled, self.storage_requests) = (true, self.storage_requests + 1)
             }
             Api::Stats => self.answer(connection, &header, &StatsResponse::default()),
             Api::Stages => self.answer(connection, &header, &StagesResponse::default()),

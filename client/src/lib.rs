@@ -90,6 +90,8 @@ pub use self::core::{Latencies, Metric, MetricValue};
 #[doc(inline)]
 pub use self::driver::PartitionLag;
 #[doc(inline)]
+pub use self::driver::{BackupReport, NodeTier, PartitionTier};
+#[doc(inline)]
 pub use self::driver::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
 #[doc(inline)]
 pub use self::driver::{

@@ -4,10 +4,12 @@ use std::ffi::OsString;
 
 use clap::{Args, Parser, Subcommand};
 use ringmain_commands::acl::AclVerb;
+use ringmain_commands::backup::BackupVerb;
 use ringmain_commands::common::Format;
 use ringmain_commands::group::GroupVerb;
 use ringmain_commands::plan::PlanVerb;
 use ringmain_commands::quota::QuotaVerb;
+use ringmain_commands::tier::TierVerb;
 use ringmain_commands::topic::TopicVerb;
 use ringmain_commands::txn::TxnVerb;
 use ringmain_commands::user::UserVerb;
@@ -89,6 +91,18 @@ pub(super) enum Command {
     Quota {
         #[command(subcommand)]
         verb: QuotaVerb,
+    },
+    /// Backups in the object store: make, list or verify them, or restore a topic.
+    #[command(arg_required_else_help = true)]
+    Backup {
+        #[command(subcommand)]
+        verb: BackupVerb,
+    },
+    /// Tiered storage: the state of uploads to the object store.
+    #[command(arg_required_else_help = true)]
+    Tier {
+        #[command(subcommand)]
+        verb: TierVerb,
     },
     /// Benchmark a broker, or the best that this host could do.
     #[command(arg_required_else_help = true)]

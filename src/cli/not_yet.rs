@@ -34,6 +34,8 @@ pub(super) fn find(command: &Command) -> Option<String> {
         | Command::User { .. }
         | Command::Acl { .. }
         | Command::Quota { .. }
+        | Command::Backup { .. }
+        | Command::Tier { .. }
         | Command::Bench { .. }
         | Command::Debug { .. } => return None,
     };

@@ -1,6 +1,7 @@
 //! The commands that talk to a broker over the native client, and the parsers and output that all commands share.
 
 pub mod acl;
+pub mod backup;
 pub mod clock;
 pub mod cluster;
 pub mod common;
@@ -17,6 +18,7 @@ pub mod quota;
 pub mod session;
 pub mod size;
 pub mod suggest;
+pub mod tier;
 pub mod time;
 pub mod topic;
 pub mod txn;

@@ -34,6 +34,29 @@ pub fn with_client<T>(
     with_connected(connect(arguments), work)
 }
 
+/// Connects and sends a request that may take hours. It has no timeout unless `--timeout` is given.
+///
+/// # Errors
+/// Returns an error if no broker is reachable, or the request fails or times out.
+pub(crate) fn with_long_request<T>(
+    arguments: &BrokerArguments,
+    format: Format,
+    request: impl AsyncFnOnce(&Client) -> Result<T, ClientError>,
+) -> Result<T, Failure> {
+    with_client(arguments, async |client| {
+        let response = reporting_silence(&client, format, request(&client));
+        let Some(timeout) = arguments.timeout else { return Ok(response.await?) };
+        let timed_out = |_| {
+            Failure::failed(
+                "timed_out",
+                "the request has not completed within --timeout, and may still be running",
+            )
+            .hint("without --timeout, the command waits until it has")
+        };
+        Ok(tokio::time::timeout(timeout, response).await.map_err(timed_out)??)
+    })
+}
+
 /// Runs `work` with the client from `connecting`, for a command that connects in its own way.
 ///
 /// # Errors

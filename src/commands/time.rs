@@ -38,6 +38,19 @@ pub(crate) fn parse_time(text: &str, now: TimestampMs) -> Result<TimestampMs, St
     read.map(TimestampMs).ok_or_else(|| format!("{text:?} is not a time: {EXPECTED_FORMATS}"))
 }
 
+/// Parses the time that selects a backup: any time that other commands take, or a minute such as `2026-01-31T12:00`, which is in UTC
+/// unless an offset follows.
+///
+/// # Errors
+/// Returns an error that describes the expected formats.
+pub fn parse_backup_time(text: &str) -> Result<TimestampMs, String> {
+    let minute = text.split_at_checked("2026-01-31T12:00".len()).and_then(|(minute, offset)| {
+        let offset = if offset.is_empty() { "Z" } else { offset };
+        parse_rfc3339(&format!("{minute}:00{offset}")).filter(|_| !offset.starts_with('.'))
+    });
+    minute.map_or_else(|| parse_time(text, crate::clock::now()), |at| Ok(TimestampMs(at)))
+}
+
 /// Parses a duration: a number with `ms`, `s` (the default unit), `m`, `h`, `d` or `w`.
 ///
 /// # Errors
@@ -85,6 +98,11 @@ pub fn format_time(at: TimestampMs) -> String {
     }
 }
 
+/// Formats `at` as RFC 3339 in UTC, to the millisecond. A backup's time rounded down would select the backup before it.
+pub(crate) fn format_exact_time(at: TimestampMs) -> String {
+    format_time(at).replace('Z', &format!(".{:03}Z", at.get().rem_euclid(SECOND_MS)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,6 +111,18 @@ mod tests {
 
     fn read(text: &str) -> Option<i64> {
         parse_time(text, NOW).ok().map(TimestampMs::get)
+    }
+
+    #[test]
+    fn a_backup_is_selected_by_a_minute_or_by_its_printed_time() {
+        for text in ["2023-11-14T22:13", "2023-11-14 22:13", "2023-11-14T22:13Z", "2023-11-14T23:13+01:00"] {
+            assert_eq!(parse_backup_time(text), Ok(TimestampMs(1_699_999_980_000)), "{text}");
+        }
+        let at = TimestampMs(1_700_000_000_007);
+        assert_eq!(parse_backup_time(&format_exact_time(at)), Ok(at));
+        for text in ["2023-11-14", "2023-11-14T22", "2023-11-14T22:13.5Z", "2023-11-14T22:1\u{e4}", "now"] {
+            assert!(parse_backup_time(text).is_err(), "{text}");
+        }
     }
 
     #[test]

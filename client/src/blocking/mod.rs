@@ -6,6 +6,7 @@
 mod group;
 mod layout;
 mod reading;
+mod storage;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;

@@ -14,6 +14,7 @@ use ringmain_wire::native::messages::{
 };
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
@@ -23,7 +24,10 @@ use super::connection::Connection;
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
 
-/// A request. Each one is safe to send twice.
+/// The timeout of a long request once it has been sent, which in effect is none.
+const LONG_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// A request. Each one is safe to send twice, unless it [is long](Self::is_long).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Inquiry {
     /// Describes the cluster's nodes.
@@ -62,10 +66,25 @@ pub(crate) enum Inquiry {
     CheckPassword(CheckPasswordRequest),
     /// Checks whether this client may write to a topic.
     CheckWrite(TopicId),
+    /// A request about the tier or backups.
+    Storage(StorageRequest),
 }
 
 impl Inquiry {
+    /// Returns whether the request may take hours. It is then sent only once, and the timeout only applies until then.
+    const fn is_long(&self) -> bool {
+        matches!(self, Self::Storage(request) if request.alters() || matches!(request, StorageRequest::VerifyBackup { .. }))
+    }
+
+    /// Returns whether the request waits for an object store, and so needs its own connection: responses come in request order.
+    const fn is_dedicated(&self) -> bool {
+        self.is_long() || matches!(self, Self::Storage(StorageRequest::ListBackups))
+    }
+
     const fn changes(&self) -> bool {
+        if let Self::Storage(request) = self {
+            return request.alters();
+        }
         matches!(
             self,
             Self::AlterUser(_)
@@ -97,6 +116,8 @@ impl Inquiry {
             Self::Recover(_) => Api::Recover,
             Self::CheckPassword(_) => Api::CheckPassword,
             Self::CheckWrite(_) => Api::Produce,
+            Self::Storage(request) if request.alters() => Api::AlterStorage,
+            Self::Storage(_) => Api::DescribeStorage,
         }
     }
 }
@@ -109,6 +130,8 @@ type Outcome = Result<Bytes, ClientError>;
 pub(super) struct AdminRequests {
     pending: BTreeMap<RequestId, Pending>,
     responses: VecDeque<(RequestId, Outcome)>,
+    /// The completed or discarded requests whose dedicated connections have to be closed.
+    unused_lanes: Vec<RequestId>,
 }
 
 #[derive(Debug)]
@@ -119,6 +142,71 @@ struct Pending {
     attempts: u32,
     sent: bool,
     tries: AttemptTracker,
+}
+
+impl Pending {
+    fn is_due(&self, now: Duration) -> bool {
+        !self.sent && now >= self.retry_at
+    }
+
+    fn send(&mut self, id: RequestId, connection: &mut Connection, deadline: Duration) {
+        self.sent = true;
+        self.tries.handle_sent();
+        let (api, purpose) = (self.inquiry.api(), Purpose::Inquiry(id));
+        match &self.inquiry {
+            Inquiry::Cluster
+            | Inquiry::Drivers
+            | Inquiry::Users
+            | Inquiry::Acls
+            | Inquiry::Quotas
+            | Inquiry::TopicSizes => {
+                connection.send(api, &(), Vec::new(), deadline, purpose);
+            }
+            Inquiry::Replicas(name) => {
+                let body = DescribeTopicRequest { name: name.clone() };
+                connection.send(api, &body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Hot(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::AlterUser(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::AlterAcls(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Layout(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Reassign(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Decommission(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Recover(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::AlterQuota(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::CheckPassword(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            &Inquiry::CheckWrite(topic) => {
+                let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length: 0 }];
+                let body = ProduceRequest { acks: ACKS_CHECK_ONLY, timeout_ms: 0, parts };
+                connection.send(api, &body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Storage(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Topics => {
+                let body = MetadataRequest { topics: None };
+                connection.send(api, &body, Vec::new(), deadline, purpose);
+            }
+        }
+    }
 }
 
 impl AdminRequests {
@@ -137,70 +225,38 @@ impl AdminRequests {
 
     /// Discards a request whose response is no longer needed.
     pub(super) fn forget(&mut self, id: RequestId) {
-        self.pending.remove(&id);
+        self.remove(id);
         self.responses.retain(|(answered, _)| *answered != id);
     }
 
-    /// Sends all requests that are due.
+    /// Sends all requests that are due on the control connection.
     pub(super) fn send(&mut self, now: Duration, connection: &mut Connection, deadline: Duration) {
         for (&id, pending) in &mut self.pending {
-            if pending.sent || now < pending.retry_at {
-                continue;
-            }
-            pending.sent = true;
-            pending.tries.handle_sent();
-            let (api, purpose) = (pending.inquiry.api(), Purpose::Inquiry(id));
-            match &pending.inquiry {
-                Inquiry::Cluster
-                | Inquiry::Drivers
-                | Inquiry::Users
-                | Inquiry::Acls
-                | Inquiry::Quotas
-                | Inquiry::TopicSizes => {
-                    connection.send(api, &(), Vec::new(), deadline, purpose);
-                }
-                Inquiry::Replicas(name) => {
-                    let body = DescribeTopicRequest { name: name.clone() };
-                    connection.send(api, &body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Hot(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::AlterUser(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::AlterAcls(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Layout(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Reassign(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Decommission(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Recover(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::AlterQuota(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::CheckPassword(body) => {
-                    connection.send(api, body, Vec::new(), deadline, purpose);
-                }
-                &Inquiry::CheckWrite(topic) => {
-                    let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length: 0 }];
-                    let body = ProduceRequest { acks: ACKS_CHECK_ONLY, timeout_ms: 0, parts };
-                    connection.send(api, &body, Vec::new(), deadline, purpose);
-                }
-                Inquiry::Topics => {
-                    let body = MetadataRequest { topics: None };
-                    connection.send(api, &body, Vec::new(), deadline, purpose);
-                }
+            if pending.is_due(now) && !pending.inquiry.is_dedicated() {
+                pending.send(id, connection, deadline);
             }
         }
+    }
+
+    /// Returns the requests that are due on dedicated connections.
+    pub(super) fn due_dedicated(&self, now: Duration) -> Vec<RequestId> {
+        let due =
+            self.pending.iter().filter(|(_, pending)| pending.is_due(now) && pending.inquiry.is_dedicated());
+        due.map(|(&id, _)| id).collect()
+    }
+
+    /// Sends a request from [`Self::due_dedicated`].
+    pub(super) fn send_dedicated(&mut self, now: Duration, id: RequestId, connection: &mut Connection) {
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        if pending.inquiry.is_long() {
+            pending.deadline = now.saturating_add(LONG_TIMEOUT);
+        }
+        pending.send(id, connection, pending.deadline);
+    }
+
+    /// Returns a request whose dedicated connection is no longer needed.
+    pub(super) fn poll_unused_lane(&mut self) -> Option<RequestId> {
+        self.unused_lanes.pop()
     }
 
     /// Handles the broker's response.
@@ -215,7 +271,7 @@ impl AdminRequests {
         if let Err(error) = &body {
             pending.tries.handle_request_error(error);
         }
-        if body.as_ref().is_err_and(|error| error.fault() == Fault::Retriable) {
+        if !pending.inquiry.is_long() && body.as_ref().is_err_and(|error| error.fault() == Fault::Retriable) {
             pending.sent = false;
             pending.retry_at = now + jitter.delay(pending.attempts);
             pending.attempts += 1;
@@ -224,10 +280,13 @@ impl AdminRequests {
         }
     }
 
-    /// Queues a request again after its connection was lost.
+    /// Queues a request again after its connection was lost, or fails it if it is long.
     pub(super) fn handle_lost(&mut self, id: RequestId) {
-        if let Some(pending) = self.pending.get_mut(&id) {
-            pending.sent = false;
+        let Some(pending) = self.pending.get_mut(&id) else { return };
+        pending.sent = false;
+        if pending.inquiry.is_long() {
+            let request = pending.inquiry.api().name();
+            self.finish(id, Err(ClientError::ConnectionLost { request }));
         }
     }
 
@@ -250,8 +309,14 @@ impl AdminRequests {
         times.filter(|&at| at > now).min()
     }
 
+    fn remove(&mut self, id: RequestId) -> Option<Pending> {
+        let pending = self.pending.remove(&id)?;
+        self.unused_lanes.extend(pending.inquiry.is_dedicated().then_some(id));
+        Some(pending)
+    }
+
     fn finish(&mut self, id: RequestId, outcome: Outcome) {
-        if let Some(Pending { inquiry, tries, .. }) = self.pending.remove(&id) {
+        if let Some(Pending { inquiry, tries, .. }) = self.remove(id) {
             self.responses.push_back((id, outcome.map_err(|error| tries.explain(error, inquiry.changes()))));
         }
     }

@@ -10,7 +10,7 @@ use ringmain_wire::ids::ShardId;
 use super::backoff::Jitter;
 use super::connection::Connection;
 use super::routes::{NodeShard, NodeTarget};
-use super::{ConnectionId, ConsumerKey, Effect, Endpoint, Purpose};
+use super::{ConnectionId, ConsumerKey, Effect, Endpoint, Purpose, RequestId};
 
 /// The purpose of a connection. A fetch may be parked at the broker and responses are in request order, so requests that must not wait for
 /// it use another lane.
@@ -26,6 +26,8 @@ pub(super) enum Lane {
     Fetch(ConsumerKey, NodeShard),
     /// The group requests of one member, to whichever shard accepts the connection.
     Group(ConsumerKey),
+    /// One request that may take long, to whichever shard accepts the connection.
+    Dedicated(RequestId),
 }
 
 impl Lane {
@@ -37,7 +39,7 @@ impl Lane {
     /// Returns the node and shard that the connection must reach, if the shard matters.
     pub(super) const fn node_shard(self) -> Option<NodeShard> {
         match self {
-            Self::Control | Self::Pulse(_) | Self::Group(_) => None,
+            Self::Control | Self::Pulse(_) | Self::Group(_) | Self::Dedicated(_) => None,
             Self::Requests(shard) | Self::Fetch(_, shard) => Some(shard),
         }
     }
@@ -45,7 +47,7 @@ impl Lane {
     /// Returns the node that the lane connects to.
     pub(super) const fn way(self) -> NodeTarget {
         match self {
-            Self::Control | Self::Group(_) => NodeTarget::Home,
+            Self::Control | Self::Group(_) | Self::Dedicated(_) => NodeTarget::Home,
             Self::Pulse(way) => way,
             Self::Requests(NodeShard { way, .. }) | Self::Fetch(_, NodeShard { way, .. }) => way,
         }
@@ -247,7 +249,7 @@ impl Links {
         connect_timeout: Duration,
         request_timeout: Duration,
     ) -> Option<Duration> {
-        let is_its = |lane: Lane| lane.way() == way && lane != Lane::Pulse(way);
+        let is_its = |lane: Lane| lane.way() == way && !matches!(lane, Lane::Pulse(_) | Lane::Dedicated(_));
         let its = self.links.iter().filter(|&(&lane, _)| is_its(lane));
         let owed = its.filter_map(|(lane, link)| match &link.state {
             LinkState::Up { connection_mut, .. } if connection_mut.is_ready() => {

@@ -215,12 +215,14 @@ impl ClientCore {
         }
     }
 
-    /// Closes all connections to a node. If it is the home node, moves on to the next address.
+    /// Closes the connections to a node. If it is the home node, moves on to the next address.
     fn leave(&mut self, now: Duration, way: NodeTarget, reason: &str) {
         let pulse = self.pulses.entry(way).or_default();
         *pulse = Pulse { last_received: now, leave_at: None, left: pulse.left + 1 };
         let was_ready = self.links.is_ready(Lane::Control);
-        for lane in self.links.lanes().into_iter().filter(|lane| lane.way() == way) {
+        // No other node can take over a long request, which a short stall must not end.
+        let is_left = |lane: &Lane| lane.way() == way && !matches!(lane, Lane::Dedicated(_));
+        for lane in self.links.lanes().into_iter().filter(is_left) {
             self.effects.extend(self.links.connection(lane).map(|connection| Effect::Close { connection }));
             self.fail_link(now, lane, None, reason.to_owned());
         }

@@ -60,6 +60,7 @@ impl ClientCore {
         if let Some((_, connection_mut)) = self.links.ready(Lane::Control) {
             self.admin_requests.send(now, connection_mut, now.saturating_add(self.config.request_timeout));
         }
+        self.send_dedicated(now);
         self.send_groups(now);
         self.send_produces(now);
         // Runs after the steps that may have invalidated a producer identity, since no later event might trigger a request for a new one.
@@ -196,6 +197,18 @@ impl ClientCore {
             let deadline = now.saturating_add(self.config.request_timeout);
             if let Some((_, connection_mut)) = self.links.ready(lane) {
                 self.ends.send(id, connection_mut, deadline);
+            }
+        }
+    }
+
+    fn send_dedicated(&mut self, now: Duration) {
+        while let Some(id) = self.admin_requests.poll_unused_lane() {
+            self.remove_link(Lane::Dedicated(id));
+        }
+        for id in self.admin_requests.due_dedicated(now) {
+            self.links.want(now, Lane::Dedicated(id));
+            if let Some((_, connection_mut)) = self.links.ready(Lane::Dedicated(id)) {
+                self.admin_requests.send_dedicated(now, id, connection_mut);
             }
         }
     }

@@ -20,6 +20,7 @@ mod range;
 mod receipt;
 mod records;
 mod spans;
+mod storage;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;
@@ -52,6 +53,7 @@ pub use self::lag::PartitionLag;
 pub use self::producer::Producer;
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
+pub use self::storage::{BackupReport, NodeTier, PartitionTier};
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 use self::clock::WallClock;

@@ -6,6 +6,7 @@ mod consuming;
 mod hanging;
 mod identities;
 mod leaders;
+mod long_requests;
 mod measuring;
 mod producing;
 mod progressing;

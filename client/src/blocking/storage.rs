@@ -1,0 +1,71 @@
+//! Blocking methods for tiered storage and backups.
+
+use super::Client;
+use crate::{BackupReport, ClientError, NodeTier, PartitionTier, TimestampMs};
+
+impl Client {
+    /// See [`driver::Client::tier_status`](crate::Client::tier_status).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn tier_status(&self) -> Result<Vec<NodeTier>, ClientError> {
+        self.carrier.wait(self.client.tier_status())
+    }
+
+    /// See [`driver::Client::claim_tier`](crate::Client::claim_tier).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn claim_tier(&self) -> Result<Vec<NodeTier>, ClientError> {
+        self.carrier.wait(self.client.claim_tier())
+    }
+
+    /// See [`driver::Client::describe_topic_tier`](crate::Client::describe_topic_tier).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn describe_topic_tier(&self, topic: &str) -> Result<Vec<PartitionTier>, ClientError> {
+        self.carrier.wait(self.client.describe_topic_tier(topic))
+    }
+
+    /// See [`driver::Client::list_backups`](crate::Client::list_backups).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn list_backups(&self) -> Result<Vec<TimestampMs>, ClientError> {
+        self.carrier.wait(self.client.list_backups())
+    }
+
+    /// See [`driver::Client::back_up`](crate::Client::back_up).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn back_up(&self) -> Result<BackupReport, ClientError> {
+        self.carrier.wait(self.client.back_up())
+    }
+
+    /// See [`driver::Client::verify_backup`](crate::Client::verify_backup).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn verify_backup(
+        &self,
+        at: Option<TimestampMs>,
+        reads_objects: bool,
+    ) -> Result<BackupReport, ClientError> {
+        self.carrier.wait(self.client.verify_backup(at, reads_objects))
+    }
+
+    /// See [`driver::Client::restore_topic`](crate::Client::restore_topic).
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    pub fn restore_topic(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.carrier.wait(self.client.restore_topic(topic, name, at))
+    }
+}

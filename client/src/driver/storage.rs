@@ -1,0 +1,178 @@
+//! Requests about tiered storage and backups.
+
+use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
+
+use super::Client;
+use crate::core::Inquiry;
+use crate::error::ClientError;
+
+const UNEXPECTED: ClientError = ClientError::Protocol { violation: "a response to another storage request" };
+
+/// The state of the tier on one node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NodeTier {
+    /// The node.
+    pub node: NodeId,
+    /// The tier's URL.
+    pub url: String,
+    /// What is wrong, and what to do about it.
+    pub problems: Vec<String>,
+    /// An estimate of the bytes that have not been uploaded, in the partitions that the node leads.
+    pub backlog_bytes: u64,
+    /// A time at which the latest backup was current.
+    pub backed_up_at: Option<TimestampMs>,
+}
+
+/// Where the records of a tiered partition are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionTier {
+    /// The partition.
+    pub index: PartitionIndex,
+    /// The first offset that clients can read.
+    pub start: Offset,
+    /// The first offset on the leader's disk.
+    pub local_start: Offset,
+    /// The first offset that has not been uploaded.
+    pub uploaded_end: Offset,
+    /// The high watermark.
+    pub end: Offset,
+}
+
+/// The contents of a backup, or of the part that was restored.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackupReport {
+    /// The instant that the backup shows.
+    pub at: TimestampMs,
+    /// The number of partitions, including those of internal topics and the metadata log.
+    pub partitions: u64,
+    /// The number of offsets in them. Compaction and aborted transactions leave offsets without a record.
+    pub offsets: u64,
+    /// The size of the objects that hold them. Only [`Client::verify_backup`] determines it.
+    pub bytes: u64,
+    /// For how long the backup held up writes, in microseconds.
+    pub pause_us: u64,
+    /// Known limits of the backup, such as partitions that were unavailable.
+    pub warnings: Vec<String>,
+    /// Records that should be in the bucket, and are missing or corrupt.
+    pub problems: Vec<String>,
+}
+
+/// A call that waits for the object store uses its own connection, so it delays no other. A cluster without a tier rejects all with
+/// [`ErrorCode::Unsupported`](crate::ErrorCode::Unsupported), and a broker that predates tiers with
+/// [`ErrorCode::UnsupportedVersion`](crate::ErrorCode::UnsupportedVersion).
+///
+/// Methods described as long-running are sent once and have no timeout after that. They fail with [`ClientError::ConnectionLost`] if
+/// the connection breaks. Dropping the future ends the wait, but does not undo the request. The others wait for at most the client's
+/// request timeout.
+impl Client {
+    /// Returns the state of the tier on each node that responds.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn tier_status(&self) -> Result<Vec<NodeTier>, ClientError> {
+        self.storage_nodes(StorageRequest::Status).await
+    }
+
+    /// Makes this cluster the only owner of its prefix, after a copy of the cluster has claimed it too. Long-running.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn claim_tier(&self) -> Result<Vec<NodeTier>, ClientError> {
+        self.storage_nodes(StorageRequest::Claim).await
+    }
+
+    /// Returns where the records are, for each partition whose leader responds. The result is empty if the topic is not tiered.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn describe_topic_tier(&self, topic: &str) -> Result<Vec<PartitionTier>, ClientError> {
+        let request = Inquiry::Storage(StorageRequest::DescribeTopic(topic.to_owned()));
+        let StorageResponse::Partitions(partitions) = self.inquire(request).await? else {
+            return Err(UNEXPECTED);
+        };
+        let convert = |wire::PartitionTier { index, start, local_start, uploaded_end, end }| PartitionTier {
+            index,
+            start,
+            local_start,
+            uploaded_end,
+            end,
+        };
+        Ok(partitions.into_iter().map(convert).collect())
+    }
+
+    /// Returns the times of all backups, oldest first.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn list_backups(&self) -> Result<Vec<TimestampMs>, ClientError> {
+        match self.inquire(Inquiry::Storage(StorageRequest::ListBackups)).await? {
+            StorageResponse::Backups(times) => Ok(times),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    /// Makes a backup, and returns when it is complete. Long-running.
+    ///
+    /// # Errors
+    /// As above.
+    pub async fn back_up(&self) -> Result<BackupReport, ClientError> {
+        self.storage_report(StorageRequest::BackUp).await
+    }
+
+    /// Checks that the bucket has all records of the last backup at or before `at`, or of the latest. With `reads_objects`, also
+    /// downloads them and verifies their checksums. Long-running.
+    ///
+    /// # Errors
+    /// As above. Missing or corrupt records are not an error: see [`BackupReport::problems`].
+    pub async fn verify_backup(
+        &self,
+        at: Option<TimestampMs>,
+        reads_objects: bool,
+    ) -> Result<BackupReport, ClientError> {
+        self.storage_report(StorageRequest::VerifyBackup { at, reads_objects }).await
+    }
+
+    /// Restores `topic` as the new topic `name`, from the last backup at or before `at`, or from the latest. Long-running.
+    ///
+    /// # Errors
+    /// As above. Missing or corrupt records are not an error: see [`BackupReport::problems`].
+    pub async fn restore_topic(
+        &self,
+        topic: &str,
+        name: &str,
+        at: Option<TimestampMs>,
+    ) -> Result<BackupReport, ClientError> {
+        self.storage_report(StorageRequest::RestoreTopic {
+            topic: topic.to_owned(),
+            name: name.to_owned(),
+            at,
+        })
+        .await
+    }
+
+    async fn storage_nodes(&self, request: StorageRequest) -> Result<Vec<NodeTier>, ClientError> {
+        let StorageResponse::Nodes(nodes) = self.inquire(Inquiry::Storage(request)).await? else {
+            return Err(UNEXPECTED);
+        };
+        let convert = |wire::NodeTier { node, url, problems, backlog_bytes, backed_up_at }| NodeTier {
+            node,
+            url,
+            problems,
+            backlog_bytes,
+            backed_up_at,
+        };
+        Ok(nodes.into_iter().map(convert).collect())
+    }
+
+    async fn storage_report(&self, request: StorageRequest) -> Result<BackupReport, ClientError> {
+        let StorageResponse::Report(report) = self.inquire(Inquiry::Storage(request)).await? else {
+            return Err(UNEXPECTED);
+        };
+        let wire::BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems } = report;
+        Ok(BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems })
+    }
+}

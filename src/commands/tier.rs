@@ -1,0 +1,88 @@
+//! `ringmain tier …`.
+
+use clap::Subcommand;
+use ringmain_client::{NodeTier, TimestampMs};
+use ringmain_wire::plural::size;
+use serde::Serialize;
+
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{Table, write_document, write_text};
+use crate::session::{with_client, with_long_request};
+use crate::time::format_time;
+
+/// The subcommands of `ringmain tier`.
+#[derive(Debug, Subcommand)]
+pub enum TierVerb {
+    /// Show each node's upload backlog, latest backup and problems with the object store.
+    #[command(after_help = "\
+Example:
+  ringmain tier status
+
+Nodes that do not respond are not listed.")]
+    Status(BrokerArguments),
+    /// Make this cluster the only owner of its prefix, after a copy of the cluster has claimed it too.
+    #[command(after_help = "\
+Example:
+  ringmain tier claim
+
+Stop the other cluster first, and run this on the one that you keep. The other must not use the prefix again.")]
+    Claim(BrokerArguments),
+}
+
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct StatusDocument<'a> {
+    nodes: Vec<NodeDocument<'a>>,
+}
+
+#[derive(Serialize)]
+struct NodeDocument<'a> {
+    node: u32,
+    url: &'a str,
+    backlog_bytes: u64,
+    backed_up_at_ms: Option<i64>,
+    problems: &'a [String],
+}
+
+/// Runs a `tier` subcommand.
+pub fn run(verb: &TierVerb, format: Format) -> Result<(), Failure> {
+    let mut nodes = match verb {
+        TierVerb::Status(broker) => with_client(broker, async |client| Ok(client.tier_status().await?))?,
+        TierVerb::Claim(broker) => {
+            with_long_request(broker, format, async |client| client.claim_tier().await)?
+        }
+    };
+    nodes.sort_by_key(|node| node.node);
+    match (format, verb) {
+        (Format::Json, _) => {
+            write_document(&StatusDocument { nodes: nodes.iter().map(NodeDocument::new).collect() })
+        }
+        (Format::Text, TierVerb::Status(_)) => write_text(&text(&nodes)),
+        (Format::Text, TierVerb::Claim(_)) => write_text(&format!("claimed the tier\n{}", text(&nodes))),
+    }
+}
+
+impl<'a> NodeDocument<'a> {
+    fn new(node: &'a NodeTier) -> Self {
+        Self {
+            node: node.node.get(),
+            url: &node.url,
+            backlog_bytes: node.backlog_bytes,
+            backed_up_at_ms: node.backed_up_at.map(TimestampMs::get),
+            problems: &node.problems,
+        }
+    }
+}
+
+fn text(nodes: &[NodeTier]) -> String {
+    let mut table = Table::new(&[">NODE", "URL", ">BACKLOG", "BACKED UP"]);
+    for node in nodes {
+        let backed_up = node.backed_up_at.map_or_else(|| "-".to_owned(), format_time);
+        table.row(vec![node.node.to_string(), node.url.clone(), size(node.backlog_bytes), backed_up]);
+    }
+    let problems = nodes
+        .iter()
+        .flat_map(|node| node.problems.iter().map(|problem| format!("node {}: {problem}\n", node.node)));
+    [table.render()].into_iter().chain(problems).collect()
+}
