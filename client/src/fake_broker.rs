@@ -328,7 +328,7 @@ impl FakeBroker {
                 self.answer(connection, &header, &ListTopicsResponse { topics });
             }
             Api::AlterStorage => {
-                (served.is_stalled, self.storage_requests) = (true, self.storage_requests + 1)
+                (served.is_stalled, self.storage_requests) = (true, self.storage_requests + 1);
             }
             Api::Stats => self.answer(connection, &header, &StatsResponse::default()),
             Api::Stages => self.answer(connection, &header, &StagesResponse::default()),

@@ -86,7 +86,8 @@ pub(super) async fn health(
         let (stats, cluster) = tokio::try_join!(client.stats(), client.describe_cluster())?;
         let (open, hot) =
             tokio::join!(open_transactions(client), client.hot_partitions(HotRequest::default()));
-        Ok(HealthDocument::new(&stats, Some(&cluster)).with_transactions(open).with_hot(Some(hot?)))
+        let health = HealthDocument::new(&stats, Some(&cluster)).with_transactions(open).with_hot(Some(hot?));
+        Ok(health.with_tier(client, &stats).await)
     })
     .await
 }

@@ -95,9 +95,10 @@ pub(super) async fn create(
         let topic = TopicDescription { name, configs, replication_factor, ..valid };
         return Ok(json(&TopicDocument::without_offsets(&topic)));
     }
-    let created = caller.broker.client().await?.create_topic_with_replicas(request).await?;
+    let client = caller.broker.client().await?;
+    let created = TopicDocument::without_offsets(&client.create_topic_with_replicas(request).await?);
     let location = [("location", format!("/v1/topics/{name}"))];
-    Ok((location, json_with(StatusCode::CREATED, &TopicDocument::without_offsets(&created))).into_response())
+    Ok((location, json_with(StatusCode::CREATED, &created.with_tier(client).await)).into_response())
 }
 
 /// `GET /v1/topics/{topic}`.
@@ -116,7 +117,11 @@ pub(super) async fn describe(
             let ends = ends(client, &topic).await?;
             let replicas = client.describe_replicas(&name).await?;
             let sizes = this.sizes.get(&this.node).await?;
-            Ok(TopicDocument::new(&topic, &ends).with_replicas(&replicas).with_size(&sizes))
+            Ok(TopicDocument::new(&topic, &ends)
+                .with_replicas(&replicas)
+                .with_size(&sizes)
+                .with_tier(client)
+                .await)
         }
     })
     .await
@@ -136,7 +141,7 @@ pub(super) async fn alter(
     } else {
         client.alter_topic(request).await?
     };
-    Ok(json(&TopicDocument::without_offsets(&topic)))
+    Ok(json(&TopicDocument::without_offsets(&topic).with_tier(client).await))
 }
 
 /// `POST /v1/topics/{topic}/partitions`.

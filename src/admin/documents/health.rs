@@ -9,6 +9,7 @@ use ringmain_wire::native::hot::HotResponse;
 use ringmain_wire::native::messages::{ShardStats, StatsResponse};
 use ringmain_wire::plural::{agreeing, counted};
 
+use super::tier::tier_problems;
 use super::{HotDocument, TransactionDocument, answers};
 
 answers! {
@@ -65,6 +66,7 @@ impl HealthDocument {
         let is_among_others = cluster.is_some_and(|cluster| cluster.nodes.len() > 1);
         let problems: Vec<String> = reported
             .chain(certificate_problem(stats))
+            .chain(tier_problems(stats))
             .chain(stats.shards.iter().flat_map(|shard| problems_of(shard, is_reported, is_among_others)))
             .collect();
         Self {

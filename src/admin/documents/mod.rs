@@ -10,6 +10,7 @@ mod node;
 mod quota;
 mod record;
 mod schema;
+mod tier;
 mod topic;
 mod transaction;
 mod user;
@@ -26,6 +27,7 @@ pub use self::node::{InfoDocument, StageDocument};
 pub use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
 pub use self::record::RecordDocument;
 pub use self::schema::{Field, Schema, answers, requests, schema_of};
+pub use self::tier::TierDocument;
 pub use self::topic::{
     DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, durability,
 };

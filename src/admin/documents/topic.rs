@@ -8,7 +8,7 @@ use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
 use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
 
-use super::answers;
+use super::{TierDocument, answers};
 
 /// The first and next offset of each queried partition, or why they are unknown.
 pub type Ends = BTreeMap<PartitionIndex, Result<(Offset, Offset), ClientError>>;
@@ -25,7 +25,7 @@ answers! {
         id: String,
         partitions: u32,
         replication_factor: u16,
-        /// The topic's size on the disks of the responding node; null if not requested.
+        /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
     }
 
@@ -47,7 +47,10 @@ answers! {
         /// Settings that behave differently than in Kafka, each with its actual effect. Omitted if there are none.
         #[serde(skip_serializing_if = "BTreeMap::is_empty")]
         differences: BTreeMap<String, String>,
-        /// The topic's size on the disks of the responding node; null if not requested.
+        /// Why the partitions of a topic with `remote.storage.enable` lack `tier`. Omitted unless the request for it failed.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tier_error: Option<String>,
+        /// The topic's size on the disks of the responding node, without records that are only in the tier; null if not requested.
         bytes_on_disk: Option<u64>,
     }
 
@@ -67,6 +70,9 @@ answers! {
         offsets_error: Option<String>,
         /// Null if not requested.
         replicas: Option<Vec<ReplicaDocument>>,
+        /// Omitted unless the topic is tiered, the leader responded, and the caller may ask.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        tier: Option<TierDocument>,
     }
 
     /// A replica of a partition, as its leader sees it.
@@ -158,6 +164,7 @@ impl TopicDocument {
                 damaged: *damaged,
                 offsets_error: error,
                 replicas: None,
+                tier: None,
             }
         };
         Self {
@@ -170,6 +177,7 @@ impl TopicDocument {
             configs: topic.configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect(),
             values: settings(topic).values().map(|(key, value)| (key.to_owned(), value)).collect(),
             differences: differences(topic),
+            tier_error: None,
             bytes_on_disk: None,
         }
     }

@@ -169,6 +169,27 @@ const PANELS: &[Panel] = &[
             "{{instance}}",
         )],
     },
+    Panel {
+        title: "Tier traffic",
+        unit: "Bps",
+        lines: &[
+            ("sum(rate(ringmain_tier_stored_bytes_total{instance=~\"$instance\"}[$over]))", "uploaded"),
+            ("sum(rate(ringmain_tier_downloaded_bytes_total{instance=~\"$instance\"}[$over]))", "downloaded"),
+        ],
+    },
+    Panel {
+        title: "Tier upload backlog",
+        unit: "bytes",
+        lines: &[(
+            "sum by (instance) (ringmain_tier_backlog_bytes{instance=~\"$instance\"})",
+            "{{instance}}",
+        )],
+    },
+    Panel {
+        title: "Age of the latest backup",
+        unit: "s",
+        lines: &[("max(ringmain_tier_backup_age_seconds{instance=~\"$instance\"})", "age")],
+    },
 ];
 
 /// The grid layout: Grafana's number of columns, panels per row, and panel height.

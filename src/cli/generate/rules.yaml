@@ -162,6 +162,45 @@ groups:
         annotations:
           summary: "The disk of {{ $labels.instance }} is {{ $value | humanizePercentage }} full"
           description: "Clients are not affected yet, but a full disk rejects writes. Free space or reduce retention: `ringmain topic alter NAME --set retention.ms=86400000` keeps the last day. See docs/operations.md#memory-and-disk."
+      - alert: RingmainTierUnavailable
+        expr: max by (instance) (ringmain_tier_unavailable) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the object store"
+          description: "Consumers of old records wait, no backup completes, and tiered topics outgrow their local retention, so the disk may fill. `ringmain tier status` shows the error: check the store, the network and the credentials. Uploads resume without a restart once the store responds."
+      - alert: RingmainTierNotOwner
+        expr: max by (instance) (ringmain_tier_not_owner) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot confirm that its cluster owns the tier's prefix, and uploads nothing"
+          description: "No backup completes, and tiered topics outgrow their local retention. `ringmain tier status` shows the cause. If a copy of this cluster uses the same prefix, stop the copy and run `ringmain tier claim` on the cluster that you keep."
+      - alert: RingmainTierUploadsOverdue
+        expr: sum by (instance) (ringmain_tier_overdue_partitions) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} is behind with the uploads of {{ $value }} partitions"
+          description: "Their local retention and backups wait. `ringmain tier status` shows the backlog and any errors. Records are uploaded only up to the oldest open transaction: `ringmain txn list --open` lists those."
+      - alert: RingmainTierObjectsDamaged
+        expr: sum by (instance) (increase(ringmain_tier_damaged_reads_total[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} found missing or corrupt objects in the tier"
+          description: "Consumers that reach these records get errors. The broker's log names the objects, and `ringmain backup verify --read` checks the latest backup. Make sure that no lifecycle rule or other program changes the prefix, and restore the objects if the bucket keeps versions."
+      - alert: RingmainBackupOverdue
+        expr: max by (instance) (ringmain_tier_backup_overdue) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has seen no backup for more than three backup intervals"
+          description: "A restore would lack everything since the latest backup. `ringmain tier status` shows its time and any errors. A backup also waits for open transactions: `ringmain txn list --open` lists those."
       - alert: RingmainConnectionsNearLimit
         expr: max by (instance) (ringmain_node_connections / ringmain_node_connections_limit) > 0.8 or max by (instance) (ringmain_connections / ringmain_connections_limit) > 0.8
         for: 5m

@@ -49,7 +49,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
             let (open, hot) =
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
-            Ok(health.with_transactions(open).with_hot(if_supported(hot)?))
+            Ok(health.with_transactions(open).with_hot(if_supported(hot)?).with_tier(&client, &stats).await)
         });
         let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {

@@ -82,9 +82,10 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
     // Zero selects the cluster's default.
     let replication_factor = replication_factor.unwrap_or(0);
     let request = CreateTopicRequest { name, partitions, replication_factor, configs, validate_only: false };
-    let created =
-        with_client(&broker, async |client| Ok(client.create_topic_with_replicas(request).await?))?;
-    print_result(&created, format, |topic| {
+    let (created, document) = with_client(&broker, async |client| {
+        with_document(&client, client.create_topic_with_replicas(request)).await.map_err(Failure::from)
+    })?;
+    print_result(&created, &document, format, |topic| {
         let (partitions, replicas) = (topic.partitions.len(), topic.replication_factor);
         format!(
             "created {}: partitions {partitions}, replication factor {replicas}, {}\n",
@@ -103,8 +104,10 @@ pub(super) fn alter(arguments: AlterArguments, format: Format) -> Result<(), Fai
     }
     let set = set.into_iter().map(Setting::into_entry).collect();
     let request = AlterTopicRequest { name: name.clone(), set, unset };
-    let altered = change(&broker, &name, async |client: Client| client.alter_topic(request).await)?;
-    print_result(&altered, format, |topic| {
+    let (altered, document) = change(&broker, &name, async |client: Client| {
+        with_document(&client, client.alter_topic(request)).await
+    })?;
+    print_result(&altered, &document, format, |topic| {
         let configs = topic.configs.iter().map(|entry| format!("{}={}", entry.key, entry.value));
         let configs = configs.collect::<Vec<_>>().join(" ");
         let configs = if configs.is_empty() { "all settings at their defaults" } else { &configs };
@@ -116,7 +119,7 @@ pub(super) fn alter(arguments: AlterArguments, format: Format) -> Result<(), Fai
 pub(super) fn add_partitions(arguments: &AddPartitionsArguments, format: Format) -> Result<(), Failure> {
     let AddPartitionsArguments { name, partitions, broker } = arguments;
     let grown = change(broker, name, async |client: Client| client.add_partitions(name, *partitions).await)?;
-    print_result(&grown, format, |topic| {
+    print_result(&grown, &TopicDocument::without_offsets(&grown), format, |topic| {
         format!("{} has {} partitions now\n", topic.name, topic.partitions.len())
     })
 }
@@ -143,15 +146,25 @@ fn change<T>(
     })
 }
 
+/// Returns the topic from `request` and its document, which says if `remote.storage.enable` has no effect.
+async fn with_document(
+    client: &Client,
+    request: impl Future<Output = Result<TopicDescription, ClientError>>,
+) -> Result<(TopicDescription, TopicDocument), ClientError> {
+    let topic = request.await?;
+    let document = TopicDocument::without_offsets(&topic).with_tier(client).await;
+    Ok((topic, document))
+}
+
 fn print_result(
     topic: &TopicDescription,
+    document: &TopicDocument,
     format: Format,
     text: impl FnOnce(&TopicDescription) -> String,
 ) -> Result<(), Failure> {
-    let document = TopicDocument::without_offsets(topic);
     document.difference_lines().for_each(|line| note(format, "differs_from_kafka", &line));
     match format {
-        Format::Json => write_document(&document),
+        Format::Json => write_document(document),
         Format::Text => write_text(&text(topic)),
     }
 }

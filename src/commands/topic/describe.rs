@@ -36,16 +36,16 @@ pub struct DescribeArguments {
 
 /// Prints one topic.
 pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), Failure> {
-    let (topic, ends, replicas) = with_client(&arguments.broker, async |client| {
+    let (topic, ends, replicas, document) = with_client(&arguments.broker, async |client| {
         let topic = match client.describe_topic(&arguments.name).await {
             Ok(topic) => topic,
             Err(error) => return Err(explain(&client, &arguments.name, error).await),
         };
         let ends = find_offsets(&client, &topic, patience(&arguments.broker)).await;
         let replicas = if_supported(client.describe_replicas(&arguments.name).await)?;
-        Ok((topic, ends, replicas))
+        let document = TopicDocument::new(&topic, &ends).with_tier(&client).await;
+        Ok((topic, ends, replicas, document))
     })?;
-    let document = TopicDocument::new(&topic, &ends);
     let document = match &replicas {
         Some(replicas) => document.with_replicas(replicas),
         None => document,
@@ -157,8 +157,33 @@ fn render_text(topic: &TopicDocument) -> String {
         topic.partitions.len(),
         topic.replication_factor,
         topic.durability,
-        table.render()
+        table.render() + &tier_text(topic)
     )
+}
+
+/// Returns a table of the offsets in the tier and on the leaders' disks, or nothing if the topic is not tiered.
+fn tier_text(topic: &TopicDocument) -> String {
+    if let Some(error) = &topic.tier_error {
+        return format!("\nthe offsets in the tier are unknown: {error}\n");
+    }
+    if topic.partitions.iter().all(|partition| partition.tier.is_none()) {
+        return String::new();
+    }
+    let mut table = Table::new(&[">PARTITION", ">ONLY IN TIER", ">LOCAL", ">NOT UPLOADED"]);
+    let range =
+        |start: i64, end: i64| if start < end { format!("{start}-{}", end - 1) } else { "none".to_owned() };
+    for partition in &topic.partitions {
+        let ranges = partition.tier.as_ref().map(|tier| {
+            [
+                range(tier.start_offset, tier.local_start_offset),
+                range(tier.local_start_offset, tier.end_offset),
+                range(tier.uploaded_end_offset.max(tier.local_start_offset), tier.end_offset),
+            ]
+        });
+        let ranges = ranges.unwrap_or_else(|| ["?"; 3].map(str::to_owned));
+        table.row([partition.partition.to_string()].into_iter().chain(ranges).collect());
+    }
+    format!("\n{}", table.render())
 }
 
 fn replicas(partition: &PartitionDocument) -> impl Iterator<Item = &ReplicaDocument> {
@@ -204,6 +229,19 @@ mod tests {
             partitions: vec![partition(0, false), partition(1, true)],
             configs: vec![ConfigEntry { key: "max.message.bytes".to_owned(), value: "9".to_owned() }],
         }
+    }
+
+    #[test]
+    fn a_tiered_topic_shows_where_its_offsets_are() {
+        let mut tier = ringmain_client::PartitionTier::default();
+        (tier.start, tier.local_start, tier.uploaded_end, tier.end) =
+            (Offset(5), Offset(40), Offset(70), Offset(70));
+        let text =
+            render_text(&TopicDocument::new(&topic(), &Ends::new()).with_tier_response(Ok(vec![tier])));
+        let table = "\n\nPARTITION  ONLY IN TIER  LOCAL  NOT UPLOADED\n        \
+                     0          5-39  40-69          none\n        \
+                     1             ?      ?             ?\n";
+        assert!(text.ends_with(table), "{text}");
     }
 
     #[test]
@@ -276,12 +314,14 @@ mod tests {
              \"configs\":{\"max.message.bytes\":\"9\"},\"values\":{\"cleanup.policy\":\"delete\",\
              \"compression.type\":\"producer\",\"delete.retention.ms\":\"86400000\",\
              \"flush.messages\":\"9223372036854775807\",\
-             \"flush.ms\":\"9223372036854775807\",\"max.compaction.lag.ms\":\"9223372036854775807\",\
+             \"flush.ms\":\"9223372036854775807\",\"local.retention.bytes\":\"-2\",\"local.retention.ms\":\"-2\",\
+             \"max.compaction.lag.ms\":\"9223372036854775807\",\
              \"max.message.bytes\":\"9\",\
              \"message.timestamp.after.max.ms\":\"9223372036854775807\",\
              \"message.timestamp.before.max.ms\":\"9223372036854775807\",\
              \"message.timestamp.type\":\"CreateTime\",\"min.cleanable.dirty.ratio\":\"0.5\",\"min.compaction.lag.ms\":\"0\",\
-             \"min.insync.replicas\":\"1\",\"retention.bytes\":\"-1\",\
+             \"min.insync.replicas\":\"1\",\"remote.log.copy.disable\":\"false\",\
+             \"remote.log.delete.on.disable\":\"false\",\"remote.storage.enable\":\"false\",\"retention.bytes\":\"-1\",\
              \"retention.ms\":\"604800000\",\"segment.bytes\":\"1073741824\",\"segment.ms\":\"604800000\"},\"bytes_on_disk\":null}"
         );
         let text = render_text(&document);

@@ -203,6 +203,41 @@ const COUNTERS: &[(&str, &str, &str)] = &[
     ),
     ("index_files_written_total", "index_files_written_total", "Index files written."),
     ("index_files_read_total", "index_files_read_total", "Index files read."),
+    ("tier_puts", "tier_puts_total", "PUT requests to the object store."),
+    ("tier_gets", "tier_gets_total", "GET requests to the object store."),
+    ("tier_lists", "tier_lists_total", "LIST requests to the object store."),
+    ("tier_deletes", "tier_deletes_total", "DELETE requests to the object store."),
+    ("tier_failed_requests", "tier_failed_requests_total", "Requests to the object store that failed."),
+    ("tier_uploaded_bytes", "tier_uploaded_bytes_total", "Bytes of records uploaded, before recompression."),
+    ("tier_stored_bytes", "tier_stored_bytes_total", "Bytes of objects uploaded."),
+    ("tier_downloaded_bytes", "tier_downloaded_bytes_total", "Bytes downloaded from the object store."),
+    ("tier_damaged_reads", "tier_damaged_reads_total", "Reads that found an object missing or corrupt."),
+    (
+        "tier_backlog_bytes",
+        "tier_backlog_bytes",
+        "Estimated bytes not uploaded yet, in the partitions led here.",
+    ),
+    (
+        "tier_overdue_partitions",
+        "tier_overdue_partitions",
+        "Partitions whose retention or backup has waited over a minute for uploads.",
+    ),
+    ("tier_unavailable", "tier_unavailable", "1 if the last request to the object store failed."),
+    (
+        "tier_not_owner",
+        "tier_not_owner",
+        "1 while the node cannot confirm that its cluster owns the prefix, and uploads nothing.",
+    ),
+    (
+        "tier_backup_age_seconds",
+        "tier_backup_age_seconds",
+        "Time since the latest backup was current; 0 without a backup interval.",
+    ),
+    (
+        "tier_backup_overdue",
+        "tier_backup_overdue",
+        "1 if the backup's age exceeds three backup intervals and a minute.",
+    ),
 ];
 
 /// Upper bounds of the buckets, as powers of two of nanoseconds. They coincide with bounds of the broker's own finer buckets.

@@ -1,0 +1,190 @@
+//! Adds the state of the tier to the documents for topics and health.
+
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, ErrorCode, NodeTier, PartitionTier};
+use ringmain_metadata::config::SettingsInForce;
+use ringmain_wire::native::messages::StatsResponse;
+use ringmain_wire::plural::counted;
+
+use super::{HealthDocument, TopicDocument, answers};
+
+/// How long to wait for the other nodes. The rest of a document is useful without them.
+const TIMEOUT: Duration = Duration::from_secs(3);
+const NO_TIER: &str = "no effect: the cluster has no tier (`serve --tier`), and records stay on the local disks as retention.ms and \
+                       retention.bytes say";
+
+answers! {
+    /// Where the records of a tiered partition are.
+    struct TierDocument {
+        /// The first offset that clients can read. Records from here to `local_start_offset` are only in the tier.
+        start_offset: i64,
+        /// The first offset on the leader's disk.
+        local_start_offset: i64,
+        /// The first offset that has not been uploaded.
+        uploaded_end_offset: i64,
+        /// The high watermark.
+        end_offset: i64,
+    }
+}
+
+async fn with_timeout<T>(request: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
+    let timed_out = |_| Err(ClientError::TimedOut { waited_for: "the state of the tier".to_owned() });
+    tokio::time::timeout(TIMEOUT, request).await.unwrap_or_else(timed_out)
+}
+
+impl TopicDocument {
+    /// If the topic has `remote.storage.enable`, adds where its records are, or that the cluster has no tier.
+    pub async fn with_tier(self, client: &Client) -> Self {
+        if !SettingsInForce::of(&self.configs).tier.is_enabled {
+            return self;
+        }
+        let response = with_timeout(client.describe_topic_tier(&self.name)).await;
+        self.with_tier_response(response)
+    }
+
+    /// Adds the response of [`Client::describe_topic_tier`].
+    #[must_use]
+    pub fn with_tier_response(mut self, response: Result<Vec<PartitionTier>, ClientError>) -> Self {
+        match response {
+            Ok(partitions) => {
+                for PartitionTier { index, start, local_start, uploaded_end, end, .. } in partitions {
+                    if let Some(partition) = self.partitions.get_mut(index.get() as usize) {
+                        partition.tier = Some(TierDocument {
+                            start_offset: start.get(),
+                            local_start_offset: local_start.get(),
+                            uploaded_end_offset: uploaded_end.get(),
+                            end_offset: end.get(),
+                        });
+                    }
+                }
+            }
+            Err(error) if error.is_not_permitted() => {}
+            Err(error) if matches!(error.code(), ErrorCode::Unsupported | ErrorCode::UnsupportedVersion) => {
+                self.differences.insert("remote.storage.enable".to_owned(), NO_TIER.to_owned());
+            }
+            Err(error) => self.tier_error = Some(error.to_string()),
+        }
+        self
+    }
+}
+
+impl HealthDocument {
+    /// Adds the problems that the other nodes have with the tier, if the responding node's `stats` show that there is one.
+    pub async fn with_tier(self, client: &Client, stats: &StatsResponse) -> Self {
+        if self.nodes.len() < 2 || counter(stats, "tier_unavailable").is_none() {
+            return self;
+        }
+        self.with_tier_status(with_timeout(client.tier_status()).await)
+    }
+
+    fn with_tier_status(mut self, response: Result<Vec<NodeTier>, ClientError>) -> Self {
+        match response {
+            Ok(nodes) => {
+                for other in nodes.into_iter().filter(|other| other.node.get() != self.node) {
+                    self.problems.extend(
+                        other
+                            .problems
+                            .iter()
+                            .map(|problem| format!("tier on node {}: {problem}", other.node)),
+                    );
+                }
+            }
+            Err(error) if error.is_not_permitted() => {}
+            Err(error) => {
+                self.problems.push(format!("tier: its state on the other nodes is unknown: {error}"));
+            }
+        }
+        Self { healthy: self.problems.is_empty(), ..self }
+    }
+}
+
+fn counter(stats: &StatsResponse, name: &str) -> Option<u64> {
+    let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    counters.find(|counter| counter.name == name).map(|counter| counter.value)
+}
+
+/// Returns the problems that a node's tier counters show.
+pub(super) fn tier_problems(stats: &StatsResponse) -> impl Iterator<Item = String> {
+    let count = |name| counter(stats, name).unwrap_or(0);
+    let (overdue, damaged) = (count("tier_overdue_partitions"), count("tier_damaged_reads"));
+    let all = [
+        (
+            count("tier_unavailable"),
+            "requests to the object store fail, so uploads and reads of old records wait; `ringmain tier status` says why".to_owned(),
+        ),
+        (
+            count("tier_not_owner"),
+            "this node uploads nothing, because it cannot confirm that its cluster owns the prefix; `ringmain tier status` says why"
+                .to_owned(),
+        ),
+        (
+            overdue,
+            format!(
+                "retention or a backup has waited more than a minute for the uploads of {}; see `ringmain tier status` and \
+                 `ringmain txn list --open`",
+                counted(overdue, "partition")
+            ),
+        ),
+        (
+            damaged,
+            format!("{} found an object missing or corrupt since this node started; the broker's log says which", counted(damaged, "read")),
+        ),
+        (
+            count("tier_backup_overdue"),
+            format!(
+                "the backup is overdue: the latest was current {} s ago; see `ringmain tier status`",
+                count("tier_backup_age_seconds")
+            ),
+        ),
+    ];
+    all.into_iter().filter(|(count, _)| *count > 0).map(|(_, message)| format!("tier: {message}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::NodeId;
+    use ringmain_wire::native::errors::NOT_PERMITTED;
+    use ringmain_wire::native::messages::{Counter, ShardStats, TopicDescription};
+
+    use super::*;
+
+    #[test]
+    fn only_a_cluster_without_a_tier_makes_the_setting_a_difference() {
+        let outcome = |code, message: &str| {
+            let error = ClientError::Refused { code, message: message.to_owned() };
+            let topic = TopicDescription { replication_factor: 1, ..TopicDescription::default() };
+            let topic = TopicDocument::without_offsets(&topic).with_tier_response(Err(error));
+            (topic.differences.len(), topic.tier_error.is_some())
+        };
+        assert_eq!(outcome(ErrorCode::Unsupported, "no tier"), (1, false));
+        assert_eq!(outcome(ErrorCode::UnsupportedVersion, ""), (1, false));
+        assert_eq!(outcome(ErrorCode::Unsupported, NOT_PERMITTED), (0, false));
+        assert_eq!(outcome(ErrorCode::TimedOut, ""), (0, true));
+    }
+
+    #[test]
+    fn each_tier_problem_makes_a_node_unhealthy() {
+        let problems = |name: &str, value| {
+            let counters = vec![Counter { name: format!("tier_{name}"), value }];
+            let shards = vec![ShardStats { counters, ..ShardStats::default() }];
+            HealthDocument::new(&StatsResponse { shards, ..StatsResponse::default() }, None).problems.len()
+        };
+        for name in ["unavailable", "not_owner", "overdue_partitions", "damaged_reads", "backup_overdue"] {
+            assert_eq!((problems(name, 0), problems(name, 1)), (0, 1), "{name}");
+        }
+        assert_eq!(problems("failed_requests", 9), 0);
+    }
+
+    #[test]
+    fn problems_of_other_nodes_are_added_and_its_own_are_not_repeated() {
+        let nodes = [1, 2].map(|id| {
+            let mut node = NodeTier::default();
+            (node.node, node.problems) = (NodeId(id), vec!["down".to_owned()]);
+            node
+        });
+        let stats = StatsResponse { node: NodeId(1), ..StatsResponse::default() };
+        let health = HealthDocument::new(&stats, None).with_tier_status(Ok(nodes.into()));
+        assert_eq!((health.healthy, health.problems), (false, vec!["tier on node 2: down".to_owned()]));
+    }
+}
