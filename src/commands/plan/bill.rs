@@ -4,9 +4,10 @@ use serde::Serialize;
 
 use super::prices::Prices;
 use super::sizing::Load;
+use super::tier::TierCost;
 use super::units::{DAY, GB, hundredths};
 
-const MONTH_DAYS: f64 = 30.0;
+pub(super) const MONTH_DAYS: f64 = 30.0;
 
 /// The billed resources of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -23,6 +24,7 @@ pub(super) struct BilledResources {
     /// Cross-zone traffic per month.
     pub(super) cross_zone_bytes: f64,
     pub(super) messages_a_day: Option<f64>,
+    pub(super) tier: Option<TierCost>,
 }
 
 /// The monthly cost with one kind of disk. Programs parse it, so fields may only be added.
@@ -52,6 +54,7 @@ impl BilledResources {
         egress_bytes: 10e12,
         cross_zone_bytes: 50e12,
         messages_a_day: Some(1e9),
+        tier: None,
     };
 
     /// Returns the resources for a load whose nodes and clients are spread evenly over `zones` zones.
@@ -70,6 +73,7 @@ impl BilledResources {
             egress_bytes: 0.0,
             cross_zone_bytes: load.sent() * (followers + clients) * MONTH_DAYS * DAY,
             messages_a_day: None,
+            tier: None,
         }
     }
 
@@ -83,13 +87,14 @@ impl BilledResources {
         let controllers = machine(prices.machines.controller_hour) * f64::from(self.controllers);
         let egress = hundredths(self.egress_bytes / GB * prices.network.egress_gb);
         let cross_zone = hundredths(self.cross_zone_bytes / GB * prices.network.cross_zone_gb);
+        let tier = self.tier.map_or(0.0, |tier| tier.storage + tier.requests);
         let mut months = Vec::new();
         for (name, disk) in &prices.disk {
             let storage = hundredths(self.disk_bytes / GB * disk.gb_month * count);
             let paid = (self.iops.unwrap_or(disk.iops) - disk.iops_included).max(0.0);
             let iops_each_node = hundredths(paid * disk.iops_month);
             let iops = hundredths(iops_each_node * count);
-            let total_without_controllers = hundredths(nodes + storage + iops + egress + cross_zone);
+            let total_without_controllers = hundredths(nodes + storage + iops + egress + cross_zone + tier);
             let total = hundredths(total_without_controllers + controllers);
             months.push(MonthlyCost {
                 disk: name.clone(),

@@ -10,12 +10,13 @@ use serde::Serialize;
 
 use super::bill::{BilledResources, MonthlyCost};
 use super::capacity::LoadDocument;
-use super::load::{LoadArguments, heading, no_load};
+use super::load::{LoadArguments, heading, no_load, parse_retention};
 use super::measure::Measured;
-use super::prices::{Operations, Prices};
+use super::prices::{Operations, Prices, Savings};
 use super::savings::{Bill, Outlook, Saved};
 use super::sizing::{Load, NODES_MAX};
-use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_capacity_bytes, whole};
+use super::tier::TierCost;
+use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_capacity_bytes, span, whole};
 use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::number::within;
@@ -29,6 +30,7 @@ const FILE_BYTES_MAX: u64 = 64 << 10;
 Examples:
   ringmain plan cost
   ringmain plan cost --write 100MB/s --nodes 10 --prices prices.toml
+  ringmain plan cost --write 100MB/s --retention 90d --local-retention 1d
   ringmain plan cost --from-cluster --prices prices.toml
 
 Without --write or --from-cluster it prices an example, which the other flags change: 10 nodes with 20TB each, 3 controllers, 10TB of \
@@ -40,6 +42,9 @@ pub struct CostArguments {
     /// Disk size of each node [default: what the load needs].
     #[arg(long, value_name = "SIZE", value_parser = parse_capacity_bytes)]
     disk: Option<f64>,
+    /// Use tiered storage: keep records on the disks for this long, and in an object store for all of --retention.
+    #[arg(long, value_name = "TIME", value_parser = parse_retention, allow_hyphen_values = true)]
+    local_retention: Option<f64>,
     /// Provisioned IOPS of each node [default: from the prices].
     #[arg(long, value_name = "N", value_parser = between(0.0, 1e7))]
     iops: Option<f64>,
@@ -77,6 +82,9 @@ struct CostDocument<'a> {
     egress_bytes: u128,
     cross_zone_bytes: u128,
     messages_per_day: Option<u128>,
+    /// The object store's part of each total. Omitted without `--local-retention`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tier: Option<TierCost>,
     /// The monthly cost for each kind of disk, cheapest first.
     months: Vec<MonthlyCost>,
     /// The kind of disk whose monthly cost the savings are based on. Null if they are based on a separate bill.
@@ -103,8 +111,13 @@ pub(super) fn run(arguments: &CostArguments, format: Format) -> Result<(), Failu
     let prices = arguments.prices.as_deref().map_or_else(|| Ok(Prices::built_in()), read_prices)?;
     let (load, measured) = arguments.load.find(format)?.unzip();
     let measured = measured.flatten();
-    if arguments.zones.is_some() && load.is_none() {
+    if (arguments.zones.is_some() || arguments.local_retention.is_some()) && load.is_none() {
         return Err(no_load());
+    }
+    if let Some(load) = load.filter(|load| arguments.local_retention > Some(load.retention_seconds)) {
+        let message =
+            format!("--local-retention is longer than the retention of {}", span(load.retention_seconds));
+        return Err(Failure::usage(message).hint("lower it, or raise --retention"));
     }
     let document = arguments.reckon(&prices, load.as_ref(), measured.as_ref());
     match format {
@@ -145,7 +158,8 @@ impl CostArguments {
         measured: Option<&'a Measured>,
     ) -> CostDocument<'a> {
         let usual = load.map_or(BilledResources::EXAMPLE, |load| {
-            BilledResources::for_load(load, self.zones.unwrap_or(3))
+            let retention_seconds = self.local_retention.unwrap_or(load.retention_seconds);
+            BilledResources::for_load(&Load { retention_seconds, ..*load }, self.zones.unwrap_or(3))
         });
         // The measured record rate only applies if the planned load is the measured one.
         let same = measured.zip(load).filter(|(measured, load)| {
@@ -161,12 +175,18 @@ impl CostArguments {
             egress_bytes: self.egress.unwrap_or(usual.egress_bytes),
             cross_zone_bytes: self.cross_zone.unwrap_or(usual.cross_zone_bytes),
             messages_a_day: self.messages.or(seen).or(usual.messages_a_day),
+            tier: load
+                .zip(self.local_retention)
+                .map(|(load, local)| TierCost::new(load, local, &prices.tier)),
         };
         let is_example = order == BilledResources::EXAMPLE;
         let months = order.months(prices);
         let total = self.bill.or(is_example.then_some(Bill::EXAMPLE_TOTAL));
         let cheapest = months.first().expect("prices have a kind of disk");
         let bill = total.map_or_else(|| Bill::of(cheapest), |total| Bill::divided(total, &prices.bill));
+        // A total that includes the tier cannot save on it again.
+        let is_tiered = order.tier.is_some() && total.is_none();
+        let rates = if is_tiered { Savings { tier_percent: 0.0, ..prices.savings } } else { prices.savings };
         CostDocument {
             currency: &prices.currency,
             is_example,
@@ -176,9 +196,15 @@ impl CostArguments {
             egress_bytes: whole(order.egress_bytes),
             cross_zone_bytes: whole(order.cross_zone_bytes),
             messages_per_day: order.messages_a_day.map(whole),
+            tier: order.tier,
             savings_disk: total.is_none().then(|| cheapest.disk.clone()),
             months,
-            savings: Outlook::new(bill, &prices.savings, load.map_or(1.0, |load| load.compression)),
+            savings: Outlook::new(
+                bill,
+                &rates,
+                load.map_or(1.0, |load| load.compression),
+                order.tier.is_some(),
+            ),
             bill_per_million_messages: self.bill.and_then(|total| order.per_million_messages(total)),
             operations: operations(&prices.operations),
             load: load.map(LoadDocument::new),
@@ -218,30 +244,34 @@ impl CostDocument<'_> {
         let mut head = vec![format!("{} A MONTH", self.currency.trim_start_matches('>'))];
         head.extend(self.months.iter().map(|month| format!(">{}", month.disk)));
         let mut table = Table::new(&head.iter().map(String::as_str).collect::<Vec<_>>());
-        let mut row = |name: String, cell: fn(&MonthlyCost) -> String| {
+        let mut row = |name: String, cell: &dyn Fn(&MonthlyCost) -> String| {
             table.row([name].into_iter().chain(self.months.iter().map(cell)).collect());
         };
         let each_node = self.months.first().map_or(0.0, |month| month.each_node);
         let size = |amount: u128| bytes(amount as f64);
-        row(format!("{} at {}", counted(self.nodes, "node"), grouped(each_node)), |month| {
+        row(format!("{} at {}", counted(self.nodes, "node"), grouped(each_node)), &|month| {
             grouped(month.nodes)
         });
-        row(format!("disks of {}", size(self.disk_bytes)), |month| grouped(month.storage));
-        row("IOPS".to_owned(), |month| grouped(month.iops));
-        row("  for each node".to_owned(), |month| grouped(month.iops_each_node));
-        row(format!("egress, {}", size(self.egress_bytes)), |month| grouped(month.egress));
-        row(format!("between zones, {}", size(self.cross_zone_bytes)), |month| grouped(month.cross_zone));
-        if self.controllers > 0 {
-            row(counted(self.controllers, "controller"), |month| grouped(month.controllers));
+        row(format!("disks of {}", size(self.disk_bytes)), &|month| grouped(month.storage));
+        row("IOPS".to_owned(), &|month| grouped(month.iops));
+        row("  for each node".to_owned(), &|month| grouped(month.iops_each_node));
+        if let Some(tier) = self.tier {
+            row(format!("object store, {}", size(tier.stored_bytes)), &|_| grouped(tier.storage));
+            row(format!("uploads, {} objects", grouped(tier.objects as f64)), &|_| grouped(tier.requests));
         }
-        row("total".to_owned(), |month| grouped(month.total));
+        row(format!("egress, {}", size(self.egress_bytes)), &|month| grouped(month.egress));
+        row(format!("between zones, {}", size(self.cross_zone_bytes)), &|month| grouped(month.cross_zone));
         if self.controllers > 0 {
-            row("  Ringmain needs no controllers".to_owned(), |month| {
+            row(counted(self.controllers, "controller"), &|month| grouped(month.controllers));
+        }
+        row("total".to_owned(), &|month| grouped(month.total));
+        if self.controllers > 0 {
+            row("  Ringmain needs no controllers".to_owned(), &|month| {
                 grouped(month.total_without_controllers)
             });
         }
         if self.messages_per_day.is_some_and(|messages| messages > 0) {
-            row("a million messages".to_owned(), |month| {
+            row("a million messages".to_owned(), &|month| {
                 month.per_million_messages.map(unit_price).unwrap_or_default()
             });
         }
@@ -314,6 +344,20 @@ mod tests {
     fn the_manual_shows_what_is_printed() {
         let printed = text("", None);
         assert!(include_str!("../../../docs/planning.md").contains(&printed), "{printed}");
+    }
+
+    #[test]
+    fn a_tier_shrinks_the_disks_and_is_paid_once() {
+        let line = Line::try_parse_from(["cost", "--local-retention", "1d"]).unwrap();
+        let prices = Prices::built_in();
+        let document = line.cost.reckon(&prices, Some(&EXAMPLE), None);
+        let (tier, month) = (document.tier.unwrap(), &document.months[0]);
+        assert_eq!((tier.stored_bytes, tier.storage), (60_480_000_000_000, 1391.04));
+        assert_eq!((tier.objects, tier.requests), (7_724_762, 41.71));
+        assert_eq!((document.disk_bytes, month.storage, month.total), (3_635_000_000_000, 2908.0, 23_522.75));
+        assert_eq!(document.savings.measures[1].saved, Saved::default());
+        let printed = document.text();
+        assert!(printed.contains("object store, 60.48 TB") && !printed.contains("not in this"), "{printed}");
     }
 
     #[test]

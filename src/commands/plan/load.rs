@@ -62,7 +62,7 @@ pub(super) struct LoadArguments {
     broker: BrokerArguments,
 }
 
-fn parse_retention(text: &str) -> Result<f64, String> {
+pub(super) fn parse_retention(text: &str) -> Result<f64, String> {
     let length = parse_duration(text)?;
     // Require a unit: a bare number is unlikely to mean seconds.
     if length.is_zero() || !text.ends_with(|last: char| last.is_ascii_alphabetic()) {

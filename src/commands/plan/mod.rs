@@ -1,7 +1,7 @@
 //! `plan`: estimates the capacity that a load needs and its cost.
 //!
-//! `sizing`, `bill`, `savings`, `forecast`, `prices` and `units` compute without IO. `measure` queries a cluster. The other modules parse
-//! flags and print.
+//! `sizing`, `bill`, `savings`, `forecast`, `prices`, `tier` and `units` compute without IO. `measure` queries a cluster. The other modules
+//! parse flags and print.
 
 mod bill;
 mod capacity;
@@ -12,6 +12,7 @@ mod measure;
 mod prices;
 mod savings;
 mod sizing;
+mod tier;
 mod units;
 
 use clap::Subcommand;

@@ -19,6 +19,7 @@ pub(super) struct Prices {
     /// The kinds of disk. There is at least one.
     pub(super) disk: BTreeMap<String, Disk>,
     pub(super) network: Network,
+    pub(super) tier: TierPrices,
     pub(super) bill: BillShares,
     pub(super) savings: Savings,
     pub(super) operations: Operations,
@@ -43,6 +44,13 @@ pub(super) struct Disk {
 pub(super) struct Network {
     pub(super) egress_gb: f64,
     pub(super) cross_zone_gb: f64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]
+pub(super) struct TierPrices {
+    pub(super) gb_month: f64,
+    pub(super) put_thousand: f64,
+    pub(super) get_thousand: f64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, Serialize)]

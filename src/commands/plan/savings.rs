@@ -83,14 +83,15 @@ impl Saved {
 }
 
 impl Outlook {
-    /// Computes the savings on a bill for records that are already compressed at the ratio `compression`.
-    pub(super) fn new(bill: Bill, rates: &Savings, compression: f64) -> Self {
+    /// Computes the savings on a bill for records that are already compressed at the ratio `compression`. The savings of this version
+    /// include tiered storage only with `counts_tier`.
+    pub(super) fn new(bill: Bill, rates: &Savings, compression: f64, counts_tier: bool) -> Self {
         const STORAGE: usize = 0;
         const COMPUTE: usize = 1;
         let compression_percent = (100.0 - (100.0 - rates.compression_percent) * compression).max(0.0);
         let steps = [
             ("compression", 1, STORAGE, compression_percent, true),
-            ("tiered storage", 1, STORAGE, rates.cold_percent * rates.tier_percent / 100.0, false),
+            ("tiered storage", 1, STORAGE, rates.cold_percent * rates.tier_percent / 100.0, counts_tier),
             ("shorter retention", 2, STORAGE, rates.retention_percent, true),
             ("reserved machines", 2, COMPUTE, rates.reserved_percent, true),
             ("right-sizing", 3, COMPUTE, rates.right_sizing_percent, true),
@@ -129,7 +130,7 @@ mod tests {
 
     fn example(compression: f64) -> Outlook {
         let prices = Prices::built_in();
-        Outlook::new(Bill::divided(Bill::EXAMPLE_TOTAL, &prices.bill), &prices.savings, compression)
+        Outlook::new(Bill::divided(Bill::EXAMPLE_TOTAL, &prices.bill), &prices.savings, compression, false)
     }
 
     #[test]
