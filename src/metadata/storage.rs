@@ -5,6 +5,8 @@
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
 mod deciding;
+#[cfg(test)]
+mod tier_tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 

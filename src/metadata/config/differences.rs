@@ -33,12 +33,13 @@ mod tests {
             ("compression.type", "producer", "lz4", "as their producer compressed them"),
             ("max.message.bytes", "16777216", "16777217", "above 16777216 bytes are refused"),
             ("unclean.leader.election.enable", "False", "true", "cluster recover"),
-            ("remote.storage.enable", "false", "true", "local disks"),
-            ("local.retention.ms", "-2", "1000", "local disks"),
         ] {
             assert_eq!(difference(key, same), None, "{key}");
             assert!(difference(key, other).is_some_and(|text| text.contains(words)), "{key}");
         }
-        assert_eq!(difference("retention.ms", "5"), None);
+        assert_eq!(
+            [difference("retention.ms", "5"), difference("remote.storage.enable", "true")],
+            [None, None]
+        );
     }
 }
