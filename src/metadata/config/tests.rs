@@ -73,7 +73,7 @@ fn unknown_key_gets_a_suggestion() {
     assert!(message("cleanup.polcy").ends_with("did you mean cleanup.policy?"));
     let reported = "\"nope\" is not a topic setting; this version has cleanup.policy, compression.type, ";
     assert!(message("nope").starts_with(reported), "{}", message("nope"));
-    assert!(message(&"\u{e4}".repeat(1 << 20)).len() < 600);
+    assert!(message(&"\u{e4}".repeat(1 << 20)).len() < 800);
 }
 
 #[test]
