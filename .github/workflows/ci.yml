@@ -31,6 +31,8 @@ jobs:
         run: |
           sudo apt-get --quiet update
           sudo apt-get --quiet --yes --no-install-recommends install iproute2 nftables e2fsprogs xfsprogs btrfs-progs
+      - name: Install micromamba, with which the tests install MinIO
+        uses: mamba-org/setup-micromamba@v2
       - if: github.event_name == 'push' || github.event_name == 'pull_request'
         run: cargo ci
       - if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'

@@ -18,4 +18,5 @@ pub mod rot;
 pub mod siege;
 pub mod sim;
 pub mod skip;
+pub mod tier;
 pub mod users;

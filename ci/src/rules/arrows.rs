@@ -22,6 +22,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("src/hot/", &["shard", "wire"]),
     ("src/scheduling/", &["coordinators", "shard", "wire"]),
     ("src/tier/", &["coordinators", "metadata", "shard", "wire"]),
+    ("src/buckets/", &["tier"]),
     ("src/traces/", &["shard", "wire"]),
     (
         "src/node/",

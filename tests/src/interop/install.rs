@@ -25,6 +25,9 @@ pub(super) struct Package {
 /// Path of the axe-core script within its package folder.
 const AXE_SCRIPT: &str = "node_modules/axe-core/axe.min.js";
 
+/// Path of the MinIO server within its package folder.
+const MINIO_PROGRAM: &str = "env/bin/minio";
+
 /// Marker file that records which files a package was installed from. It is written only on success.
 const INSTALLED: &str = "installed";
 
@@ -131,6 +134,14 @@ impl Package {
             "command -v kcat >/dev/null || { apt-get update --quiet && apt-get install --quiet --yes kcat; }
             ln -s \"$(command -v kcat)\" kcat",
     };
+    /// An S3 server, from conda-forge.
+    const MINIO: Self = Self {
+        name: "minio",
+        has: MINIO_PROGRAM,
+        made_of: &["minio/packages.txt"],
+        script: "micromamba create --quiet --yes --prefix \"$PWD/env\" --override-channels --channel conda-forge \
+                --file \"$sources/minio/packages.txt\"",
+    };
 
     /// Installs the package into `packages`, unless it is already installed.
     pub(super) fn install(&self, packages: &Path) -> Result<(), InteropError> {
@@ -178,6 +189,13 @@ pub fn axe() -> Result<String, InteropError> {
     Package::AXE.install(&packages)?;
     let script = packages.join(Package::AXE.name).join(AXE_SCRIPT);
     fs::read_to_string(script).map_err(InteropError::io("reading axe-core"))
+}
+
+/// Returns the path of the MinIO server, and installs it first if necessary.
+pub(crate) fn minio() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::MINIO.install(&packages)?;
+    Ok(packages.join(Package::MINIO.name).join(MINIO_PROGRAM))
 }
 
 fn lock(packages: &Path) -> io::Result<File> {

@@ -37,6 +37,7 @@ use self::error::InteropError;
 pub use self::broker::{PROGRAM, Subject};
 pub use self::clients::{CLIENTS, Client};
 pub use self::install::axe;
+pub(crate) use self::install::minio;
 pub use self::program::Programs;
 pub(crate) use self::raw::exchange as exchange_bytes;
 pub use self::{
