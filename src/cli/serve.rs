@@ -6,6 +6,7 @@ mod groups;
 mod listeners;
 mod logins;
 mod made_directories;
+mod tier;
 mod tls;
 mod traces;
 
@@ -149,6 +150,8 @@ pub(super) struct ServeArguments {
     connections: connections::ConnectionArguments,
     #[command(flatten)]
     traces: traces::TraceArguments,
+    #[command(flatten)]
+    tier: tier::TierArguments,
     /// Let the kernel choose the core of each shard.
     #[arg(long)]
     no_pin: bool,
@@ -194,6 +197,9 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
+    if let Some(settings) = arguments.tier.settings(&values)? {
+        setup = setup.with_tier(settings);
+    }
     if let Some(percent) = values.get("storage.hot_share", |text| parse_auto(text, within(1..=100_u8)))? {
         setup = setup.with_hot_share(percent);
     }
@@ -247,6 +253,7 @@ pub(super) fn check(values: &Values) -> Result<(), Failure> {
     logins::user_rules(values)?;
     logins::lifetime(values)?;
     traces::of(values)?;
+    tier::TierArguments::default().settings(values)?;
     kafka(Setup::new(options), values).map(drop)
 }
 
@@ -302,6 +309,7 @@ impl ServeArguments {
             .chain(self.logins.flags())
             .chain(self.connections.flags())
             .chain(self.traces.flags())
+            .chain(self.tier.flags())
             .filter_map(|(name, text)| Some((name, text.clone()?)));
         given.chain(self.no_pin.then(|| ("node.pin", false.to_string()))).collect()
     }

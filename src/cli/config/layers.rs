@@ -7,6 +7,7 @@ use ringmain_commands::failure::Failure;
 use ringmain_commands::suggest::nearest;
 
 use super::file::File;
+use super::keys::tier::UNQUOTED;
 use super::keys::{KEYS, Key, find};
 
 /// The prefix of environment variables. Those that also contain a double underscore are settings.
@@ -147,7 +148,8 @@ fn checked(
         });
     };
     (key.check)(text).map_err(|problem| {
-        Failure::failed("config_invalid", format!("{called}: {text:?} is not valid: {problem}"))
+        let value = if UNQUOTED.contains(&name) { "the value".to_owned() } else { format!("{text:?}") };
+        Failure::failed("config_invalid", format!("{called}: {value} is not valid: {problem}"))
     })?;
     Ok(key)
 }
@@ -246,6 +248,16 @@ mod tests {
         let wrong = resolve(&[], &[], "[node]\nshards = 0\n").map(drop);
         let words = "node.shards in r.toml: \"0\" is not valid: expected a number from 1 to 1024, or auto";
         assert_eq!(wrong, Err(Failure::failed("config_invalid", words)));
+    }
+
+    #[test]
+    fn a_misplaced_key_for_the_object_store_is_refused_and_not_repeated() {
+        for variable in
+            [("RINGMAIN_TIER__URL", "s3://id:hunter2@bucket/a"), ("RINGMAIN_TIER__CREDENTIALS", "hunter2")]
+        {
+            let message = resolve(&[], &[variable], "").unwrap_err().words();
+            assert!(message.starts_with(variable.0) && !message.contains("hunter2"), "{message}");
+        }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The table of broker settings, with the name, flag, unit, default and parser of each.
 
+pub(in crate::cli) mod tier;
 pub(in crate::cli) mod traces;
 pub(in crate::cli) mod transactions;
 
@@ -416,6 +417,11 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "how often each shard reads all of its segments",
         check: |text| parse_period(text).map(drop),
     },
+    tier::URL,
+    tier::CREDENTIALS,
+    tier::CLEANUP_INTERVAL,
+    tier::BACKUP_INTERVAL,
+    tier::BACKUP_KEEP,
     traces::URL,
     traces::HEADERS_FILE,
     traces::CA,

@@ -1,0 +1,167 @@
+//! The flags and settings for tiered storage, backups and restores.
+
+use clap::Args;
+use ringmain_commands::failure::{EXIT_USAGE, Failure};
+use ringmain_commands::time::parse_backup_time;
+use ringmain_tier::settings::{Restore, Settings};
+use ringmain_wire::ids::TimestampMs;
+
+use super::checked;
+use crate::cli::config::Values;
+use crate::cli::config::keys::tier::{
+    BACKUP_INTERVAL, BACKUP_KEEP, CLEANUP_INTERVAL, CREDENTIALS, URL, parse_credentials, parse_interval,
+    parse_interval_or_off,
+};
+
+#[derive(Debug, Default, Args)]
+pub(super) struct TierArguments {
+    /// This cluster's prefix for tiered storage and backups: `s3://bucket/prefix` or `file:///dir`.
+    #[arg(long, value_name = "URL")]
+    tier: Option<String>,
+    /// Where S3 credentials come from: keys (the AWS_* variables), instance, container or web-identity [default: keys].
+    #[arg(long, value_name = "SOURCE")]
+    tier_credentials: Option<String>,
+    /// How often objects that are no longer needed are deleted [default: 1h].
+    #[arg(long, value_name = "TIME", value_parser = checked(CLEANUP_INTERVAL.name))]
+    tier_cleanup_interval: Option<String>,
+    /// How often the cluster is backed up to its tier [default: off, only by `backup now`].
+    #[arg(long, value_name = "TIME|off", value_parser = checked(BACKUP_INTERVAL.name))]
+    backup_interval: Option<String>,
+    /// How long backups are kept; the latest is always kept [default: 7d].
+    #[arg(long, value_name = "TIME", value_parser = checked(BACKUP_KEEP.name))]
+    backup_keep: Option<String>,
+    /// Restore an empty cluster from the backups at this prefix, which is only read.
+    #[arg(long, value_name = "URL")]
+    restore: Option<String>,
+    /// Restore the last backup at or before this time, as in 2026-01-31T12:00 (UTC), RFC 3339 or -1h [default: the latest].
+    #[arg(long, value_name = "TIME", requires = "restore", allow_hyphen_values = true, value_parser = parse_backup_time)]
+    at: Option<TimestampMs>,
+}
+
+impl TierArguments {
+    /// Returns the flag values, each with the name of its setting.
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 5] {
+        [
+            (URL.name, &self.tier),
+            (CREDENTIALS.name, &self.tier_credentials),
+            (CLEANUP_INTERVAL.name, &self.tier_cleanup_interval),
+            (BACKUP_INTERVAL.name, &self.backup_interval),
+            (BACKUP_KEEP.name, &self.backup_keep),
+        ]
+    }
+
+    /// Returns the settings of the tier service, if there is a tier or a backup to restore. Sends no request.
+    pub(super) fn settings(&self, values: &Values) -> Result<Option<Settings>, Failure> {
+        // `Values::get` and clap would repeat an invalid value, which could be a key.
+        let credentials = parse_credentials(values.text(CREDENTIALS.name).unwrap_or_default())
+            .map_err(|problem| Failure::usage(format!("{}: {problem}", values.spoken(CREDENTIALS.name))))?;
+        let open = |name: &str, url: &str| {
+            ringmain_buckets::open(url, &|variable| std::env::var(variable).ok(), credentials)
+                .map_err(|problem| Failure::from_message(EXIT_USAGE, "usage", &format!("{name}: {problem}")))
+        };
+        let tier_name = values.spoken(URL.name);
+        let tier = values.text(URL.name).map(|url| open(&tier_name, url)).transpose()?;
+        let source = self.restore.as_ref().map(|url| open("--restore", url)).transpose()?;
+        let backup_interval = values.get(BACKUP_INTERVAL.name, parse_interval_or_off)?;
+        match (&tier, &source) {
+            (None, _) if backup_interval.is_some() => {
+                let message =
+                    format!("{}: there is no tier to back up to", values.spoken(BACKUP_INTERVAL.name));
+                Err(Failure::usage(message).hint("add --tier URL"))
+            }
+            (Some(tier), Some(source)) if overlap(tier.url(), source.url()) => {
+                let message = format!("--restore {} overlaps {tier_name} {}", source.url(), tier.url());
+                Err(Failure::usage(message)
+                    .hint("give the restored cluster a new prefix, neither inside nor around the old one"))
+            }
+            (None, None) => Ok(None),
+            _ => Ok(Some(Settings {
+                tier,
+                restore: source.map(|source| Restore { source, at: self.at }),
+                backup_interval,
+                backup_keep: values.get(BACKUP_KEEP.name, parse_interval)?,
+                cleanup_interval: values.get(CLEANUP_INTERVAL.name, parse_interval)?,
+                ..Settings::default()
+            })),
+        }
+    }
+}
+
+/// Returns whether two prefixes are the same, or one is inside the other.
+fn overlap(one: &str, other: &str) -> bool {
+    let segments = |url: &str| -> Vec<String> {
+        // Different paths can lead to one directory. Only the part that exists can be resolved.
+        let resolved = url.strip_prefix("file://").and_then(|path| {
+            let mut ancestors = std::path::Path::new(path).ancestors();
+            ancestors.find_map(|ancestor| {
+                let rest = path.strip_prefix(ancestor.to_str()?)?;
+                Some(format!("file://{}/{rest}", ancestor.canonicalize().ok()?.display()))
+            })
+        });
+        let segments = resolved.as_deref().unwrap_or(url).split('/');
+        segments.filter(|segment| !segment.is_empty()).map(str::to_owned).collect()
+    };
+    segments(one).into_iter().zip(segments(other)).all(|(one, other)| one == other)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Debug, Parser)]
+    struct Line {
+        #[command(flatten)]
+        serve: crate::cli::serve::ServeArguments,
+    }
+
+    fn settings(line: &str) -> Result<Option<Settings>, String> {
+        let line = Line::try_parse_from(["serve"].into_iter().chain(line.split_whitespace()));
+        let serve = line.map_err(|error| error.to_string())?.serve;
+        let values = Values::resolve(&serve.flags(), std::iter::empty(), None).unwrap();
+        serve.tier.settings(&values).map_err(|failure| failure.words())
+    }
+
+    #[test]
+    fn flags_reach_the_settings() {
+        let directory = tempfile::tempdir().unwrap();
+        let url = format!("file://{}", directory.path().display());
+        assert!(settings("").unwrap().is_none());
+        let plain = settings(&format!("--tier {url}")).unwrap().unwrap();
+        assert_eq!(format!("{:?}", Settings { tier: None, ..plain }), format!("{:?}", Settings::default()));
+        let line = format!(
+            "--tier {url}/new --restore {url}/old --at 2023-11-14T22:13 --backup-interval 2 --backup-keep 3 --tier-cleanup-interval 4"
+        );
+        let all = settings(&line).unwrap().unwrap();
+        let restore = all.restore.unwrap();
+        assert!(all.tier.unwrap().url().contains("/new") && restore.source.url().contains("/old"));
+        assert_eq!(restore.at, Some(TimestampMs(1_699_999_980_000)));
+        assert_eq!(
+            [all.backup_interval.unwrap(), all.backup_keep, all.cleanup_interval],
+            [2, 3, 4].map(Duration::from_secs)
+        );
+    }
+
+    #[test]
+    fn flags_that_cannot_work_together_are_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::create_dir(directory.path().join("old")).unwrap();
+        std::os::unix::fs::symlink("old", directory.path().join("link")).unwrap();
+        let url = format!("file://{}", directory.path().display());
+        for (line, words) in [
+            ("--backup-interval 10m".to_owned(), "add --tier"),
+            ("--at -1h".to_owned(), "--restore"),
+            (format!("--tier {url} --backup-interval 0"), "1s or more"),
+            (format!("--tier {url}/old --restore {url}/old/"), "overlaps"),
+            (format!("--tier {url}/link/new --restore {url}/old"), "overlaps"),
+            (format!("--tier {url} --restore {url}/old"), "overlaps"),
+        ] {
+            let message = settings(&line).unwrap_err();
+            assert!(message.contains(words), "{line}: {message}");
+        }
+        assert!(overlap("s3://b", "s3://b/a") && !overlap("s3://b/a", "s3://b/a2"));
+    }
+}
