@@ -17,6 +17,7 @@ pub use ringmain_wire::native::messages::{
 };
 pub use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
 pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
+pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
 };

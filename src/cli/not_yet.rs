@@ -2,7 +2,6 @@
 
 use clap::Subcommand;
 use ringmain_commands::common::Ignored;
-use ringmain_commands::topic::TopicVerb;
 
 use super::arguments::Command;
 
@@ -19,7 +18,6 @@ pub(super) enum NotYet {
 pub(super) fn find(command: &Command) -> Option<String> {
     let name = match command {
         Command::NotYet(noun) => noun.name(),
-        Command::Topic { verb: TopicVerb::Undelete(_) } => "topic undelete",
         Command::Serve(_)
         | Command::Demo(_)
         | Command::Config { .. }

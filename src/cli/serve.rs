@@ -87,6 +87,9 @@ pub(super) struct ServeArguments {
     /// Whether to create a topic when a Kafka client requests one that does not exist [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("topics.auto_create"))]
     auto_create_topics: Option<String>,
+    /// How long a deleted topic can be undeleted; 0 deletes topics for good [default: 1d].
+    #[arg(long, value_name = "TIME", value_parser = checked("topics.trash"))]
+    trash: Option<String>,
     /// Number of partitions for a topic if a Kafka client does not specify it [default: 1].
     #[arg(long, value_name = "N", value_parser = checked("topics.partitions"))]
     topic_partitions: Option<String>,
@@ -199,6 +202,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     }
     let driver = values.get("node.driver", |text| parse_auto(text, parse_driver))?;
     setup = setup.with_transaction_timeout_max(values.get(TIMEOUT_MAX.name, parse_timeout_max)?);
+    setup = setup.with_trash(values.get("topics.trash", ringmain_commands::time::parse_duration)?);
     kafka(setup.with_driver(driver).with_groups(groups::of(&values)?), &values)?.serve().map_err(|error| {
         made.remove_unused();
         failure_of(&error)
@@ -279,6 +283,7 @@ impl ServeArguments {
             ("listen.kafka", &self.kafka),
             ("listen.advertise", &self.advertise),
             ("topics.auto_create", &self.auto_create_topics),
+            ("topics.trash", &self.trash),
             ("topics.partitions", &self.topic_partitions),
             (TIMEOUT_MAX.name, &self.transaction_timeout_max),
             ("listen.http", &self.http),

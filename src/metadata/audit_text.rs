@@ -8,11 +8,23 @@ use ringmain_access::users::AlterUser;
 use super::catalog::Catalog;
 use super::controller::{AddPartitions, AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
+use super::storage::StorageChange;
 
 impl Command {
     /// Describes what the command changes. `None` if it makes no change that a client has requested.
     #[doc(hidden)]
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
+        let name_of =
+            |id| catalog.by_id(id).map_or_else(|| id.to_string(), |topic| format!("{:?} ({id})", topic.name));
+        match StorageChange::of_command(self) {
+            Some(StorageChange::Undelete { id, name }) => {
+                return Some(Description::new(format!("topic {} undeleted as {name:?}", name_of(id))));
+            }
+            Some(StorageChange::PurgeTrashed { id, .. }) => {
+                return Some(Description::new(format!("topic {} purged from the trash", name_of(id))));
+            }
+            _ => {}
+        }
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,

@@ -169,6 +169,9 @@ impl Catalog {
     /// Returns a partition's display name, which uses the topic name if it is known.
     pub fn name_of(&self, partition: PartitionId) -> String {
         match self.by_id(partition.topic) {
+            Some(topic) if self.trashed_at(topic.id).is_some() => {
+                format!("{}/{} (deleted)", topic.name, partition.index)
+            }
             Some(topic) => format!("{}/{}", topic.name, partition.index),
             None if partition == PartitionId::METADATA => "the metadata log".to_owned(),
             None => partition.to_string(),

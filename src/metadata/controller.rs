@@ -10,7 +10,7 @@ use std::collections::VecDeque;
 use crate::storage::{self, StorageChange};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TopicId};
+use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
@@ -193,6 +193,8 @@ pub struct Controller {
     /// The nodes that may be unable to read layout changes.
     outdated: Vec<NodeId>,
     paused_until: Option<Mono>,
+    /// The current time, if deleted topics go to the trash.
+    trash_at: Option<TimestampMs>,
 }
 
 #[derive(Debug)]
@@ -215,6 +217,7 @@ impl Controller {
             level: Level::NEWEST,
             outdated: Vec::new(),
             paused_until: None,
+            trash_at: None,
         }
     }
 
@@ -242,6 +245,12 @@ impl Controller {
     /// Sets the nodes that have not reported that they can read layout changes.
     pub fn handle_outdated(&mut self, nodes: Vec<NodeId>) {
         self.outdated = nodes;
+    }
+
+    /// Sets the time with which deleted topics go to the trash. With `None` they are deleted for good.
+    #[doc(hidden)]
+    pub fn set_trash_time(&mut self, now: Option<TimestampMs>) {
+        self.trash_at = now;
     }
 
     /// Queues a command.
@@ -299,6 +308,7 @@ impl Controller {
         | Change::AlterAcls(_)
         | Change::AlterQuota(_)
         | Change::Layout(_) = self.current.as_ref()?.change
+            && !matches!(self.current.as_ref()?.decided, Decided::Deleted(_))
         {
             // These changes are idempotent, so the requester can safely retry.
             return self.handle_log_failed(Reason::NotLeader);
@@ -354,7 +364,9 @@ impl Controller {
             }
             Command::Alter(request) => alter(catalog, &request, self.level),
             Command::AddPartitions(request) => add_partitions(catalog, &request),
-            Command::Delete(request) => delete(catalog, &request),
+            Command::Delete(request) => {
+                delete(catalog, &request, self.trash_at.filter(|_| self.level >= Level::STORAGE))
+            }
             Command::AlterUser(request) => users::alter(catalog, &request, self.level),
             Command::AlterAcls(request) => permissions::alter(catalog, request, self.level),
             Command::Layout(layout_change) => {
@@ -450,14 +462,18 @@ fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided
     Ok((Decided::Topic(topic.id), Some(change)))
 }
 
-fn delete(catalog: &Catalog, request: &DeleteTopic) -> Result<(Decided, Option<Change>), Refusal> {
-    let id = known(catalog, &request.name)?.id;
-    if request.id.is_some_and(|expected| expected != id) {
+fn delete(
+    catalog: &Catalog,
+    request: &DeleteTopic,
+    trash_at: Option<TimestampMs>,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    let topic = known(catalog, &request.name)?;
+    if request.id.is_some_and(|expected| expected != topic.id) {
         let message =
             format!("topic {:?} was deleted and created again; it has another id now", request.name);
         return Err(Refusal { reason: Reason::UnknownTopicOrPartition, message });
     }
-    Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id })))
+    Ok((Decided::Deleted(topic.id), Some(storage::trash::deletion(catalog, topic, trash_at))))
 }
 
 fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {

@@ -5,6 +5,7 @@
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
 mod deciding;
+pub mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,6 +61,20 @@ pub enum StorageChange {
     Replay(Vec<u8>),
     /// Ends the restore of a whole cluster.
     EndRestore,
+    /// Takes a topic out of the trash. Only a request: it is logged as [`Reveal`](Self::Reveal).
+    Undelete {
+        /// The topic.
+        id: TopicId,
+        /// Its name from now on.
+        name: String,
+    },
+    /// Deletes a topic in the trash for good, unless it has been undeleted since. Only a request: it is logged as [`Change::DeleteTopic`].
+    PurgeTrashed {
+        /// The topic.
+        id: TopicId,
+        /// When it was moved to the trash.
+        at: TimestampMs,
+    },
 }
 
 /// Where a tiered partition begins. The records from here up to the local log start are in the bucket.
@@ -216,6 +231,16 @@ impl Catalog {
         self.topics.values()
     }
 
+    /// Looks up a topic by id for a client, to which hidden topics do not exist.
+    pub fn visible(&self, id: TopicId) -> Option<&Topic> {
+        self.by_id(id).filter(|_| !self.storage.hidden.contains_key(&id))
+    }
+
+    /// Returns the topic of a partition, if the partition exists for clients.
+    pub fn visible_topic_of(&self, partition: PartitionId) -> Option<&Topic> {
+        self.topic_of(partition).filter(|topic| !self.storage.hidden.contains_key(&topic.id))
+    }
+
     /// Returns whether a topic keeps old records in the tier.
     pub fn is_tiered(&self, topic: &Topic) -> bool {
         let settings = topic.settings_in_force();
@@ -252,7 +277,10 @@ impl Catalog {
                 self.hide(id, Hidden::Restoring(source));
                 return changes;
             }
-            StorageChange::Purge(_) | StorageChange::Replay(_) => {}
+            StorageChange::Purge(_)
+            | StorageChange::Replay(_)
+            | StorageChange::Undelete { .. }
+            | StorageChange::PurgeTrashed { .. } => {}
         }
         PartitionChanges::default()
     }

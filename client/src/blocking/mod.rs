@@ -9,6 +9,7 @@ mod reading;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;
+mod trash;
 
 use std::future::Future;
 use std::pin::{Pin, pin};

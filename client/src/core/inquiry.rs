@@ -14,6 +14,7 @@ use ringmain_wire::native::messages::{
 };
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
@@ -62,6 +63,12 @@ pub(crate) enum Inquiry {
     CheckPassword(CheckPasswordRequest),
     /// Checks whether this client may write to a topic.
     CheckWrite(TopicId),
+    /// Lists the topics in the trash.
+    DeletedTopics,
+    /// Takes a topic out of the trash.
+    Undelete(UndeleteTopicRequest),
+    /// Deletes a topic in the trash for good.
+    Purge(PurgeTopicRequest),
 }
 
 impl Inquiry {
@@ -72,6 +79,8 @@ impl Inquiry {
                 | Self::AlterAcls(_)
                 | Self::AlterQuota(_)
                 | Self::Reassign(_)
+                | Self::Undelete(_)
+                | Self::Purge(_)
                 | Self::Decommission(_)
                 | Self::Recover(_)
         )
@@ -83,6 +92,9 @@ impl Inquiry {
             Self::Replicas(_) => Api::DescribeReplicas,
             Self::Topics => Api::Leaders,
             Self::Drivers => Api::Drivers,
+            Self::DeletedTopics => Api::ListDeletedTopics,
+            Self::Undelete(_) => Api::UndeleteTopic,
+            Self::Purge(_) => Api::PurgeTopic,
             Self::Users => Api::ListUsers,
             Self::AlterUser(_) => Api::AlterUser,
             Self::TopicSizes => Api::TopicSizes,
@@ -154,6 +166,7 @@ impl AdminRequests {
                 Inquiry::Cluster
                 | Inquiry::Drivers
                 | Inquiry::Users
+                | Inquiry::DeletedTopics
                 | Inquiry::Acls
                 | Inquiry::Quotas
                 | Inquiry::TopicSizes => {
@@ -164,6 +177,12 @@ impl AdminRequests {
                     connection.send(api, &body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::Hot(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Undelete(body) => {
+                    connection.send(api, body, Vec::new(), deadline, purpose);
+                }
+                Inquiry::Purge(body) => {
                     connection.send(api, body, Vec::new(), deadline, purpose);
                 }
                 Inquiry::AlterUser(body) => {
@@ -258,6 +277,11 @@ impl AdminRequests {
 }
 
 impl super::ClientCore {
+    /// Discards what is known about the name that an undeleted topic has taken.
+    pub(crate) fn handle_undeleted(&mut self, name: &str) {
+        self.cluster.handle_created_or_deleted(name);
+    }
+
     /// Requests partition moves, for drivers that observe the result themselves.
     pub fn reassign(&mut self, now: Duration, request: ReassignRequest, timeout: Duration) -> RequestId {
         self.inquire(now, Inquiry::Reassign(request), timeout)

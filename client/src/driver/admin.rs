@@ -96,7 +96,7 @@ impl Client {
             .await
     }
 
-    /// Deletes a topic and its records. Returns the deleted topic's ID.
+    /// Deletes a topic, which the broker keeps in its [trash](Self::list_deleted_topics) for a while. Returns the deleted topic's ID.
     ///
     /// # Errors
     /// As above.

@@ -23,6 +23,7 @@ mod spans;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;
+mod trash;
 mod users;
 mod warning;
 

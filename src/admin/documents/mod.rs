@@ -27,7 +27,8 @@ pub use self::quota::{DEFAULT as QUOTA_DEFAULT, QuotaDocument, QuotasDocument};
 pub use self::record::RecordDocument;
 pub use self::schema::{Field, Schema, answers, requests, schema_of};
 pub use self::topic::{
-    DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, durability,
+    DeletedDocument, Ends, PartitionDocument, ReplicaDocument, TopicDocument, TopicsDocument, TrashDocument,
+    durability,
 };
 pub use self::transaction::{AbortedDocument, TransactionDocument, TransactionsDocument};
 pub use self::user::{DeletedUsersDocument, UserDocument, UsersDocument};

@@ -7,6 +7,7 @@ use ringmain_metadata::config::{self, IN_SYNC_MIN, SettingsInForce};
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
 use ringmain_wire::native::cluster::{NO_NODE, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::messages::{PartitionMetadata, TopicDescription, TopicSize, TopicSummary};
+use ringmain_wire::native::trash::DeletedTopic;
 
 use super::answers;
 
@@ -82,6 +83,35 @@ answers! {
     struct DeletedDocument {
         name: String,
         id: String,
+    }
+
+    /// The deleted topics that can be undeleted, oldest deletion first.
+    struct TrashDocument {
+        topics: Vec<TrashedDocument>,
+    }
+
+    /// A topic in the trash.
+    struct TrashedDocument {
+        name: String,
+        id: String,
+        partitions: u32,
+        replication_factor: u16,
+        /// When it was deleted, in milliseconds since 1970.
+        deleted_at: i64,
+    }
+}
+
+impl TrashDocument {
+    /// Creates the document for these topics.
+    pub fn new(topics: &[DeletedTopic]) -> Self {
+        let document = |DeletedTopic { topic, deleted_at }: &DeletedTopic| TrashedDocument {
+            name: topic.name.clone(),
+            id: topic.id.to_string(),
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            deleted_at: deleted_at.get(),
+        };
+        Self { topics: topics.iter().map(document).collect() }
     }
 }
 

@@ -67,10 +67,16 @@ pub struct AddPartitionsArguments {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example: ringmain topic delete orders")]
+#[command(after_help = "\
+Examples:
+  ringmain topic delete orders
+  ringmain topic delete orders --now")]
 pub struct DeleteArguments {
     /// Name of the topic.
     name: String,
+    /// Delete it for good and free its space. If no topic has the name, this applies to the one deleted last.
+    #[arg(long)]
+    now: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
@@ -123,8 +129,12 @@ pub(super) fn add_partitions(arguments: &AddPartitionsArguments, format: Format)
 
 /// Deletes a topic.
 pub(super) fn delete(arguments: &DeleteArguments, format: Format) -> Result<(), Failure> {
-    let DeleteArguments { name, broker } = arguments;
-    let id: TopicId = change(broker, name, async |client: Client| client.delete_topic(name).await)?;
+    let DeleteArguments { name, now, broker } = arguments;
+    let id: TopicId = if *now {
+        with_client(broker, async |client| super::trash::delete_now(&client, name).await)?
+    } else {
+        change(broker, name, async |client: Client| client.delete_topic(name).await)?
+    };
     match format {
         Format::Json => write_document(&DeletedDocument { name: name.clone(), id: id.to_string() }),
         Format::Text => write_text(&format!("deleted {name}\n")),
@@ -143,7 +153,7 @@ fn change<T>(
     })
 }
 
-fn print_result(
+pub(super) fn print_result(
     topic: &TopicDescription,
     format: Format,
     text: impl FnOnce(&TopicDescription) -> String,

@@ -13,17 +13,24 @@ use crate::session::with_client;
 #[command(after_help = "\
 Examples:
   ringmain topic list
+  ringmain topic list --deleted
   ringmain topic list --format json")]
 pub struct ListArguments {
     /// Also list the broker's internal topics.
     #[arg(long)]
     internal: bool,
+    /// List the deleted topics that can be undeleted instead.
+    #[arg(long, conflicts_with = "internal")]
+    deleted: bool,
     #[command(flatten)]
     broker: BrokerArguments,
 }
 
 /// Prints all topics, ordered by name.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
+    if arguments.deleted {
+        return super::trash::list(&arguments.broker, format);
+    }
     let topics =
         with_client(&arguments.broker, async |client| Ok(client.list_topics(arguments.internal).await?))?;
     match format {

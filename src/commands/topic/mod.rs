@@ -8,6 +8,7 @@ mod leaderless;
 mod list;
 mod produce;
 mod setting;
+mod trash;
 mod unknown;
 
 use clap::Subcommand;
@@ -19,8 +20,9 @@ use self::hot::HotArguments;
 pub use self::hot::text as hot_text;
 use self::list::ListArguments;
 use self::produce::ProduceArguments;
+use self::trash::UndeleteArguments;
 use super::failure::Failure;
-use crate::common::{Format, Ignored};
+use crate::common::Format;
 
 /// The subcommands of `ringmain topic`.
 #[derive(Debug, Subcommand)]
@@ -37,11 +39,10 @@ pub enum TopicVerb {
     Alter(AlterArguments),
     /// Raise the number of partitions of a topic.
     AddPartitions(AddPartitionsArguments),
-    /// Delete a topic and its records.
+    /// Delete a topic. It can be undeleted for a day by default.
     Delete(DeleteArguments),
-    /// Restore a deleted topic (not implemented).
-    #[command(hide = true)]
-    Undelete(Ignored),
+    /// Bring back a deleted topic with its records.
+    Undelete(UndeleteArguments),
     /// Write lines of stdin or files to a topic, one record per line.
     Produce(ProduceArguments),
     /// Read records of a topic.
@@ -58,7 +59,7 @@ pub fn run(verb: TopicVerb, format: Format) -> Result<(), Failure> {
         TopicVerb::Alter(arguments) => administer::alter(arguments, format),
         TopicVerb::AddPartitions(arguments) => administer::add_partitions(&arguments, format),
         TopicVerb::Delete(arguments) => administer::delete(&arguments, format),
-        TopicVerb::Undelete(_) => unreachable!("refused before"),
+        TopicVerb::Undelete(arguments) => trash::undelete(&arguments, format),
         TopicVerb::Produce(arguments) => produce::run(&arguments, format),
         TopicVerb::Consume(arguments) => consume::run(&arguments, format),
     }

@@ -148,11 +148,11 @@ impl Coordinator {
                 self.answer(ticket, Answer::EndTransaction(Ok(())));
             }
             AppendAction::Delete(ticket) => self.answer(ticket, Answer::Delete(result)),
-            AppendAction::Fetch(ticket, fetch) => {
+            AppendAction::Fetch(ticket, fetch, hidden) => {
                 let offsets = match result {
                     Err(GroupError::NotCoordinator) => Err(GroupError::NotCoordinator),
                     // Records whose append failed are written again later and take effect then.
-                    _ => self.fetch(&fetch),
+                    _ => self.fetch(&fetch, &hidden),
                 };
                 self.answer(ticket, Answer::FetchOffsets(offsets));
             }

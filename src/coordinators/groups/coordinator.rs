@@ -157,12 +157,19 @@ impl Coordinator {
             }
             Request::FetchOffsets(fetch) => {
                 let has_news = self.catch_up(now, &fetch.group, topics);
-                let offsets = self.fetch(&fetch);
+                let held = self
+                    .groups
+                    .get(fetch.group.as_str())
+                    .into_iter()
+                    .flat_map(|group| group.offsets.topics());
+                let hidden: Vec<String> =
+                    held.filter(|topic| topics.find_hidden(topic).is_some()).map(str::to_owned).collect();
+                let offsets = self.fetch(&fetch, &hidden);
                 if offsets.is_ok() {
                     self.renew_fetched(now, &fetch, topics);
                 }
                 if has_news {
-                    self.after_appends(now, AppendAction::Fetch(ticket, fetch));
+                    self.after_appends(now, AppendAction::Fetch(ticket, fetch, hidden));
                 } else {
                     self.answer(ticket, Answer::FetchOffsets(offsets));
                 }
@@ -364,7 +371,12 @@ impl Coordinator {
         self.with_group(now, name, act).expect("it is there")
     }
 
-    pub(super) fn fetch(&self, fetch: &FetchOffsets) -> Result<Vec<TopicOffsets>, GroupError> {
+    /// Returns a group's offsets, as if it had none for the `hidden` topics.
+    pub(super) fn fetch(
+        &self,
+        fetch: &FetchOffsets,
+        hidden: &[String],
+    ) -> Result<Vec<TopicOffsets>, GroupError> {
         let group = self.groups.get(fetch.group.as_str());
         if let (Some(consumers), Some((member, epoch))) =
             (group.and_then(|it| it.consumers.as_ref()), &fetch.member)
@@ -373,6 +385,10 @@ impl Coordinator {
             consumers.check_caller(&from)?;
         }
         let mut topics = group.map_or(&Offsets::default(), |group| &group.offsets).fetch(fetch);
+        topics.retain(|topic| fetch.topics.is_some() || !hidden.contains(&topic.topic));
+        for topic in topics.iter_mut().filter(|topic| hidden.contains(&topic.topic)) {
+            topic.partitions.iter_mut().for_each(|(_, committed)| *committed = None);
+        }
         if fetch.wants_stable {
             self.mark_unstable(&fetch.group, &mut topics);
         }

@@ -46,8 +46,8 @@ pub(super) enum AppendAction {
     EndTransaction(Ticket, Marker),
     /// Respond to the deletion of a group.
     Delete(Ticket),
-    /// Respond to an offset fetch, once topic changes have been applied to the offsets.
-    Fetch(Ticket, FetchOffsets),
+    /// Respond to an offset fetch, once topic changes have been applied to the offsets. The list names the hidden topics.
+    Fetch(Ticket, FetchOffsets, Vec<String>),
     /// Hand out a generation's assignments. The leader's id distinguishes the generation from one with the same number in an earlier group
     /// of the same name.
     Assign { group: Name, generation: (i32, Option<Name>), assignments: BTreeMap<Name, Bytes> },

@@ -23,6 +23,12 @@ pub trait Topics {
     /// Returns a group's timing overrides, which are stored with the settings of the offsets topic.
     fn own_times(&self, group: &str) -> OwnTimes;
 
+    /// Returns the topic that last had this name, if it may still come back. Its offsets are kept, but not shown.
+    #[doc(hidden)]
+    fn find_hidden(&self, _name: &str) -> Option<TopicId> {
+        None
+    }
+
     /// Returns whether a partition exists.
     fn has(&self, name: &str, partition: PartitionIndex) -> bool {
         self.find(name).is_some_and(|topic| partition.get() < topic.partitions)

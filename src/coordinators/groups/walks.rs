@@ -195,7 +195,10 @@ impl Coordinator {
                 let Some(topics) = topics else { return };
                 for group in groups {
                     let gone = self.offsets_of(group).filter_map(|(topic, committed)| {
-                        let existing = topics.find(topic).map(|existing| existing.id);
+                        let existing = topics
+                            .find(topic)
+                            .map(|existing| existing.id)
+                            .or_else(|| topics.find_hidden(topic));
                         let is_gone =
                             existing.is_none() || committed.topic_id.is_some_and(|id| existing != Some(id));
                         is_gone.then_some((topic, committed.topic_id))

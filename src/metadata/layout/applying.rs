@@ -128,7 +128,7 @@ impl Catalog {
     /// Returns whether any moves are in progress or will be started automatically.
     pub(super) fn has_moves(&self) -> bool {
         let grows = |topic| planning::grows(self, topic);
-        !self.layout.moving.is_empty() || !self.layout.leaving.is_empty() || self.topics().any(grows)
+        !self.layout.moving.is_empty() || !self.layout.leaving.is_empty() || self.stored_topics().any(grows)
     }
 
     fn clear_throttle(&mut self) {

@@ -38,7 +38,8 @@ pub fn grows(catalog: &Catalog, topic: &Topic) -> bool {
 /// Returns the partitions that need a move, each with its intended number of replicas.
 pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)> {
     let leaving = catalog.layout.leaving();
-    let topics = catalog.topics().map(|topic| (topic, grows(catalog, topic)));
+    let hidden = catalog.storage().hidden.keys().filter_map(|&id| catalog.by_id(id));
+    let topics = catalog.topics().chain(hidden).map(|topic| (topic, grows(catalog, topic)));
     topics.filter(|(_, grows)| *grows || !leaving.is_empty()).flat_map(move |(topic, grows)| {
         topic.partition_ids().filter_map(move |id| {
             let target = topic.places.target(id.index);

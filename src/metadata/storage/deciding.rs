@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
 
-use super::{ClusterRestore, StartUpdate, StorageChange};
+use super::{ClusterRestore, StartUpdate, StorageChange, trash};
 use crate::catalog::{Catalog, Change};
 use crate::config::SettingsInForce;
 use crate::controller::{Decided, Refusal, check_name, nodes};
@@ -19,6 +19,8 @@ pub(crate) fn decide(
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
     let change = match change {
+        StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),
+        StorageChange::PurgeTrashed { id, at } => return trash::purge(catalog, id, at),
         StorageChange::Purge(id) | StorageChange::Trash { id, .. } | StorageChange::Reveal { id, .. }
             if catalog.by_id(id).is_none() =>
         {
@@ -71,7 +73,7 @@ pub(crate) fn decide(
     Ok((Decided::Valid, change))
 }
 
-fn check_free(catalog: &Catalog, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_free(catalog: &Catalog, name: &str) -> Result<(), Refusal> {
     check_name(name)?;
     if catalog.by_name(name).is_some() {
         let message = format!("topic {name:?} exists; choose another name with --as");

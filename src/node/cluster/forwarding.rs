@@ -406,7 +406,7 @@ impl ShardState {
     }
 
     /// Whether this node is the controller. It is not until it knows the cluster's members.
-    pub(super) fn is_controller(&self) -> bool {
+    pub(crate) fn is_controller(&self) -> bool {
         let leads = self.cluster.as_ref().is_none_or(|cluster| cluster.replicas.leads(PartitionId::METADATA));
         leads && (self.cluster.is_none() || self.catalog.cluster().is_some())
     }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use ringmain_metadata::auth::AUTH_SETTINGS;
 use ringmain_metadata::catalog::Change;
+use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
@@ -76,7 +77,7 @@ pub(super) fn is_revocation(change: &Change) -> bool {
             | Change::SetUser { .. }
             | Change::AlterAcls(_)
             | Change::AlterTopic { id: AUTH_SETTINGS, .. }
-    )
+    ) || matches!(StorageChange::of_change(change), Some(StorageChange::Trash { .. }))
 }
 
 /// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.

@@ -53,7 +53,7 @@ impl ShardState {
     pub(crate) fn refuse_to_list(&self) -> Option<Refusal> {
         let cluster = self.cluster.as_ref()?;
         let knows_all = if self.is_outside_cluster() {
-            !self.awaits_founder() && self.catalog.topics().next().is_some()
+            !self.awaits_founder() && self.catalog.stored_topics().next().is_some()
         } else {
             cluster.leaders.have_caught_up() && !cluster.replicas.was_recently_paused()
         };

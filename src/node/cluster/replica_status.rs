@@ -57,7 +57,7 @@ impl ShardState {
         if topic == TopicId::METADATA {
             return self.replicas_of(PartitionId::METADATA).into_iter().collect();
         }
-        let Some(topic) = self.catalog.by_id(topic) else { return Vec::new() };
+        let Some(topic) = self.catalog.visible(topic) else { return Vec::new() };
         let here = topic.partition_ids().filter(|&id| self.owner(id) == self.identity.shard);
         here.filter_map(|id| self.replicas_of(id)).collect()
     }

@@ -562,7 +562,7 @@ impl ShardState {
     /// Returns the partition if the client may read it at the requested offset (KIP-320).
     pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
         let id = part.partition;
-        self.catalog.topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
+        self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
         if self.awaits_founder() {
             return Err(Reason::NotLeader);
         }

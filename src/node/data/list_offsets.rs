@@ -191,7 +191,7 @@ impl ShardHost {
     ) -> Option<Listed> {
         let OffsetLookup { partition, leader_epoch, position, isolation } = wanted;
         self.create_queued_partitions([partition]);
-        if self.state.catalog.topic_of(partition).is_none() {
+        if self.state.catalog.visible_topic_of(partition).is_none() {
             return Some(Err(self.state.unknown_topic_error()));
         }
         // A lagging replica could miss records with that timestamp.

@@ -180,7 +180,7 @@ impl ShardHost {
         task: PartitionTask,
     ) -> Result<Option<TaskDone>, Reason> {
         self.create_queued_partitions([id]);
-        if self.state.catalog.topic_of(id).is_none() {
+        if self.state.catalog.visible_topic_of(id).is_none() {
             return Err(self.state.unknown_topic_error());
         }
         let is_for_any_replica = task == PartitionTask::ListActiveProducers

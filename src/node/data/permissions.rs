@@ -26,7 +26,7 @@ pub(crate) fn refuse_records(
         return None;
     }
     // Another shard may already know a topic that this one does not.
-    let Some(topic) = authorizer.state.catalog.topic_of(partition) else {
+    let Some(topic) = authorizer.state.catalog.visible_topic_of(partition) else {
         return Some(authorizer.state.unknown_topic_error().into());
     };
     let topic = Resource::topic(&topic.name);

@@ -354,7 +354,7 @@ impl ShardHost {
         self.create_queued_partitions([partition]);
         let log_start = self.state.store.partition(partition).map_or(Offset(-1), |found| found.log_start());
         let refused = |error| Begun { result: Some(Err(error)), append_time: None, log_start };
-        let Some(topic) = self.state.catalog.topic_of(partition) else {
+        let Some(topic) = self.state.catalog.visible_topic_of(partition) else {
             return refused(self.state.unknown_topic_error().into());
         };
         if topic.is_internal() {

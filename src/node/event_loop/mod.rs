@@ -26,6 +26,7 @@ use crate::host::requester::Requester;
 use crate::host::requests::RequestSender;
 use crate::hot::poll_heat;
 use crate::kafka::chunked_produce::complete_interrupted_produces;
+use crate::metadata::trash;
 
 impl Host for ShardHost {
     type Mail = Mail;
@@ -114,6 +115,7 @@ impl Host for ShardHost {
         complete_interrupted_produces(self, now.mono);
         self.poll_cluster(now.mono, effects);
         self.poll_growth(now, effects);
+        trash::poll(self, now, effects);
         self.fail_changes_on_full_disk(now.mono, effects);
         // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);
@@ -160,6 +162,7 @@ impl Host for ShardHost {
             self.state.controller.as_ref().and_then(Controller::deadline),
             self.clients.turns.deadline(),
             self.state.growth.deadline(),
+            trash::deadline(self),
             self.state.links.as_ref().and_then(Links::deadline),
             self.state.cluster.as_ref().and_then(Cluster::deadline),
         ];

@@ -17,6 +17,7 @@ mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, MemoryOwner};
@@ -285,15 +286,33 @@ impl ShardHost {
     /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
     /// decision: `None` for now, and 0 if it was not logged, as in earlier versions.
     pub(crate) fn notify_groups(&mut self, change: &Change, at: Option<TimestampMs>) {
+        for topic in self.state.catalog.topics_losing_offsets(change) {
+            let deleted = TopicChange::Deleted {
+                topic: topic.name.clone(),
+                id: Some(topic.id),
+                at: at.filter(|at| at.get() > 0),
+            };
+            self.groups.topic_changes.push((deleted, at));
+        }
         let change = match change {
-            Change::DeleteTopic { id } => {
-                let at = at.filter(|at| at.get() > 0);
-                self.state.catalog.by_id(*id).map(|topic| TopicChange::Deleted {
-                    topic: topic.name.clone(),
-                    id: Some(*id),
-                    at,
-                })
-            }
+            Change::AlterTopic { .. } => match StorageChange::of_change(change) {
+                Some(StorageChange::Reveal { id, name }) => {
+                    // If the name was used in between, later coordinators would take the topic's new offsets for stale ones.
+                    self.groups
+                        .deletions
+                        .entry(name.clone())
+                        .and_modify(|(ids, _)| ids.retain(|&other| other != id));
+                    self.groups.slots.has_leadership_changed = true;
+                    self.transactions.note_moved();
+                    Some(TopicChange::Created { topic: name })
+                }
+                Some(StorageChange::Trash { .. }) => {
+                    // Members lose the topic as if they were no longer permitted to see it, and keep their offsets.
+                    self.groups.handle_permissions();
+                    None
+                }
+                _ => None,
+            },
             Change::AddPartitions { id, partitions } => self.state.catalog.by_id(*id).map(|topic| {
                 let partitions = topic.partitions..*partitions;
                 TopicChange::Grown { topic: topic.name.clone(), id: *id, partitions }

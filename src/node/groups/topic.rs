@@ -8,6 +8,7 @@ use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_metadata::offsets_topic::offsets_topic;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
+use ringmain_wire::ids::TopicId;
 
 use super::slot::{GroupState, Slot};
 use crate::coordinator_runtime::owned_partitions;
@@ -19,6 +20,10 @@ use crate::host::requests::Waiting;
 impl Topics for AclEvaluator<'_> {
     fn find(&self, name: &str) -> Option<TopicShape> {
         self.catalog().by_name(name).map(|topic| TopicShape { id: topic.id, partitions: topic.partitions })
+    }
+
+    fn find_hidden(&self, name: &str) -> Option<TopicId> {
+        self.catalog().hidden_by_name(name)
     }
 
     fn names(&self, after: Option<&str>, count: usize) -> Vec<String> {

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
+use ringmain_metadata::storage::trash::Purger;
 use ringmain_peer::Links;
 use ringmain_scheduling::timers::Timers;
 use ringmain_scheduling::turns::Iterations;
@@ -97,4 +98,5 @@ pub(crate) struct MetadataWork {
     pub(crate) producer_ids: ProducerIds,
     pub(crate) adjustments: PendingAdjustments,
     pub(crate) leaving: Leaving,
+    pub(crate) purger: Purger,
 }

@@ -49,10 +49,12 @@ pub(crate) mod testing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+pub use crate::metadata::trash::enable_trash;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
 use ringmain_metadata::health::full_disk_message;
+use ringmain_metadata::storage::trash::Purger;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
@@ -196,6 +198,7 @@ impl ShardHost {
                 producer_ids: ProducerIds::default(),
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),
+                purger: Purger::default(),
             },
             data: DataPath {
                 congestion: Congestion::default(),

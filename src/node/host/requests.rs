@@ -8,7 +8,7 @@ use ringmain_peer::Peer;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::kafka::ELEMENTS_MAX;
 
 use super::connection::Segment;
@@ -84,6 +84,8 @@ pub(crate) enum Waiting {
     Admission(PendingJoin),
     /// A controller decision for an automatic action of the cluster.
     Steward,
+    /// The decision on purging a topic from the trash, and the line to log if it is purged.
+    Purge(String),
     /// Reports from other shards.
     Stats(StatsGather),
     /// A block of producer ids.
@@ -282,6 +284,16 @@ impl Requests {
     /// Returns the numbers of the sub-fetches waiting on this shard.
     pub(crate) fn local_fetches(&self) -> Vec<RequestNumber> {
         let fetches = self.waiting.iter().filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(_)));
+        fetches.map(|(&number, _)| number).collect()
+    }
+
+    /// Returns the numbers of the waiting sub-fetches that read `topic`.
+    pub(crate) fn fetches_of(&self, topic: TopicId) -> Vec<RequestNumber> {
+        let reads = |here: &LocalFetch| here.places().any(|(partition, _)| partition.topic == topic);
+        let fetches = self
+            .waiting
+            .iter()
+            .filter(|(_, waiting)| matches!(waiting, Waiting::LocalFetch(here) if reads(here)));
         fetches.map(|(&number, _)| number).collect()
     }
 

@@ -203,7 +203,7 @@ fn log_heat(host: &mut ShardHost, now: Mono) {
     if hot.logged.is_none_or(|logged| now.since(logged) >= LOG_INTERVAL)
         && let Some(&Load { partition, heat: Some((since, limit)), .. }) = hot.watch.hot().next()
         && since == now
-        && let Some(topic) = host.state.catalog.topic_of(partition)
+        && let Some(topic) = host.state.catalog.visible_topic_of(partition)
     {
         hot.logged = Some(now);
         tracing::info!(
@@ -228,7 +228,8 @@ pub(crate) fn local_heat(host: &ShardHost) -> ShardHeat {
             && load.seconds > 0.0
             && share >= REPORTED_FRACTION_MIN
             && a_second(load.past.records) > 0;
-        let topic = host.state.catalog.topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
+        let topic =
+            host.state.catalog.visible_topic_of(load.partition).filter(|_| is_busy || load.heat.is_some())?;
         Some(BusyPartition {
             topic: topic.name.clone(),
             index: load.partition.index,

@@ -41,7 +41,7 @@ pub(super) fn kafka_add_partitions_to_txn(
         .flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)))
         .collect();
     for (position, &partition) in all.iter().enumerate() {
-        match host.state.catalog.topic_of(partition) {
+        match host.state.catalog.visible_topic_of(partition) {
             Some(topic) if topic.is_internal() => topics.refuse(position, KafkaError::InvalidTopic),
             Some(_) => {}
             None => topics.refuse(position, KafkaError::UnknownTopicOrPartition),

@@ -87,7 +87,7 @@ fn topic_to_delete(
             return refuse(KafkaError::InvalidRequest, "Neither topic name nor id were specified.");
         }
         Some(name) => (authorizer.state.catalog.by_name(name), KafkaError::UnknownTopicOrPartition),
-        None => (authorizer.state.catalog.by_id(id), KafkaError::UnknownTopicId),
+        None => (authorizer.state.catalog.visible(id), KafkaError::UnknownTopicId),
     };
     if let Some(known) = name.or_else(|| topic.map(|topic| topic.name.as_str())) {
         let may_delete = is_topic_permitted(authorizer, asked, known);

@@ -38,7 +38,7 @@ pub(super) fn kafka_list_partition_reassignments(
     });
     let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
     for &id in context.state.catalog.layout().moving() {
-        let Some(topic) = context.state.catalog.topic_of(id) else { continue };
+        let Some(topic) = context.state.catalog.visible_topic_of(id) else { continue };
         let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());
         if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&(name, partition_index))) {
             continue;

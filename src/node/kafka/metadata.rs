@@ -103,7 +103,7 @@ fn take_denied(authorizer: Authorizer<'_>, context: &IncomingRequest<'_>, topics
         authorizer
             .state
             .catalog
-            .by_id(*id)
+            .visible(*id)
             .is_some_and(|topic| !is_topic_permitted(authorizer, context, &topic.name))
     };
     Topics {

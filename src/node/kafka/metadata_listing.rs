@@ -198,7 +198,7 @@ impl PartialResponse {
     }
 
     fn by_id<'a>(&mut self, authorizer: Authorizer<'a>, id: TopicId) -> MetadataResponseTopic<'a> {
-        let topic = authorizer.state.catalog.by_id(id);
+        let topic = authorizer.state.catalog.visible(id);
         if let Some(topic) = topic.filter(|_| !authorizer.state.knowledge().is_stale()) {
             return self.encode_topic(authorizer, topic);
         }

@@ -251,7 +251,7 @@ pub(super) fn requested_topic_by_id(
     id: TopicId,
     partitions: Vec<i32>,
 ) -> Topic {
-    let topic = authorizer.state.catalog.by_id(id);
+    let topic = authorizer.state.catalog.visible(id);
     let is_denied = topic.is_some_and(|topic| !is_topic_permitted(authorizer, asked, &topic.name));
     Topic { name: String::new(), id, is_unknown_id: topic.is_none(), is_denied, partitions }
 }

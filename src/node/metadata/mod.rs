@@ -9,3 +9,4 @@ pub(crate) mod partition_updates;
 pub(crate) mod producer_ids;
 pub(crate) mod revocation;
 pub(crate) mod topics;
+pub(crate) mod trash;

@@ -16,6 +16,7 @@ use ringmain_wire::ids::{PartitionId, ShardId, TimestampMs};
 
 use super::messages::MetadataMessage;
 use super::revocation::revoke;
+use super::trash;
 use crate::cluster::growth::placing::log_unavailable_nodes;
 use crate::host::ShardHost;
 use crate::host::audit::{Outcome, PendingChange};
@@ -42,6 +43,32 @@ pub(crate) struct PendingCommands {
     decided: Vec<Decision>,
     /// The audit line of the command that is being decided on.
     change: PendingChange,
+    /// Whether a handler has built and authorized the commands itself, so that they may be storage changes.
+    is_authorized: bool,
+}
+
+/// Submits a client's commands. Set `is_authorized` only for commands that the handler has built from checked parts.
+pub(crate) fn submit_commands(
+    host: &mut ShardHost,
+    from: &Requester,
+    form: ResponseContext,
+    commands: VecDeque<Command>,
+    is_authorized: bool,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let is_elsewhere = host.state.identity.shard != ShardId(0) && !commands.is_empty();
+    if is_elsewhere && !host.peers.has_room(ShardId(0), RequestKind::Request) {
+        host.peers.stall(ShardId(0), RequestKind::Request, from.connection);
+        return Flow::Wait;
+    }
+    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
+    let reply = Reply { key: connection.reserve_answer(), form };
+    let (from, change) = (from.clone(), PendingChange::default());
+    host.submit_next_command(
+        PendingCommands { reply, from, left: commands, decided: Vec::new(), change, is_authorized },
+        effects,
+    );
+    Flow::Next
 }
 
 impl ShardHost {
@@ -53,24 +80,14 @@ impl ShardHost {
         commands: VecDeque<Command>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let is_elsewhere = self.state.identity.shard != ShardId(0) && !commands.is_empty();
-        if is_elsewhere && !self.peers.has_room(ShardId(0), RequestKind::Request) {
-            self.peers.stall(ShardId(0), RequestKind::Request, from.connection);
-            return Flow::Wait;
-        }
-        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-        let reply = Reply { key: connection.reserve_answer(), form };
-        let (from, change) = (from.clone(), PendingChange::default());
-        self.submit_next_command(
-            PendingCommands { reply, from, left: commands, decided: Vec::new(), change },
-            effects,
-        );
-        Flow::Next
+        submit_commands(self, from, form, commands, false, effects)
     }
 
     fn submit_next_command(&mut self, mut pending: PendingCommands, effects: &mut Effects<Mail>) {
         while let Some(command) = pending.left.pop_front() {
-            if let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command) {
+            if !pending.is_authorized
+                && let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command)
+            {
                 pending.decided.push(Err(refusal));
                 continue;
             }
@@ -103,6 +120,7 @@ impl ShardHost {
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
+            Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
             Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(&decision),
@@ -125,7 +143,9 @@ impl ShardHost {
     pub(crate) fn poll_controller(&mut self, now: TimestampMs, effects: &mut Effects<Mail>) {
         if self.state.controller.as_ref().is_some_and(|controller| !controller.is_idle()) {
             let (level, outdated) = (self.state.metadata_level(), self.state.nodes_below(Level::LAYOUT));
+            let uses_trash = trash::is_in_use(self);
             if let Some(controller) = &mut self.state.controller {
+                controller.set_trash_time(uses_trash.then_some(now));
                 controller.handle_level(level);
                 controller.handle_outdated(outdated);
             }
@@ -205,6 +225,7 @@ impl ShardHost {
         }
         revoke(self, change, effects);
         let changes = self.state.catalog.apply(change);
+        trash::end_waiting_fetches(self, change, effects);
         self.state.require_catalog_level();
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);

@@ -7,7 +7,7 @@ use ringmain_wire::native::leaders::{PartitionLeader, TopicLeaders};
 use crate::host::components::ShardState;
 
 pub(super) fn topic_leaders(state: &ShardState, topic: TopicId) -> TopicLeaders {
-    let partitions = state.catalog.by_id(topic).into_iter().flat_map(|topic| topic.partition_ids());
+    let partitions = state.catalog.visible(topic).into_iter().flat_map(|topic| topic.partition_ids());
     TopicLeaders { partitions: partitions.map(|partition| partition_leader(state, partition)).collect() }
 }
 

@@ -22,6 +22,7 @@ mod response;
 mod stats;
 mod topics;
 mod transactions;
+mod trash;
 mod users;
 mod vouching;
 
@@ -174,6 +175,9 @@ fn handle_native_frame(
         Some(Api::AlterTopic) => native_alter_topic(host, from, frame, effects),
         Some(Api::AddPartitions) => native_add_partitions(host, now.mono, from, frame, effects),
         Some(Api::DeleteTopic) => native_delete_topic(host, now.mono, from, frame, effects),
+        Some(Api::ListDeletedTopics) => trash::native_list_deleted(&mut host.context(), from, frame),
+        Some(Api::UndeleteTopic) => trash::native_undelete(host, from, frame, effects),
+        Some(Api::PurgeTopic) => trash::native_purge(host, from, frame, effects),
         Some(Api::Login) => native_login(&mut host.context(), now.mono, from, frame),
         Some(Api::Vouch) => native_impersonate(&mut host.context(), now.mono, from, frame),
         Some(Api::CheckPassword) => {

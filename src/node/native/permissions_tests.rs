@@ -30,6 +30,7 @@ use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
     ListTransactionsRequest, ProduceInTransactionRequest,
 };
+use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
 use ringmain_wire::native::users::AlterUserRequest;
 
 use super::*;
@@ -153,6 +154,7 @@ fn about_topics() -> Vec<Asked> {
             Delete,
             topic,
         ),
+        (Api::PurgeTopic, request(Api::PurgeTopic, &PurgeTopicRequest { id: TOPIC }, &[]), Delete, topic),
         (Api::InitProducer, request(Api::InitProducer, &InitProducerRequest::default(), &[]), Write, topic),
         (
             Api::InitProducer,
@@ -276,6 +278,11 @@ fn about_the_cluster() -> Vec<Asked> {
             request(Api::Decommission, &DecommissionRequest::default(), &[]),
             Operation::Alter,
         ),
+        cluster(
+            Api::UndeleteTopic,
+            request(Api::UndeleteTopic, &UndeleteTopicRequest::default(), &[]),
+            Operation::Alter,
+        ),
         cluster(Api::Recover, request(Api::Recover, &RecoverRequest::default(), &[]), Operation::Alter),
         cluster(Api::ListQuotas, request(Api::ListQuotas, &(), &[]), Operation::DescribeConfigs),
         cluster(
@@ -293,6 +300,7 @@ fn each_api_needs_its_permission_and_no_other() {
     let of_gateway = [Api::Vouch, Api::CheckPassword];
     let of_nobody = [
         &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
+        &[Api::ListDeletedTopics],
         &of_gateway,
     ]
     .concat();

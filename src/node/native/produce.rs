@@ -105,7 +105,8 @@ fn write_authorization_error(
         {
             return Some(Refusal { reason, message: message.unwrap_or_else(|| reason.to_string()) });
         }
-        let topic = authorizer.state.catalog.topic_of(partition).filter(|topic| topic.is_internal())?;
+        let topic =
+            authorizer.state.catalog.visible_topic_of(partition).filter(|topic| topic.is_internal())?;
         let message = format!("topic {:?} is internal; it can be read but not written to", topic.name);
         Some(Refusal { reason: Reason::InvalidTopicName, message })
     })

@@ -33,12 +33,14 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::Reassign
         | Api::Decommission
         | Api::Recover
+        | Api::UndeleteTopic
         | Api::AlterStorage => (RequiredPermission::Cluster(Operation::Alter), Audited),
         Api::ListQuotas => (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly),
         Api::AlterQuota => (RequiredPermission::Cluster(Operation::AlterConfigs), Audited),
         Api::Metadata
         | Api::Leaders
         | Api::ListTopics
+        | Api::ListDeletedTopics
         | Api::DescribeTopic
         | Api::DescribeReplicas
         | Api::Fetch
@@ -62,6 +64,7 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::AlterTopic
         | Api::AddPartitions
         | Api::DeleteTopic
+        | Api::PurgeTopic
         | Api::LeaveGroup
         | Api::CommitOffsets
         | Api::DeleteOffsets

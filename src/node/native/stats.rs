@@ -84,7 +84,7 @@ fn topic_sizes(
         *by_topic.entry(partition.topic).or_default() += bytes;
     }
     let is_shown = |id: &TopicId| {
-        let topic = authorizer.state.catalog.by_id(*id);
+        let topic = authorizer.state.catalog.visible(*id);
         topic.is_some_and(|topic| authorizer.judge().shows(from, Resource::topic(&topic.name)))
     };
     let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
@@ -132,7 +132,7 @@ pub(crate) fn native_reports(
         Question::Drivers => form.encode(&reports.drivers),
         Question::Layout { .. } => form.encode(&*reports.layout),
         Question::Loss => form.encode(&*reports.loss),
-        Question::Replicas(topic) => match authorizer.state.catalog.by_id(topic) {
+        Question::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
             Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();

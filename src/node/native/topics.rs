@@ -197,7 +197,7 @@ pub(crate) fn native_decision(
     decisions: Vec<Decision>,
 ) -> Bytes {
     match decisions.into_iter().next().expect("one was asked for") {
-        Ok(Decided::Topic(topic)) => match authorizer.state.catalog.by_id(topic) {
+        Ok(Decided::Topic(topic)) => match authorizer.state.catalog.visible(topic) {
             Some(topic) => form.encode(&description(authorizer, from, topic)),
             None => {
                 let message = "the topic was deleted meanwhile".to_owned();

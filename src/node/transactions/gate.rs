@@ -86,7 +86,7 @@ impl ShardHost {
         self.create_queued_partitions([partition]);
         let holder = Incarnation { producer: header.producer, epoch: header.producer_epoch };
         let is_first = !self.transactions.gates.held.contains_key(&(partition, holder));
-        let topic = self.state.catalog.topic_of(partition).filter(|topic| !topic.is_internal());
+        let topic = self.state.catalog.visible_topic_of(partition).filter(|topic| !topic.is_internal());
         let Some(topic) = topic.filter(|_| !is_first || self.state.needs_verification(partition, &header))
         else {
             return self.produce_in_transaction(

@@ -346,6 +346,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             client_ports,
             groups: group_settings.clone().unwrap_or_default(),
             transaction_timeout_max: setup.transaction_timeout_max,
+            trash: setup.trash,
             links,
             among: membership.among.clone(),
             history: history.clone(),

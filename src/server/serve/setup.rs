@@ -27,6 +27,7 @@ pub struct Setup {
     pub(super) http: Option<HttpSetup>,
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
+    pub(super) trash: Duration,
     /// If `None`, io_uring is used where available.
     pub(super) driver: Option<Driver>,
     pub(super) tls: Option<TlsSettings>,
@@ -103,6 +104,7 @@ impl Setup {
             http: None,
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
+            trash: ringmain_metadata::storage::trash::KEEP_DEFAULT,
             driver: None,
             tls: None,
             logins: Demand::Off,
@@ -257,6 +259,12 @@ impl Setup {
     #[must_use]
     pub fn with_transaction_timeout_max(self, transaction_timeout_max: Duration) -> Self {
         Self { transaction_timeout_max, ..self }
+    }
+
+    /// Sets how long a deleted topic can be undeleted. The default is a day; with zero, topics are deleted for good.
+    #[must_use]
+    pub fn with_trash(self, trash: Duration) -> Self {
+        Self { trash, ..self }
     }
 
     /// Sets the IO driver. By default the node uses io_uring where available, and epoll otherwise.

@@ -38,6 +38,7 @@ pub(super) struct Shard {
     pub(super) client_ports: ClientPorts,
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
+    pub(super) trash: Duration,
     /// The links to other nodes, if the node listens for any.
     pub(super) links: Option<Links>,
     pub(super) among: ClusterContext,
@@ -174,6 +175,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         client_ports,
         groups,
         transaction_timeout_max,
+        trash,
         links,
         among,
         history,
@@ -237,6 +239,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         last_seen.into_iter().for_each(|time| host.set_last_seen(time));
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
+        ringmain_node::host::enable_trash(&mut host, trash);
         Ok(among.link(host, links, history))
     };
     match encryption {

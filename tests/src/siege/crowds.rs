@@ -26,6 +26,7 @@ use ringmain_wire::kafka::{DecodeError, ErrorCode, Request, Response};
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups as native_groups;
 use ringmain_wire::native::messages::{DeleteTopicRequest, DeleteTopicResponse, StatsRequest, StatsResponse};
+use ringmain_wire::native::trash::PurgeTopicRequest;
 
 use super::client::create_topic;
 use super::error::SiegeError;
@@ -193,7 +194,8 @@ pub fn run(options: &CrowdsOptions) -> Result<(), SiegeError> {
         measure(name, &|_| {
             let (mut session, _) = Session::connect(native)?;
             let request = DeleteTopicRequest { name: topic.to_owned() };
-            let _: (DeleteTopicResponse, _) = session.request(Api::DeleteTopic, &request)?;
+            let (DeleteTopicResponse { id }, _) = session.request(Api::DeleteTopic, &request)?;
+            let _: (DeleteTopicResponse, _) = session.request(Api::PurgeTopic, &PurgeTopicRequest { id })?;
             // The committed offsets are deleted with the topic, but no request waits for that.
             pause(AFTERMATH);
             Ok(())

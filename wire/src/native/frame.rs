@@ -158,6 +158,12 @@ pub enum Api {
     DescribeStorage = 51,
     /// Makes or restores a backup, or claims the tier.
     AlterStorage = 52,
+    /// Lists the deleted topics that can be undeleted.
+    ListDeletedTopics = 53,
+    /// Takes a topic out of the trash.
+    UndeleteTopic = 54,
+    /// Deletes a topic in the trash for good.
+    PurgeTopic = 55,
 }
 
 impl Api {
@@ -216,6 +222,9 @@ impl Api {
         Self::HotPartitions,
         Self::DescribeStorage,
         Self::AlterStorage,
+        Self::ListDeletedTopics,
+        Self::UndeleteTopic,
+        Self::PurgeTopic,
     ];
 
     /// Returns the wire encoding.
@@ -284,6 +293,9 @@ impl Api {
             Self::HotPartitions => "hot_partitions",
             Self::DescribeStorage => "describe_storage",
             Self::AlterStorage => "alter_storage",
+            Self::ListDeletedTopics => "list_deleted_topics",
+            Self::UndeleteTopic => "undelete_topic",
+            Self::PurgeTopic => "purge_topic",
         }
     }
 }

@@ -17,5 +17,6 @@ pub mod permissions;
 pub mod quotas;
 pub mod storage;
 pub mod transactions;
+pub mod trash;
 pub mod users;
 pub mod vouching;

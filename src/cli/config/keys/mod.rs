@@ -288,6 +288,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         check: |text| parse_bool(text).map(drop),
     },
     Key {
+        name: "topics.trash",
+        flag: "--trash",
+        unit: "time",
+        default: "1d",
+        what: "how long a deleted topic can be undeleted; 0 deletes topics for good",
+        check: |text| parse_duration(text).map(drop),
+    },
+    Key {
         name: "topics.partitions",
         flag: "--topic-partitions",
         unit: "number",

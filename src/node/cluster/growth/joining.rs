@@ -51,7 +51,7 @@ impl ShardHost {
     /// Acts on a cluster that claims this node while it runs alone, and so takes records which that cluster never sees. See
     /// `boot::Claim` for when that stops the node.
     pub(super) fn poll_claim(&mut self, now: Mono, effects: &mut Effects<Mail>) {
-        if self.state.growth.is_directory_new && self.state.catalog.topics().next().is_some() {
+        if self.state.growth.is_directory_new && self.state.catalog.stored_topics().next().is_some() {
             let since = *self.state.growth.in_use_since.get_or_insert(now);
             self.state.growth.is_directory_new = now.since(since) < ESTABLISHED_AFTER;
         }

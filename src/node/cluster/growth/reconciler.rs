@@ -130,7 +130,7 @@ impl ShardState {
         let has_taken_over = || {
             self.has_founded()
                 && self.catalog.members().len() >= usize::from(REPLICATION_FACTOR_DEFAULT)
-                && self.catalog.topics().any(|topic| topic.wants_replicas)
+                && self.catalog.stored_topics().any(|topic| topic.wants_replicas)
         };
         let is_wanted = self.catalog.has_layout()
             || (has_racks() || has_taken_over()) && self.metadata_level() >= Level::LAYOUT;

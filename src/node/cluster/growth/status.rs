@@ -69,7 +69,7 @@ impl ShardState {
     fn move_progress(&self, id: PartitionId) -> Option<MoveProgress> {
         let report = self.growth.progress.of(id);
         Some(MoveProgress {
-            topic: self.catalog.topic_of(id)?.name.clone(),
+            topic: self.catalog.visible_topic_of(id)?.name.clone(),
             index: id.index,
             from: self.catalog.settled(id),
             to: self.catalog.target(id),

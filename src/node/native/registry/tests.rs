@@ -16,6 +16,7 @@ use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, InitTransactionsRequest, ListTransactionsRequest,
     ListTransactionsResponse,
 };
+use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
 use ringmain_wire::native::users::AlterUserRequest;
 
 use super::*;
@@ -52,10 +53,20 @@ impl Audited {
             &CreateTopicRequest::new("old", 1),
             r#"topic "old" created"#,
         );
+        crate::host::enable_trash(self.node.shard_mut(0), core::time::Duration::MAX);
+        let id = self.node.shard(0).catalog().by_name("old").unwrap().id;
         self.expect(
             Api::DeleteTopic,
             &DeleteTopicRequest { name: "old".to_owned() },
             r#"topic "old" deleted"#,
+        );
+        let undelete = UndeleteTopicRequest { id, name: "new".to_owned() };
+        self.expect(Api::UndeleteTopic, &undelete, &format!(r#"topic "old" ({id}) undeleted as "new""#));
+        self.lines(Api::DeleteTopic, &DeleteTopicRequest { name: "new".to_owned() });
+        self.expect(
+            Api::PurgeTopic,
+            &PurgeTopicRequest { id },
+            &format!(r#"topic "new" ({id}) purged from the trash"#),
         );
         let set = vec![ConfigEntry { key: "retention.ms".to_owned(), value: "5000".to_owned() }];
         let alter = AlterTopicRequest { name: name(), set, unset: Vec::new() };

@@ -208,8 +208,8 @@ impl Verifier<'_> {
             }
         };
         check(self.directory, partitions.iter_mut())?;
-        self.summary.topics = self.catalog.topics().count() as u64;
-        self.summary.partitions = self.catalog.topics().map(|topic| u64::from(topic.partitions)).sum();
+        self.summary.topics = self.catalog.stored_topics().count() as u64;
+        self.summary.partitions = self.catalog.stored_topics().map(|topic| u64::from(topic.partitions)).sum();
         let living = partitions.into_iter().map(|partition| (partition.id(), partition)).collect();
         Ok((living, LogReport { report, topics }))
     }

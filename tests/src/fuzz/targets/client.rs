@@ -286,6 +286,9 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::HotPartitions
         | Api::DescribeStorage
         | Api::AlterStorage
+        | Api::ListDeletedTopics
+        | Api::UndeleteTopic
+        | Api::PurgeTopic
         | Api::InitTransactions
         | Api::ProduceInTransaction
         | Api::CommitInTransaction

@@ -92,7 +92,7 @@ fn partitions_of_all(nodes: &[Node]) -> Option<Vec<PartitionId>> {
     let mut catalogs =
         nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
     let catalog = catalogs.find(|catalog| catalog.by_name(TOPIC).is_some())?;
-    Some(catalog.topics().flat_map(|topic| topic.partition_ids()).collect())
+    Some(catalog.partitions().collect())
 }
 
 /// Returns the usable replicas of a partition, with their nodes.

@@ -182,6 +182,8 @@ pub(super) struct Plan {
     pub(super) in_sync_min: u64,
     /// Whether other topics are created and deleted.
     pub(super) has_transient_topics: bool,
+    /// Whether deleted topics go to the trash, from which the operator takes some back.
+    pub(super) has_trash: bool,
     /// How nodes and replicas are added and removed, if they are.
     pub(super) growth: Option<Growth>,
     /// The only node that throttles hot partitions; the others just report them. Without one, all have the default settings.
@@ -229,6 +231,7 @@ impl Plan {
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
             has_transient_topics: topics.chance(300),
+            has_trash: Random::new(seed, 0x7ea5_4001).chance(600),
             growth: None,
             throttling: None,
             without_auth: None,

@@ -7,6 +7,7 @@ use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId;
 use ringmain_client::scram::{AwaitsChallenge, Mechanism};
 use ringmain_shard::effect::DialToken;
+use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::frame::{self, Api, Body, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::HelloRequest;
 use ringmain_wire::native::users::{LoginRequest, LoginResponse};
@@ -37,6 +38,11 @@ pub(super) const fn is_probe(name: ConnectionId) -> bool {
 pub(super) enum Purpose {
     Topic(deleted_topics::Stage),
     Access(access::Stage),
+    /// The transient topic with this number is undeleted.
+    Undelete {
+        number: usize,
+        id: TopicId,
+    },
 }
 
 /// An event of the probe with this id.
@@ -140,6 +146,7 @@ impl World {
                 let Some(&Probe { node, purpose, .. }) = self.probes.open.get(&name) else { return Ok(()) };
                 match purpose {
                     Purpose::Topic(stage) => self.before_topic_probe(stage),
+                    Purpose::Undelete { .. } => {}
                     Purpose::Access(stage) => self.before_access_probe(stage),
                 }
                 let from = Who::Client { client: 0, name: ConnectionId(name) };
@@ -154,6 +161,10 @@ impl World {
                 wire.into_iter().for_each(|wire| self.cut(wire));
                 match purpose {
                     Purpose::Topic(stage) => self.judge_topic_probe(node, stage, response.as_deref()),
+                    Purpose::Undelete { number, id } => {
+                        self.handle_undeleted(number, id, response.is_some());
+                        Ok(())
+                    }
                     Purpose::Access(stage) => self.judge_access_probe(node, stage, response.is_some()),
                 }
             }

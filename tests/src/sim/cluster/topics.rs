@@ -2,16 +2,20 @@
 //! replicas of the main topic must be in sync.
 //!
 //! Acknowledged operations are checked at the end: a created topic exists with all its records, and a deleted one is gone. If a request got
-//! no successful response, its topic may or may not exist. Names are never reused.
+//! no successful response, its topic may or may not exist. Names are never reused. Some deleted topics are undeleted, and must
+//! then have all their records again.
 
 use ringmain_client::ClientError;
 use ringmain_client::core::{Answer, Request, RequestId};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{
     AlterTopicRequest, ConfigEntry, CreateTopicRequest, DeleteTopicRequest,
 };
+use ringmain_wire::native::trash::UndeleteTopicRequest;
 
 use super::clients::TOPIC;
+use super::probes::Purpose;
 use super::{CLIENTS, World};
 use crate::history::Partition;
 
@@ -75,7 +79,18 @@ impl World {
 
     fn change_topics(&mut self, there: &[(usize, TopicId)]) {
         let may_create = self.topics.len() < TOPICS_MAX;
-        if self.random.chance(250) && self.plan.keeps_three() {
+        let gone = self.topics.iter().enumerate().rev().find_map(|(number, fate)| match fate {
+            Fate::Gone(id) if self.plan.has_trash => Some((number, *id)),
+            _ => None,
+        });
+        if let Some((number, id)) = gone
+            && self.random.chance(400)
+        {
+            let node = self.random.between(0, self.nodes.len() as u64 - 1) as usize;
+            let request = UndeleteTopicRequest { id, name: name_of(number) };
+            self.topics[number] = Fate::Unknown;
+            self.probe(0, (node, None), (Api::UndeleteTopic, &request), Purpose::Undelete { number, id });
+        } else if self.random.chance(250) && self.plan.keeps_three() {
             let value = self.random.between(1, 2).to_string();
             let set = vec![ConfigEntry { key: "min.insync.replicas".to_owned(), value }];
             let request = AlterTopicRequest { name: TOPIC.to_owned(), set, unset: Vec::new() };
@@ -104,6 +119,14 @@ impl World {
         };
         self.topics[number] = fate;
         self.tell(what, [number as u64, 0, 0]);
+    }
+
+    /// Handles the response to an undelete. A topic that comes back after the final reads have begun is not checked.
+    pub(super) fn handle_undeleted(&mut self, number: usize, id: TopicId, is_done: bool) {
+        if is_done && self.is_active() {
+            self.topics[number] = Fate::There(id);
+            self.tell("topic undeleted", [number as u64, 0, 0]);
+        }
     }
 
     fn live_transient_topics(&self) -> impl Iterator<Item = (usize, TopicId)> {
@@ -135,7 +158,8 @@ impl World {
             for shard in &found.shards {
                 let (catalog, store) = (shard.host.inner().catalog(), shard.host.inner().store());
                 let is_wrong = |fate: &Fate| match *fate {
-                    Fate::There(id) => catalog.by_id(id).is_none(),
+                    Fate::There(id) => catalog.visible(id).is_none(),
+                    Fate::Gone(id) if catalog.trashed_at(id).is_some() => false,
                     Fate::Gone(id) => {
                         catalog.by_id(id).is_some() || store.partitions().any(|copy| copy.id().topic == id)
                     }

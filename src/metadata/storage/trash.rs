@@ -1,0 +1,218 @@
+//! The trash: when a deleted topic goes there, how it comes back, and when it is purged.
+
+use core::time::Duration;
+
+use ringmain_access::gateway_auth::KEYS_TOPIC;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
+
+use super::deciding::check_free;
+use super::{Hidden, StorageChange};
+use crate::catalog::{Catalog, Change, Topic};
+use crate::controller::{Decided, Refusal};
+
+/// The default of `topics.trash`.
+pub const KEEP_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);
+/// The number of topics beyond which the oldest are purged.
+const TOPICS_MAX: usize = 1_000;
+/// The number of partitions beyond which the oldest topics are purged. The newest is kept however many it has.
+const PARTITIONS_MAX: u64 = 10_000;
+/// A disk is nearly full if less than this fraction is free, and less than [`FREE_BYTES_ENOUGH`].
+const FREE_FRACTION_MIN: i64 = 20;
+const FREE_BYTES_ENOUGH: i64 = 20 << 30;
+/// The time between two checks of a trash that is not empty.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for a purge to show in the free space, which is sampled every 10 s.
+const SAMPLE_DELAY: Duration = Duration::from_secs(12);
+
+impl Catalog {
+    /// Returns the topics in the trash with the times of their deletion, oldest first.
+    #[doc(hidden)]
+    pub fn trash(&self) -> Vec<(TimestampMs, &Topic)> {
+        let mut trash: Vec<_> = self.trashed().collect();
+        trash.sort_by_key(|&(at, _)| at);
+        trash
+    }
+
+    /// Returns when a topic was moved to the trash, if it is there.
+    #[doc(hidden)]
+    pub fn trashed_at(&self, id: TopicId) -> Option<TimestampMs> {
+        let Hidden::Trashed(at) = self.storage.hidden.get(&id)? else { return None };
+        Some(*at)
+    }
+
+    /// Returns the hidden topic that groups' offsets for `name` belong to: the last to have that name, if no topic has it now.
+    #[doc(hidden)]
+    pub fn hidden_by_name(&self, name: &str) -> Option<TopicId> {
+        if self.by_name(name).is_some() {
+            return None;
+        }
+        let has_name = |id: &TopicId| self.by_id(*id).is_some_and(|topic| topic.name == name);
+        let hidden = self.storage.hidden.keys().copied().filter(has_name);
+        hidden.max_by_key(|&id| self.trashed_at(id).unwrap_or(TimestampMs(i64::MAX)))
+    }
+
+    /// Returns the topics whose committed offsets are void once `change` is applied. A hidden topic keeps its offsets until it is purged or
+    /// renamed, or another topic takes its name.
+    #[doc(hidden)]
+    pub fn topics_losing_offsets(&self, change: &Change) -> Vec<&Topic> {
+        let has_offsets = |id: &TopicId| {
+            self.visible(*id).is_some()
+                || self.by_id(*id).is_some_and(|topic| self.hidden_by_name(&topic.name) == Some(*id))
+        };
+        let ids = match (change, StorageChange::of_change(change)) {
+            (Change::DeleteTopic { id }, _) => [Some(*id).filter(has_offsets), None],
+            (Change::CreateTopic { name, .. }, _) => [self.hidden_by_name(name), None],
+            (_, Some(StorageChange::CreateRestored(topic))) => [self.hidden_by_name(&topic.name), None],
+            (_, Some(StorageChange::Reveal { id, name })) => {
+                let is_renamed = self.by_id(id).is_some_and(|topic| topic.name != name);
+                let displaced = self.hidden_by_name(&name).filter(|&other| other != id);
+                [Some(id).filter(|id| is_renamed && has_offsets(id)), displaced]
+            }
+            _ => [None, None],
+        };
+        ids.into_iter().flatten().filter_map(|id| self.by_id(id)).collect()
+    }
+
+    fn trashed(&self) -> impl Iterator<Item = (TimestampMs, &Topic)> {
+        self.storage.hidden.keys().filter_map(|&id| self.trashed_at(id).zip(self.by_id(id)))
+    }
+}
+
+/// Returns the change that deletes a topic. `trash_at` is the current time, or `None` if the trash is not to be used.
+pub(crate) fn deletion(catalog: &Catalog, topic: &Topic, trash_at: Option<TimestampMs>) -> Change {
+    // Under another name, the gateway's keys would lose their protection.
+    let Some(now) = trash_at.filter(|_| topic.name != KEYS_TOPIC) else {
+        return Change::DeleteTopic { id: topic.id };
+    };
+    // The times order the topics of one name, even if the clock was set back.
+    let earlier = catalog.trashed().filter(|(_, other)| other.name == topic.name);
+    let at = earlier.map(|(at, _)| TimestampMs(at.get().saturating_add(1))).fold(now, TimestampMs::max);
+    StorageChange::Trash { id: topic.id, at }.into_change()
+}
+
+pub(super) fn undelete(
+    catalog: &Catalog,
+    id: TopicId,
+    name: String,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    if catalog.by_name(&name).is_some_and(|topic| topic.id == id) {
+        return Ok((Decided::Topic(id), None));
+    }
+    catalog.trashed_at(id).ok_or_else(not_in_trash)?;
+    check_free(catalog, &name)?;
+    Ok((Decided::Topic(id), Some(StorageChange::Reveal { id, name }.into_change())))
+}
+
+pub(super) fn purge(
+    catalog: &Catalog,
+    id: TopicId,
+    at: TimestampMs,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    match catalog.by_id(id) {
+        None => Ok((Decided::Deleted(id), None)),
+        Some(_) if catalog.trashed_at(id) == Some(at) => {
+            Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id })))
+        }
+        Some(_) => Err(not_in_trash()),
+    }
+}
+
+fn not_in_trash() -> Refusal {
+    let message = "the topic is not in the trash; see `topic list --deleted`".to_owned();
+    Refusal { reason: Reason::UnknownTopicOrPartition, message }
+}
+
+/// How much space a node's disk has left.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DiskSpace {
+    /// Enough.
+    Enough,
+    /// So little that the trash must shrink.
+    NearlyFull,
+    /// Records are refused.
+    Full,
+}
+
+impl DiskSpace {
+    /// Classifies a disk by its total and free bytes, which are negative if unknown.
+    pub fn of((total, free): (i64, i64)) -> Self {
+        let is_low = (0..FREE_BYTES_ENOUGH.min(total / FREE_FRACTION_MIN)).contains(&free);
+        if is_low { Self::NearlyFull } else { Self::Enough }
+    }
+}
+
+/// Selects the topics to purge. The controller enforces the trash's time and size, and each node makes room on its own disk.
+#[derive(Debug, Default)]
+pub struct Purger {
+    /// `topics.trash`.
+    pub keep: Duration,
+    /// The number of purges that await their decision.
+    pub pending: usize,
+    next_check: Mono,
+    next_round: Mono,
+    /// The number of consecutive rounds that did not free enough space. Each purges twice as many topics as the one before.
+    rounds: u32,
+}
+
+impl Purger {
+    /// Returns when the trash has to be checked next.
+    pub fn deadline(&self, catalog: &Catalog) -> Option<Mono> {
+        (self.pending == 0 && !catalog.storage.hidden.is_empty()).then_some(self.next_check)
+    }
+
+    /// Returns whether a check is due, and schedules the next if so.
+    pub fn take_due(&mut self, catalog: &Catalog, now: Mono) -> bool {
+        if catalog.storage.hidden.is_empty() {
+            self.rounds = 0;
+        }
+        let is_due = self.deadline(catalog).is_some_and(|due| due <= now);
+        if is_due {
+            self.next_check = now + CHECK_INTERVAL;
+        }
+        is_due
+    }
+
+    /// Returns the topics that have expired or exceed the trash's size, oldest first.
+    pub fn expired<'a>(&self, catalog: &'a Catalog, now: TimestampMs) -> Vec<(TimestampMs, &'a Topic)> {
+        let keep_ms = i64::try_from(self.keep.as_millis()).unwrap_or(i64::MAX);
+        let mut trash = catalog.trash();
+        let mut partitions = 0;
+        let kept = trash.iter().rev().enumerate().take_while(|&(newer, (at, topic))| {
+            partitions += u64::from(topic.partitions);
+            now.get().saturating_sub(at.get()) < keep_ms
+                && newer < TOPICS_MAX
+                && (newer == 0 || partitions <= PARTITIONS_MAX)
+        });
+        let kept = kept.count();
+        trash.truncate(trash.len() - kept);
+        trash
+    }
+
+    /// Returns the oldest topics with a replica on `node`, if its disk needs the space.
+    pub fn evicted<'a>(
+        &mut self,
+        catalog: &'a Catalog,
+        now: Mono,
+        node: NodeId,
+        space: DiskSpace,
+    ) -> Vec<(TimestampMs, &'a Topic)> {
+        if space == DiskSpace::Enough {
+            self.rounds = 0;
+        }
+        if space == DiskSpace::Enough || space == DiskSpace::NearlyFull && now < self.next_round {
+            return Vec::new();
+        }
+        let is_here = |(_, topic): &(_, &Topic)| topic.partition_ids().any(|id| catalog.has_copy(node, id));
+        let oldest: Vec<_> =
+            catalog.trash().into_iter().filter(is_here).take(2_usize.saturating_pow(self.rounds)).collect();
+        if !oldest.is_empty() {
+            (self.rounds, self.next_round) = (self.rounds.saturating_add(1), now + SAMPLE_DELAY);
+        }
+        oldest
+    }
+}
+
+#[cfg(test)]
+mod tests;

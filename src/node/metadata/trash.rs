@@ -1,0 +1,83 @@
+//! Connects the trash to the shard: submits the purges that are due, and ends the fetches that wait for a deleted topic.
+
+use core::time::Duration;
+
+use ringmain_metadata::catalog::Change;
+use ringmain_metadata::controller::Decision;
+use ringmain_metadata::storage::StorageChange;
+use ringmain_metadata::storage::trash::DiskSpace;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::{ShardId, TimestampMs};
+
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+use crate::host::peers::RequestKind;
+use crate::host::requests::Waiting;
+
+/// Keeps deleted topics in the trash for `keep`. Without this call, or with zero, they are deleted for good.
+#[doc(hidden)]
+pub fn enable_trash(host: &mut ShardHost, keep: Duration) {
+    host.metadata_work.purger.keep = keep;
+}
+
+/// Whether a topic that is deleted now goes to the trash. While a disk is full, it is deleted to free its space.
+pub(super) fn is_in_use(host: &ShardHost) -> bool {
+    !host.metadata_work.purger.keep.is_zero()
+        && !host.state.store.lacks_disk_space()
+        && host.state.cluster.as_ref().is_none_or(|cluster| cluster.replicas.full_disks().is_empty())
+}
+
+/// Returns when [`poll`] has to run.
+pub(crate) fn deadline(host: &ShardHost) -> Option<Mono> {
+    host.metadata_work.purger.deadline(&host.state.catalog).filter(|_| host.life.is_serving())
+}
+
+/// Submits the purges that are due. Every shard takes part, because only one may have noticed that the disk is full.
+pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
+    let (state, purger) = (&host.state, &mut host.metadata_work.purger);
+    if !purger.take_due(&state.catalog, now.mono) || !host.life.is_serving() || state.may_lack_topics() {
+        return;
+    }
+    let is_first = state.identity.shard == ShardId(0);
+    let space = match state.store.lacks_disk_space() {
+        true => DiskSpace::Full,
+        false if is_first => DiskSpace::of(host.kafka.disk.told()),
+        false => DiskSpace::Enough,
+    };
+    let mut due = purger.evicted(&state.catalog, now.mono, state.identity.node, space);
+    let mut reason = "this node's disk is nearly full";
+    if due.is_empty() && is_first && state.is_controller() {
+        // A forward jump of the clock does not count until it is trusted.
+        let ahead = state.store.held_back().map_or(0, |held_back| held_back.ahead.as_millis());
+        let time = TimestampMs(now.wall.get().saturating_sub(i64::try_from(ahead).unwrap_or(i64::MAX)));
+        (due, reason) =
+            (purger.expired(&state.catalog, time), "topics.trash has passed, or the trash is full");
+    }
+    let due = due.into_iter().map(|(at, topic)| {
+        let line = format!("topic {:?} ({}) was purged from the trash: {reason}", topic.name, topic.id);
+        (StorageChange::PurgeTrashed { id: topic.id, at }, line)
+    });
+    for (purge, line) in due.collect::<Vec<_>>() {
+        if is_first || host.peers.has_room(ShardId(0), RequestKind::Request) {
+            host.metadata_work.purger.pending += 1;
+            let number = host.requests.insert(Waiting::Purge(line));
+            host.send_command(number, purge.into_command(), effects);
+        }
+    }
+}
+
+/// Handles the decision on a purge. A failed one is submitted again if the next check still finds it due.
+pub(super) fn handle_purged(host: &mut ShardHost, line: &str, decision: &Decision) {
+    host.metadata_work.purger.pending -= 1;
+    if decision.is_ok() {
+        tracing::info!("{line}");
+    }
+}
+
+/// Completes the fetches that wait for a topic which `change` has just moved to the trash.
+pub(super) fn end_waiting_fetches(host: &mut ShardHost, change: &Change, effects: &mut Effects<Mail>) {
+    if let Some(StorageChange::Trash { id, .. }) = StorageChange::of_change(change) {
+        host.requests.fetches_of(id).into_iter().for_each(|fetch| host.finish_local_fetch(fetch, effects));
+    }
+}
