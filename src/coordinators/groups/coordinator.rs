@@ -163,7 +163,7 @@ impl Coordinator {
                     .into_iter()
                     .flat_map(|group| group.offsets.topics());
                 let hidden: Vec<String> =
-                    held.filter(|topic| topics.find_hidden(topic).is_some()).map(str::to_owned).collect();
+                    held.filter(|topic| topics.find_hidden(topic).is_some()).cloned().collect();
                 let offsets = self.fetch(&fetch, &hidden);
                 if offsets.is_ok() {
                     self.renew_fetched(now, &fetch, topics);

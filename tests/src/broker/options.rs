@@ -55,6 +55,9 @@ pub struct BrokerOptions {
     /// Block io_uring, as in a container.
     #[arg(long)]
     pub in_container: bool,
+    /// Keep deleted topics in the trash. Otherwise their files are removed at once.
+    #[arg(long)]
+    pub trash: bool,
     /// Require authentication, and TLS with the certificate in this directory.
     #[arg(long)]
     pub certificates: Option<PathBuf>,
@@ -91,6 +94,7 @@ impl BrokerOptions {
             kafka: None,
             http: None,
             in_container: false,
+            trash: false,
             certificates: None,
             ends_with: std::process::id(),
         }
@@ -118,6 +122,7 @@ impl BrokerOptions {
             pin_cores: self.upkeep == Upkeep::Usual && has_cores(self.shards),
             ..ServeOptions::small(self.data_dir, self.shards)
         });
+        let setup = if self.trash { setup } else { setup.with_trash(std::time::Duration::ZERO) };
         let setup = match self.kafka {
             Some(address) => setup.with_kafka(address, KafkaSettings::default()),
             None => setup,
@@ -159,6 +164,9 @@ impl BrokerOptions {
         }
         if let Some(certificates) = &self.certificates {
             command.arg("--certificates").arg(certificates);
+        }
+        if self.trash {
+            command.arg("--trash");
         }
         if self.in_container {
             command.arg("--in-container");

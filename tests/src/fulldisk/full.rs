@@ -15,6 +15,7 @@ use ringmain_wire::native::messages::{
     DeleteTopicRequest, DeleteTopicResponse, DescribeTopicRequest, ListTopicsRequest, ListTopicsResponse,
     StatsRequest, StatsResponse, TopicDescription,
 };
+use ringmain_wire::native::trash::PurgeTopicRequest;
 
 use super::image::{Filesystem, Mounted};
 use super::ledger::{Ledger, PARTITIONS, Sent};
@@ -49,7 +50,8 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
     let image = directory.join("full.img");
     filesystem.make(&image, DISK_BYTES)?;
     let disk = Mounted::image(&image, directory.join("full"), filesystem)?;
-    let options = BrokerOptions::hurried(disk.path().join("data"), place::free_address()?, 2);
+    let hurried = BrokerOptions::hurried(disk.path().join("data"), place::free_address()?, 2);
+    let options = BrokerOptions { trash: true, ..hurried };
     let log = directory.join("full.log");
     let mut seen = Seen::default();
     let mut ledger = Ledger::default();
@@ -105,7 +107,9 @@ pub fn run(directory: &Path, seed: u64, rounds: u64, filesystem: Filesystem) -> 
         disk.clear()?;
         let names = if is_deleted { vec![format!("{name}-again")] } else { vec![name] };
         for name in names {
-            delete_soon(&mut session, &name)?;
+            // In the trash, the topic would give the next round more room than it has drawn.
+            let request = PurgeTopicRequest { id: delete_soon(&mut session, &name)? };
+            let (_, _): (DeleteTopicResponse, _) = session.request(Api::PurgeTopic, &request)?;
         }
         ledger.forget(next);
     }
@@ -191,12 +195,12 @@ fn administer(
     let created = create_topic(session, &made, 1).map_err(SiegeError::from);
     match created.and_then(|_| delete(session, &made)) {
         Err(error) if filesystem == Filesystem::Btrfs && is_out_of_space(&error) => Ok(()),
-        changed => changed,
+        changed => changed.map(drop),
     }
 }
 
 /// Deletes a topic as soon as there is space to record the deletion.
-pub(super) fn delete_soon(session: &mut Session, name: &str) -> Result<(), SiegeError> {
+pub(super) fn delete_soon(session: &mut Session, name: &str) -> Result<TopicId, SiegeError> {
     let started = Stopwatch::start();
     loop {
         match delete(session, name) {
@@ -212,8 +216,8 @@ fn is_out_of_space(error: &SiegeError) -> bool {
     matches!(error, SiegeError::Session(SessionError::Refused { error, .. }) if codes.contains(error))
 }
 
-fn delete(session: &mut Session, name: &str) -> Result<(), SiegeError> {
+fn delete(session: &mut Session, name: &str) -> Result<TopicId, SiegeError> {
     let request = DeleteTopicRequest { name: name.to_owned() };
-    let (_, _): (DeleteTopicResponse, _) = session.request(Api::DeleteTopic, &request)?;
-    Ok(())
+    let (DeleteTopicResponse { id }, _) = session.request(Api::DeleteTopic, &request)?;
+    Ok(id)
 }

@@ -46,6 +46,7 @@ impl Place {
             kafka: None,
             http: None,
             in_container: false,
+            trash: true,
             certificates: None,
             ends_with: std::process::id(),
         };

@@ -187,6 +187,7 @@ fn answer(request: &Frame<'_>, stored: &mut Stored, behavior: BrokerBehavior, po
             stored.deleted = true;
             reply(request, &DeleteTopicResponse { id: TOPIC }, &[])
         }
+        Api::PurgeTopic => reply(request, &DeleteTopicResponse { id: TOPIC }, &[]),
         api => panic!("{api} was not expected"),
     }
 }

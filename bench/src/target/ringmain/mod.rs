@@ -16,6 +16,7 @@ use ringmain_wire::native::messages::{
     ConfigEntry, CreateTopicRequest, DeleteTopicRequest, DeleteTopicResponse, ErrorBody, HelloRequest,
     HelloResponse, InitProducerRequest, InitProducerResponse, StagesResponse, StatsRequest, TopicDescription,
 };
+use ringmain_wire::native::trash::PurgeTopicRequest;
 use ringmain_wire::native::users::{LoginRequest, LoginResponse};
 
 use super::dialling::{self, Dialler};
@@ -122,13 +123,19 @@ impl Ringmain {
     }
 }
 
-/// Deletes a topic. Succeeds if it no longer exists.
+/// Deletes a topic for good, so that the next run has its disk space. Succeeds if it no longer exists.
 fn delete_at(dialler: &Dialler, address: SocketAddr, name: &str) -> Result<(), TargetError> {
     // Use a new connection: the existing one may still have a late response pending.
     let (mut session, _) = Session::greet(dialler, address)?;
     let request = DeleteTopicRequest { name: name.to_owned() };
     let deleted = session.request::<_, DeleteTopicResponse>(Api::DeleteTopic, &request);
-    if is_refused_with(&deleted, ErrorCode::UnknownTopicOrPartition) { Ok(()) } else { deleted.map(|_| ()) }
+    if is_refused_with(&deleted, ErrorCode::UnknownTopicOrPartition) {
+        return Ok(());
+    }
+    let request = PurgeTopicRequest { id: deleted?.id };
+    let purged = session.request::<_, DeleteTopicResponse>(Api::PurgeTopic, &request);
+    // Earlier releases have no trash.
+    if is_refused_with(&purged, ErrorCode::UnsupportedVersion) { Ok(()) } else { purged.map(|_| ()) }
 }
 
 fn is_refused_with<T>(answer: &Result<T, TargetError>, code: ErrorCode) -> bool {

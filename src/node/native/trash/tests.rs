@@ -187,11 +187,7 @@ fn a_topic_is_purged_on_expiry_on_request_or_for_space() {
     let purges: [fn(&mut Client); 3] = [
         |client| client.node.pass(KEEP),
         |client| {
-            drop(
-                client
-                    .ask::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id })
-                    .unwrap(),
-            )
+            client.ask::<DeleteTopicResponse>(Api::PurgeTopic, &PurgeTopicRequest { id: client.id }).unwrap();
         },
         |client| {
             client.node.shard(0).kafka.disk.tell(1_000, 10);

@@ -304,6 +304,7 @@ pub fn wanted() -> impl Iterator<Item = (&'static str, u64)> {
     let often = often.chain([deleted_topics::CHECKED, access::REFUSED, access::USER_REFUSED]);
     let consequences = [Met::Cut, Met::LargeTruncation, Met::Anew, Met::LeaderWhileFilling].map(Met::name);
     let seldom = consequences.into_iter().chain([
+        "topic undeleted",
         "node has stopped",
         "comes back empty",
         "bits flip",

@@ -77,7 +77,7 @@ pub(super) fn make(
             former_logs: former_logs.take(),
         });
         if plan.has_trash {
-            ringmain_node::host::enable_trash(&mut host, ringmain_metadata::storage::trash::KEEP_DEFAULT);
+            ringmain_node::host::enable_trash(&mut host, core::time::Duration::MAX);
         }
         if let Some(throttling) = plan.throttling {
             host.set_hot_share(if node == throttling { 5 } else { 100 });
