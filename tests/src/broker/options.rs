@@ -122,7 +122,7 @@ impl BrokerOptions {
             pin_cores: self.upkeep == Upkeep::Usual && has_cores(self.shards),
             ..ServeOptions::small(self.data_dir, self.shards)
         });
-        let setup = if self.trash { setup } else { setup.with_trash(std::time::Duration::ZERO) };
+        let setup = if self.trash { setup } else { setup.with_trash(Duration::ZERO) };
         let setup = match self.kafka {
             Some(address) => setup.with_kafka(address, KafkaSettings::default()),
             None => setup,

@@ -258,3 +258,29 @@ fn a_transaction_is_committed_though_one_of_three_nodes_stops() {
         assert_eq!(values(&cluster.client(2), partition, 2), ["before", "after"]);
     }
 }
+
+#[test]
+fn a_transaction_ends_in_a_deleted_topic_that_is_undeleted_after_a_restart() {
+    let directory = directory();
+    let node = start_node(directory.path(), 2);
+    let client = client_of(&node);
+    create(&client, "out", 2, 1);
+    let mut producer = producer(&client, LONG);
+    stored(&mut producer, 2, "aborted").abort().unwrap();
+    let open = stored(&mut producer, 2, "committed");
+    let id = client.delete_topic("out").unwrap();
+    open.commit().unwrap();
+    drop((producer, client));
+    node.stop().unwrap();
+
+    let node = start_node(directory.path(), 1);
+    let client = client_of(&node);
+    let trash = client.list_deleted_topics().unwrap();
+    assert_eq!(trash.iter().map(|deleted| deleted.topic.id).collect::<Vec<_>>(), [id]);
+    client.undelete_topic(id, "out").unwrap();
+    post(&client, "out", "later");
+    assert_eq!(values(&client, 0, 2), ["committed", "later"]);
+    assert_eq!(values(&client, 1, 1), ["committed"]);
+    drop(client);
+    node.stop().unwrap();
+}
