@@ -10,6 +10,7 @@ mod storage;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;
+mod trash;
 
 use std::future::Future;
 use std::pin::{Pin, pin};

@@ -15,6 +15,7 @@ use ringmain_wire::native::messages::{
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::storage::StorageRequest;
+use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
 use ringmain_wire::native::users::AlterUserRequest;
 use ringmain_wire::native::vouching::CheckPasswordRequest;
 
@@ -68,6 +69,12 @@ pub(crate) enum Inquiry {
     CheckWrite(TopicId),
     /// A request about the tier or backups.
     Storage(StorageRequest),
+    /// Lists the topics in the trash.
+    DeletedTopics,
+    /// Takes a topic out of the trash.
+    Undelete(UndeleteTopicRequest),
+    /// Deletes a topic in the trash for good.
+    Purge(PurgeTopicRequest),
 }
 
 impl Inquiry {
@@ -91,6 +98,8 @@ impl Inquiry {
                 | Self::AlterAcls(_)
                 | Self::AlterQuota(_)
                 | Self::Reassign(_)
+                | Self::Undelete(_)
+                | Self::Purge(_)
                 | Self::Decommission(_)
                 | Self::Recover(_)
         )
@@ -102,6 +111,9 @@ impl Inquiry {
             Self::Replicas(_) => Api::DescribeReplicas,
             Self::Topics => Api::Leaders,
             Self::Drivers => Api::Drivers,
+            Self::DeletedTopics => Api::ListDeletedTopics,
+            Self::Undelete(_) => Api::UndeleteTopic,
+            Self::Purge(_) => Api::PurgeTopic,
             Self::Users => Api::ListUsers,
             Self::AlterUser(_) => Api::AlterUser,
             Self::TopicSizes => Api::TopicSizes,
@@ -323,6 +335,11 @@ impl AdminRequests {
 }
 
 impl super::ClientCore {
+    /// Discards what is known about the name that an undeleted topic has taken.
+    pub(crate) fn handle_undeleted(&mut self, name: &str) {
+        self.cluster.handle_created_or_deleted(name);
+    }
+
     /// Requests partition moves, for drivers that observe the result themselves.
     pub fn reassign(&mut self, now: Duration, request: ReassignRequest, timeout: Duration) -> RequestId {
         self.inquire(now, Inquiry::Reassign(request), timeout)

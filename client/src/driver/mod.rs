@@ -24,6 +24,7 @@ mod storage;
 #[cfg(feature = "opentelemetry")]
 mod telemetry;
 mod transactions;
+mod trash;
 mod users;
 mod warning;
 
