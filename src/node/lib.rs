@@ -12,4 +12,5 @@ mod hot;
 pub mod kafka;
 mod metadata;
 mod native;
+pub mod tier;
 pub mod transactions;

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
-use ringmain_wire::native::storage::{BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse};
+use ringmain_wire::native::storage::{
+    BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
+};
 
 use crate::cut::{self, Entry};
 use crate::cut_reader::{self, CutReader, Piece};
@@ -31,24 +33,40 @@ pub(crate) async fn handle(service: &Service, request: StorageRequest) -> Result
     let role = service.role().await;
     match role.controller {
         _ if !request.alters() || role.is_controller() => carry_out(service, request).await,
-        Some(node) => rpc::call_long::<Result<_, String>>(service, &role, node, &Rpc::Admin(request)).await?.map_err(Error::Invalid),
+        Some(node) => rpc::call_long::<Result<_, String>>(service, &role, node, &Rpc::Admin(request))
+            .await?
+            .map_err(Error::Invalid),
         None => Err(Error::Retry("the cluster has no controller; see `ringmain cluster health`".to_owned())),
     }
 }
 
 pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
-    let nodes = async || StorageResponse::Nodes(rpc::call_all(service, &Rpc::Status, rpc::TIMEOUT).await.into_values().collect());
+    let nodes = async || {
+        StorageResponse::Nodes(
+            rpc::call_all(service, &Rpc::Status, rpc::TIMEOUT).await.into_values().collect(),
+        )
+    };
     Ok(match request {
         StorageRequest::Status => nodes().await,
         StorageRequest::DescribeTopic(name) => {
-            let tiered = service.catalog().by_name(&name).filter(|topic| service.catalog().is_tiered(topic)).map(|topic| topic.id);
+            let tiered = service
+                .catalog()
+                .by_name(&name)
+                .filter(|topic| service.catalog().is_tiered(topic))
+                .map(|topic| topic.id);
             let Some(topic) = tiered else { return Ok(StorageResponse::Partitions(Vec::new())) };
-            let nodes = rpc::call_all::<Vec<PartitionTier>>(service, &Rpc::DescribeTopic(topic), rpc::TIMEOUT).await;
-            let partitions: BTreeMap<_, _> = nodes.into_values().flatten().map(|partition| (partition.index, partition)).collect();
+            let nodes =
+                rpc::call_all::<Vec<PartitionTier>>(service, &Rpc::DescribeTopic(topic), rpc::TIMEOUT).await;
+            let partitions: BTreeMap<_, _> =
+                nodes.into_values().flatten().map(|partition| (partition.index, partition)).collect();
             StorageResponse::Partitions(partitions.into_values().collect())
         }
-        StorageRequest::ListBackups => StorageResponse::Backups(backup::own_cuts(service).await?.iter().map(|cut| cut.at).collect()),
-        StorageRequest::VerifyBackup { at, reads_objects } => StorageResponse::Report(verify(service, at, reads_objects).await?),
+        StorageRequest::ListBackups => {
+            StorageResponse::Backups(backup::own_cuts(service).await?.iter().map(|cut| cut.at).collect())
+        }
+        StorageRequest::VerifyBackup { at, reads_objects } => {
+            StorageResponse::Report(verify(service, at, reads_objects).await?)
+        }
         StorageRequest::BackUp => StorageResponse::Report(backup::back_up(service).await?),
         StorageRequest::RestoreTopic { topic, name, at } => {
             StorageResponse::Report(restore::restore_topic(service, &topic, &name, at).await?)
@@ -71,8 +89,16 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
     let problems = [
         service.tier().map_or_else(|error| Some(error.to_string()), |tier| tier.failure()),
         service.ownership.problem(),
-        count(overdue, format!("uploads of {overdue} partitions are {OVERDUE}; an open transaction stops them, see `ringmain txn list`")),
-        count(stats.backup_overdue.get(), format!("the next backup is {OVERDUE}; the controller's log says why")),
+        count(
+            overdue,
+            format!(
+                "uploads of {overdue} partitions are {OVERDUE}; an open transaction stops them, see `ringmain txn list`"
+            ),
+        ),
+        count(
+            stats.backup_overdue.get(),
+            format!("the next backup is {OVERDUE}; the controller's log says why"),
+        ),
     ];
     NodeTier {
         node: role.node,
@@ -87,7 +113,9 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
 pub(crate) async fn describe(service: &Service, partitions: &[PartitionId]) -> Vec<PartitionTier> {
     let all = leader::refresh(service, partitions).await;
     let unknown = all.iter().filter(|led| led.uploaded.get().is_none());
-    let listed = futures_util::stream::iter(unknown).map(Ok).try_for_each_concurrent(CONCURRENT_PARTITIONS, |led| upload::find_uploaded(service, led));
+    let listed = futures_util::stream::iter(unknown)
+        .map(Ok)
+        .try_for_each_concurrent(CONCURRENT_PARTITIONS, |led| upload::find_uploaded(service, led));
     // Without a listing, the records below the log start are still known to be uploaded.
     service.within(DESCRIBE_TIMEOUT, listed).await;
     let describe = |led: &Led| {
@@ -108,11 +136,20 @@ async fn verify(service: &Service, at: Option<TimestampMs>, reads_objects: bool)
     let cut = &cut::load(tier, &cut::select(tier, &backup::own_cuts(service).await?, at)?).await?;
     let check = async |entry: &Entry| {
         let mut reader = CutReader::open(tier, cut, entry, entry.start).await?;
-        let objects: BTreeMap<String, u64> = reader.spans.iter().map(|span| (span.object.key(), span.object.bytes)).collect();
+        let objects: BTreeMap<String, u64> =
+            reader.spans.iter().map(|span| (span.object.key(), span.object.bytes)).collect();
         let mut problems = Vec::new();
-        while let Some(piece) = if reads_objects { reader.next().await? } else { reader.skip_covered().then(|| reader.skip_gap()).flatten() } {
+        while let Some(piece) = if reads_objects {
+            reader.next().await?
+        } else {
+            reader.skip_covered().then(|| reader.skip_gap()).flatten()
+        } {
             if let Piece::Lost(offsets, problem) = piece {
-                problems.push(cut_reader::describe_loss(&service.catalog().name_of(entry.partition), &offsets, &problem));
+                problems.push(cut_reader::describe_loss(
+                    &service.catalog().name_of(entry.partition),
+                    &offsets,
+                    &problem,
+                ));
             }
         }
         Ok((objects.values().sum::<u64>(), problems))

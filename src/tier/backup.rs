@@ -80,7 +80,9 @@ pub(crate) async fn back_up(service: &Service) -> Result<BackupReport> {
     let (waiter, done) = oneshot::channel();
     service.backup.requests.borrow_mut().push(waiter);
     service.backup.wake.notify();
-    done.await.unwrap_or_else(|_| Err(Error::Retry("the controller changed during the backup; try again".to_owned())))
+    done.await.unwrap_or_else(|_| {
+        Err(Error::Retry("the controller changed during the backup; try again".to_owned()))
+    })
 }
 
 pub(crate) fn handle_backed_up(service: &Service, time: TimestampMs) {
@@ -98,8 +100,10 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     let (state, started) = (&service.backup, service.runtime.now().wall);
     let (mut backups, mut failing_since) = (None::<Backups>, None);
     loop {
-        let is_awaited = backups.as_ref().is_some_and(Backups::is_urgent) || !state.requests.borrow().is_empty();
-        let pause = if is_awaited && failing_since.is_none() { POLL_INTERVAL } else { Duration::from_secs(1) };
+        let is_awaited =
+            backups.as_ref().is_some_and(Backups::is_urgent) || !state.requests.borrow().is_empty();
+        let pause =
+            if is_awaited && failing_since.is_none() { POLL_INTERVAL } else { Duration::from_secs(1) };
         service.within(pause, state.wake.notified()).await;
         if let Some(interval) = service.settings.backup_interval {
             let age_ms = service.runtime.now().wall.get() - state.backed_up_at.get().unwrap_or(started).get();
@@ -127,7 +131,9 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             tracing::warn!("backups fail: {error}");
             failing_since = None;
             let pending = backups.iter_mut().flat_map(|backups| &mut backups.pending);
-            for waiter in pending.flat_map(|pending| core::mem::take(&mut pending.waiters)).chain(state.requests.take()) {
+            for waiter in
+                pending.flat_map(|pending| core::mem::take(&mut pending.waiters)).chain(state.requests.take())
+            {
                 let _ = waiter.send(Err(error.clone()));
             }
             backups.take_if(|_| service.settings.backup_interval.is_none());
@@ -152,7 +158,15 @@ async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> 
                 None => None,
             };
             let (pending, fingerprints, reports) = Default::default();
-            backups.insert(Backups { previous, pending, fingerprints, next_cut: now, next_upload: now, reports, progressed_at: now })
+            backups.insert(Backups {
+                previous,
+                pending,
+                fingerprints,
+                next_cut: now,
+                next_upload: now,
+                reports,
+                progressed_at: now,
+            })
         }
     };
     let interval = service.settings.backup_interval;
@@ -195,7 +209,9 @@ impl Backups {
         cut.at = cut.at.max(last.map_or(cut.at, |last| TimestampMs(last.at.get() + 1)));
         for entry in &mut cut.entries {
             let before = self.previous.as_ref().and_then(|previous| previous.entry(entry.partition));
-            if let Some(before) = before.filter(|before| (before.end, before.epoch) == (entry.end, entry.epoch)) {
+            if let Some(before) =
+                before.filter(|before| (before.end, before.epoch) == (entry.end, entry.epoch))
+            {
                 (entry.start, entry.location) = (entry.start.max(before.start), before.location);
             }
         }
@@ -220,11 +236,13 @@ impl Backups {
         let awaited = cuts.flat_map(|pending| &pending.cut.entries).filter(|entry| !entry.is_uploaded());
         let ends: BTreeMap<PartitionId, Offset> = awaited.map(|entry| (entry.partition, entry.end)).collect();
         let targets = ends.iter().map(|(&partition, &end)| Target { partition, end }).collect();
-        let nodes = rpc::call_all::<Vec<Uploaded>>(service, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT).await;
+        let nodes =
+            rpc::call_all::<Vec<Uploaded>>(service, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT).await;
         let mut reports: Vec<Uploaded> = nodes.into_values().flatten().collect();
         // A deposed leader may report too. The later report replaces the earlier.
         reports.sort_by_key(|report| report.location.leader_epoch);
-        let reports: BTreeMap<PartitionId, Uploaded> = reports.into_iter().map(|report| (report.partition, report)).collect();
+        let reports: BTreeMap<PartitionId, Uploaded> =
+            reports.into_iter().map(|report| (report.partition, report)).collect();
         let (now, catalog) = (service.now(), service.catalog());
         self.reports.retain(|id, _| is_urgent && ends.contains_key(id));
         for &id in ends.keys().filter(|_| is_urgent) {
@@ -253,7 +271,10 @@ impl Backups {
                 true
             });
             if !is_valid {
-                tracing::debug!("the cut of {} is dropped: it has records that are no longer in a log", cut::format_time(cut.at));
+                tracing::debug!(
+                    "the cut of {} is dropped: it has records that are no longer in a log",
+                    cut::format_time(cut.at)
+                );
                 service.backup.requests.borrow_mut().append(waiters);
                 self.fingerprints.clear();
                 if *is_urgent {
@@ -265,14 +286,24 @@ impl Backups {
     }
 
     async fn write_complete_cuts(&mut self, service: &Service) -> Result<()> {
-        while let Some(pending) = self.pending.front().filter(|pending| pending.cut.entries.iter().all(Entry::is_uploaded)) {
+        while let Some(pending) =
+            self.pending.front().filter(|pending| pending.cut.entries.iter().all(Entry::is_uploaded))
+        {
             let mut cut = pending.cut.clone();
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
             cut.entries.extend(earlier.cloned());
             cut.entries.sort_by_key(|entry| entry.partition);
             cut.tokens = service.catalog().storage().tokens.iter().copied().collect();
-            cut.warnings.extend(warning(service, &pending.stale, "unavailable or deleted, and backed up as in the previous backup"));
-            cut.warnings.extend(warning(service, &pending.shortened, "records at the start were deleted before they were uploaded"));
+            cut.warnings.extend(warning(
+                service,
+                &pending.stale,
+                "unavailable or deleted, and backed up as in the previous backup",
+            ));
+            cut.warnings.extend(warning(
+                service,
+                &pending.shortened,
+                "records at the start were deleted before they were uploaded",
+            ));
             let key = cut::key(cut.at, service.ownership.token()?);
             let (cut, stored) = compute(&*service.runtime, move || {
                 let stored = cut.encode();
@@ -280,7 +311,9 @@ impl Backups {
             })
             .await;
             service.tier()?.put(&key, vec![stored]).await?;
-            cut.warnings.iter().for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
+            cut.warnings
+                .iter()
+                .for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
             rpc::call_all::<()>(service, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
             for waiter in self.pending.pop_front().into_iter().flat_map(|written| written.waiters) {
                 let _ = waiter.send(Ok(cut.report(|_| true)));
@@ -296,14 +329,23 @@ impl Backups {
         if !self.is_urgent() || waited < LEADER_TIMEOUT {
             return Ok(());
         }
-        let nodes = rpc::call_all::<ringmain_wire::native::storage::NodeTier>(service, &Rpc::Status, rpc::TIMEOUT).await;
-        let failing = nodes.into_values().find_map(|node| Some((node.node, node.problems.into_iter().find(|problem| !problem.contains(crate::admin::OVERDUE))?)));
+        let nodes =
+            rpc::call_all::<ringmain_wire::native::storage::NodeTier>(service, &Rpc::Status, rpc::TIMEOUT)
+                .await;
+        let failing = nodes.into_values().find_map(|node| {
+            Some((
+                node.node,
+                node.problems.into_iter().find(|problem| !problem.contains(crate::admin::OVERDUE))?,
+            ))
+        });
         match failing {
             Some((node, problem)) => Err(Error::Retry(format!("node {node}: {problem}"))),
             None if waited < PROGRESS_TIMEOUT => Ok(()),
             None => {
                 let reason = "uploads do not advance, probably because of an open transaction (see `ringmain txn list`)";
-                Err(Error::Retry(warning(service, &self.reports.keys().copied().collect(), reason).unwrap_or_default()))
+                Err(Error::Retry(
+                    warning(service, &self.reports.keys().copied().collect(), reason).unwrap_or_default(),
+                ))
             }
         }
     }
@@ -326,7 +368,8 @@ fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
 }
 
 fn warning(service: &Service, partitions: &BTreeSet<PartitionId>, reason: &str) -> Option<String> {
-    let names: Vec<String> = partitions.iter().take(NAMED_MAX).map(|&id| service.catalog().name_of(id)).collect();
+    let names: Vec<String> =
+        partitions.iter().take(NAMED_MAX).map(|&id| service.catalog().name_of(id)).collect();
     let more = partitions.len() - names.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))

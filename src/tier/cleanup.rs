@@ -28,7 +28,10 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     let mut swept = None;
     loop {
         service.sleep(service.settings.cleanup_interval).await;
-        if !service.role().await.is_controller() || service.ownership.token().is_err() || !fill::restoring(service).is_empty() {
+        if !service.role().await.is_controller()
+            || service.ownership.token().is_err()
+            || !fill::restoring(service).is_empty()
+        {
             continue;
         }
         let cleaned = async {
@@ -59,11 +62,19 @@ fn keep_from(service: &Service) -> TimestampMs {
 async fn expire_cuts(service: &Service) -> Result<Option<Cut>> {
     let (tier, keep_from) = (service.tier()?, keep_from(service));
     let cuts = cut::list(tier).await?;
-    let (mut own, copies): (Vec<_>, Vec<_>) = cuts.into_iter().partition(|cut| service.catalog().storage().tokens.contains(&cut.token));
-    let trusts_clock = leader::statuses(service, &[PartitionId::METADATA]).await.iter().any(|status| !status.distrusts_clock);
+    let (mut own, copies): (Vec<_>, Vec<_>) =
+        cuts.into_iter().partition(|cut| service.catalog().storage().tokens.contains(&cut.token));
+    let trusts_clock = leader::statuses(service, &[PartitionId::METADATA])
+        .await
+        .iter()
+        .any(|status| !status.distrusts_clock);
     // The last cut before the limit shows the cluster as it was at the limit.
-    let count = if trusts_clock { own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1) } else { 0 };
-    let expired: Vec<_> = own.drain(..count).chain(copies.into_iter().filter(|cut| trusts_clock && cut.at < keep_from)).collect();
+    let count =
+        if trusts_clock { own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1) } else { 0 };
+    let expired: Vec<_> = own
+        .drain(..count)
+        .chain(copies.into_iter().filter(|cut| trusts_clock && cut.at < keep_from))
+        .collect();
     if !expired.is_empty() {
         ownership::confirm(service).await?;
     }
@@ -82,7 +93,8 @@ async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
     let tier = service.tier()?;
     if oldest.is_none() {
         // Leaders count on what they have uploaded for a backup until their lease ends.
-        let is_active = service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
+        let is_active =
+            service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
         if is_active || leader::backs_up(service) {
             return Ok(false);
         }
@@ -92,7 +104,9 @@ async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
     let (mut after, mut unneeded) = (None, Vec::new());
     loop {
         let mut page = tier.list_page(TOPICS, after.as_deref()).await?;
-        unneeded.extend(page.keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|object| !is_needed(object)));
+        unneeded.extend(
+            page.keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|object| !is_needed(object)),
+        );
         after = page.keys.pop().filter(|_| page.is_truncated);
         if unneeded.len() >= ROUND_OBJECTS || after.is_none() && !unneeded.is_empty() {
             // The catalog may have been older than the listing. After this it is not.
@@ -100,9 +114,16 @@ async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
             if oldest.is_none() && !crate::backup::own_cuts(service).await?.is_empty() {
                 return Ok(false);
             }
-            let keys: BTreeSet<String> = unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
-            let delete = async |key: &String| { service.ownership.token()?; tier.delete(key).await };
-            futures_util::stream::iter(&keys).map(Ok).try_for_each_concurrent(CONCURRENT_DELETES, delete).await?;
+            let keys: BTreeSet<String> =
+                unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
+            let delete = async |key: &String| {
+                service.ownership.token()?;
+                tier.delete(key).await
+            };
+            futures_util::stream::iter(&keys)
+                .map(Ok)
+                .try_for_each_concurrent(CONCURRENT_DELETES, delete)
+                .await?;
             tracing::debug!("deleted {} objects that are no longer needed", keys.len());
         }
         if after.is_none() {
@@ -124,12 +145,16 @@ fn is_needed(object: &ObjectName, catalog: &Catalog, oldest: Option<&Cut>, keep_
     }
     let Some(oldest) = oldest else { return false };
     let is_after = |skew_ms| object.uploaded.get() + skew_ms >= oldest.at.get();
-    let Some(entry) = oldest.entry(object.partition) else { return topic.is_some() || is_after(CLOCK_SKEW_MS) };
+    let Some(entry) = oldest.entry(object.partition) else {
+        return topic.is_some() || is_after(CLOCK_SKEW_MS);
+    };
     match (object.chain, entry.location.and_then(|location| location.chain)) {
         (None, None) => object.offsets.end > entry.start || is_after(0),
         (Some(chain), Some(oldest)) => chain >= oldest,
         // The cleanup policy has changed.
         (Some(_), None) => is_after(CLOCK_SKEW_MS),
-        (None, Some(_)) => is_after(CLOCK_SKEW_MS) || topic.is_some_and(|topic| !topic.settings_in_force().is_compacted()),
+        (None, Some(_)) => {
+            is_after(CLOCK_SKEW_MS) || topic.is_some_and(|topic| !topic.settings_in_force().is_compacted())
+        }
     }
 }

@@ -86,7 +86,8 @@ impl Snapshot {
             open: partition.transactions().open().map(|open| (open.producer, open.first)).collect(),
             location: None,
         };
-        let voters = partition.voters().into_iter().flat_map(|voters| voters.0.iter().map(|voter| voter.node));
+        let voters =
+            partition.voters().into_iter().flat_map(|voters| voters.0.iter().map(|voter| voter.node));
         let log_epoch = partition.epochs().last().unwrap_or_default();
         Self { entry, log_epoch, is_replicated: partition.is_replicated(), voters: voters.collect() }
     }
@@ -101,7 +102,10 @@ impl Entry {
 impl Cut {
     /// Returns a partition's entry.
     pub fn entry(&self, partition: PartitionId) -> Option<&Entry> {
-        self.entries.binary_search_by_key(&partition, |entry| entry.partition).ok().map(|index| &self.entries[index])
+        self.entries
+            .binary_search_by_key(&partition, |entry| entry.partition)
+            .ok()
+            .map(|index| &self.entries[index])
     }
 
     pub(crate) fn encode(&self) -> Bytes {
@@ -114,7 +118,8 @@ impl Cut {
     pub fn decode(stored: &[u8]) -> Option<Self> {
         let (crc, body) = stored.strip_prefix(&[VERSION])?.split_first_chunk()?;
         let mut archived = Vec::new();
-        (crc32c::crc32c(body) == u32::from_be_bytes(*crc)).then(|| Codec::Zstd.decompress(body, BYTES_MAX, &mut archived).ok())??;
+        (crc32c::crc32c(body) == u32::from_be_bytes(*crc))
+            .then(|| Codec::Zstd.decompress(body, BYTES_MAX, &mut archived).ok())??;
         frame::decode(&archived).ok()
     }
 
@@ -160,8 +165,12 @@ pub(crate) fn select(remote: &Remote, cuts: &[CutName], at: Option<TimestampMs>)
     found.ok_or_else(|| {
         let url = remote.bucket.url();
         Error::Invalid(match cuts.first() {
-            Some(first) => format!("the oldest backup in {url} is from {}; choose a later time", format_time(first.at)),
-            None => format!("there is no backup in {url}; `ringmain backup now` and --backup-interval make them"),
+            Some(first) => {
+                format!("the oldest backup in {url} is from {}; choose a later time", format_time(first.at))
+            }
+            None => {
+                format!("there is no backup in {url}; `ringmain backup now` and --backup-interval make them")
+            }
         })
     })
 }
@@ -169,33 +178,55 @@ pub(crate) fn select(remote: &Remote, cuts: &[CutName], at: Option<TimestampMs>)
 pub(crate) async fn load(remote: &Remote, key: &str) -> Result<Cut> {
     let stored = remote.get(key, None).await?;
     let cut = crate::service::compute(&*remote.runtime, move || Cut::decode(&stored)).await;
-    cut.ok_or_else(|| remote.damaged(key, "is corrupt or from a later release; choose another backup with --at"))
+    cut.ok_or_else(|| {
+        remote.damaged(key, "is corrupt or from a later release; choose another backup with --at")
+    })
 }
 
 pub(crate) fn format_time(time: TimestampMs) -> String {
-    let Ok(utc) = time::UtcDateTime::from_unix_timestamp(time.get().div_euclid(1_000)) else { return time.to_string() };
-    format!("{}T{:02}:{:02}:{:02}.{:03}Z", utc.date(), utc.hour(), utc.minute(), utc.second(), time.get().rem_euclid(1_000))
+    let Ok(utc) = time::UtcDateTime::from_unix_timestamp(time.get().div_euclid(1_000)) else {
+        return time.to_string();
+    };
+    format!(
+        "{}T{:02}:{:02}:{:02}.{:03}Z",
+        utc.date(),
+        utc.hour(),
+        utc.minute(),
+        utc.second(),
+        time.get().rem_euclid(1_000)
+    )
 }
 
 /// Combines the snapshots of the nodes that responded. Returns the entries, and the partitions whose state is unknown.
 ///
 /// The longest log among a majority has every record that was committed before the thaw, because each of those was written on a majority
 /// before its freeze.
-pub(crate) fn combine(catalog: &Catalog, nodes: BTreeMap<NodeId, Vec<Snapshot>>) -> (Vec<Entry>, Vec<PartitionId>) {
+pub(crate) fn combine(
+    catalog: &Catalog,
+    nodes: BTreeMap<NodeId, Vec<Snapshot>>,
+) -> (Vec<Entry>, Vec<PartitionId>) {
     let responded: Vec<NodeId> = nodes.keys().copied().collect();
     let known = catalog.partitions().chain([PartitionId::METADATA]);
-    let mut replicas: BTreeMap<PartitionId, Vec<(NodeId, Snapshot)>> = known.map(|id| (id, Vec::new())).collect();
+    let mut replicas: BTreeMap<PartitionId, Vec<(NodeId, Snapshot)>> =
+        known.map(|id| (id, Vec::new())).collect();
     for (node, snapshots) in nodes {
-        snapshots.into_iter().for_each(|snapshot| replicas.entry(snapshot.entry.partition).or_default().push((node, snapshot)));
+        snapshots.into_iter().for_each(|snapshot| {
+            replicas.entry(snapshot.entry.partition).or_default().push((node, snapshot));
+        });
     }
     let (mut entries, mut unknown) = (Vec::new(), Vec::new());
     for (id, replicas) in replicas {
-        let longest = replicas.iter().map(|(_, replica)| replica).max_by_key(|it| (it.log_epoch, it.entry.end, it.entry.start));
+        let longest = replicas
+            .iter()
+            .map(|(_, replica)| replica)
+            .max_by_key(|it| (it.log_epoch, it.entry.end, it.entry.start));
         let has_majority = match longest {
             Some(only) if !only.is_replicated => true,
             Some(longest) if !longest.voters.is_empty() => {
                 // A replica whose log names no voters is new, and may have replaced one that had more.
-                let votes = replicas.iter().filter(|(node, replica)| longest.voters.contains(node) && !replica.voters.is_empty());
+                let votes = replicas
+                    .iter()
+                    .filter(|(node, replica)| longest.voters.contains(node) && !replica.voters.is_empty());
                 votes.count() * 2 > longest.voters.len()
             }
             // The partition is being created.
@@ -218,8 +249,14 @@ mod tests {
 
     fn replica(log_epoch: i32, end: i64, voters: &[u16]) -> Vec<Snapshot> {
         let (epoch, end) = (LeaderEpoch(log_epoch), Offset(end));
-        let entry = Entry { partition: ID, start: Offset::ZERO, end, epoch, open: Vec::new(), location: None };
-        vec![Snapshot { entry, log_epoch: epoch, is_replicated: true, voters: voters.iter().map(|&node| NodeId(node.into())).collect() }]
+        let entry =
+            Entry { partition: ID, start: Offset::ZERO, end, epoch, open: Vec::new(), location: None };
+        vec![Snapshot {
+            entry,
+            log_epoch: epoch,
+            is_replicated: true,
+            voters: voters.iter().map(|&node| NodeId(node.into())).collect(),
+        }]
     }
 
     fn end_of(replicas: Vec<Vec<Snapshot>>) -> Option<i64> {
@@ -233,13 +270,18 @@ mod tests {
         let all = &[1, 2, 3];
         assert_eq!(end_of(vec![replica(4, 90, all), replica(5, 70, all)]), Some(70));
         assert_eq!(end_of(vec![replica(5, 90, all)]), None);
-        assert_eq!(end_of(vec![replica(5, 90, all), replica(0, 0, &[])]), None, "the second has lost its disk");
+        assert_eq!(
+            end_of(vec![replica(5, 90, all), replica(0, 0, &[])]),
+            None,
+            "the second has lost its disk"
+        );
     }
 
     #[test]
     fn a_cut_round_trips_and_corruption_is_detected() {
         let entries = vec![replica(4, 90, &[]).remove(0).entry];
-        let cut = Cut { at: TimestampMs(86_400_001), pause_us: 3, entries, tokens: vec![1], warnings: Vec::new() };
+        let cut =
+            Cut { at: TimestampMs(86_400_001), pause_us: 3, entries, tokens: vec![1], warnings: Vec::new() };
         let mut stored = cut.encode().to_vec();
         assert_eq!(Cut::decode(&stored).unwrap().entries, cut.entries);
         assert_eq!(format_time(cut.at), "1970-01-02T00:00:00.001Z");

@@ -40,7 +40,9 @@ impl<'a> CutReader<'a> {
         if let Some(Location { chain, leader_epoch }) = entry.location.filter(|_| !left.is_empty()) {
             let (mut objects, _) = remote.objects((entry.partition, chain), left.start, |_| false).await?;
             objects.retain(|object| {
-                object.offsets.start < left.end && object.leader_epoch <= leader_epoch && cut.tokens.binary_search(&object.token).is_ok()
+                object.offsets.start < left.end
+                    && object.leader_epoch <= leader_epoch
+                    && cut.tokens.binary_search(&object.token).is_ok()
             });
             spans = listing::resolve(objects);
         }
@@ -52,7 +54,8 @@ impl<'a> CutReader<'a> {
         let next = self.spans.get(self.spans.partition_point(|span| span.offsets.end <= self.left.start));
         let gap = self.left.start..next.map_or(self.left.end, |span| span.offsets.start.min(self.left.end));
         self.left.start = self.left.start.max(gap.end);
-        (!gap.is_empty()).then(|| Piece::Lost(gap, format!("no object in {} has them", self.remote.bucket.url())))
+        (!gap.is_empty())
+            .then(|| Piece::Lost(gap, format!("no object in {} has them", self.remote.bucket.url())))
     }
 
     /// Skips the offsets that objects have. Returns whether any are left.
@@ -65,7 +68,9 @@ impl<'a> CutReader<'a> {
         if let Some(gap) = self.skip_gap() {
             return Ok(Some(gap));
         }
-        let Some(span) = listing::find(&self.spans, self.left.start).filter(|_| !self.left.is_empty()).cloned() else {
+        let Some(span) =
+            listing::find(&self.spans, self.left.start).filter(|_| !self.left.is_empty()).cloned()
+        else {
             return Ok(None);
         };
         let mut offsets = self.left.start..span.offsets.end.min(self.left.end);
@@ -99,18 +104,29 @@ pub(crate) fn describe_loss(name: &str, offsets: &Range<Offset>, problem: &str) 
 }
 
 /// Visits all records of one of the broker's own partitions, without which nothing can be restored.
-async fn visit(remote: &Remote, cut: &Cut, id: PartitionId, mut visit: impl FnMut(Record<'_>) -> Result<()>) -> Result<()> {
+async fn visit(
+    remote: &Remote,
+    cut: &Cut,
+    id: PartitionId,
+    mut visit: impl FnMut(Record<'_>) -> Result<()>,
+) -> Result<()> {
     let Some(entry) = cut.entry(id) else { return Ok(()) };
-    let unusable = |problem| Error::Damaged(format!("the backup cannot be used; choose another with --at: {problem}"));
+    let unusable =
+        |problem| Error::Damaged(format!("the backup cannot be used; choose another with --at: {problem}"));
     let mut reader = CutReader::open(remote, cut, entry, entry.start).await?;
     while let Some(piece) = reader.next().await? {
         let batches = match piece {
             Piece::Batches(batches) => batches,
-            Piece::Lost(offsets, problem) => return Err(unusable(describe_loss(&id.to_string(), &offsets, &problem))),
+            Piece::Lost(offsets, problem) => {
+                return Err(unusable(describe_loss(&id.to_string(), &offsets, &problem)));
+            }
         };
         for (_, batch) in Batches::new(&batches).map_while(Result::ok) {
-            let records = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).map_err(|error| unusable(error.to_string()))?;
-            records.records().try_for_each(|record| visit(record.map_err(|error| unusable(error.to_string()))?))?;
+            let records = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)
+                .map_err(|error| unusable(error.to_string()))?;
+            records
+                .records()
+                .try_for_each(|record| visit(record.map_err(|error| unusable(error.to_string()))?))?;
         }
     }
     Ok(())
@@ -123,7 +139,10 @@ pub(crate) async fn read_metadata(remote: &Remote, cut: &Cut) -> Result<(Catalog
         let change = Change::decode(record.value.unwrap_or_default());
         let change = change.map_err(|error| Error::Invalid(format!("the backup holds {error}")))?;
         catalog.apply(&change);
-        access.extend(matches!(change, Change::SetUser { .. } | Change::AlterAcls(_) | Change::AlterQuota(_)).then_some(change));
+        access.extend(
+            matches!(change, Change::SetUser { .. } | Change::AlterAcls(_) | Change::AlterQuota(_))
+                .then_some(change),
+        );
         Ok(())
     })
     .await?;
@@ -131,7 +150,11 @@ pub(crate) async fn read_metadata(remote: &Remote, cut: &Cut) -> Result<(Catalog
 }
 
 /// Returns the producers whose transactions were committed at the cut, but may still have lacked markers.
-pub(crate) async fn read_commits(remote: &Remote, cut: &Cut, catalog: &Catalog) -> Result<BTreeSet<ProducerId>> {
+pub(crate) async fn read_commits(
+    remote: &Remote,
+    cut: &Cut,
+    catalog: &Catalog,
+) -> Result<BTreeSet<ProducerId>> {
     let mut commits = ringmain_coordinators::transactions::PendingCommits::default();
     let topic = catalog.by_name(ringmain_coordinators::transactions::TRANSACTIONS_TOPIC);
     for id in topic.into_iter().flat_map(|topic| topic.partition_ids()) {

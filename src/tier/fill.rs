@@ -61,7 +61,9 @@ pub(crate) fn source(service: &Service) -> Result<&Remote> {
     if !matches!(service.catalog().storage().restore, ClusterRestore::Running(_)) {
         return service.tier();
     }
-    service.source.as_ref().ok_or_else(|| Error::Invalid("the cluster is being restored; start this node with --restore too".to_owned()))
+    service.source.as_ref().ok_or_else(|| {
+        Error::Invalid("the cluster is being restored; start this node with --restore too".to_owned())
+    })
 }
 
 /// Returns the backup with this key.
@@ -73,7 +75,8 @@ pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
     let cut = cut::load(remote, key).await?;
     let (catalog, _) = cut_reader::read_metadata(remote, &cut).await?;
     let has_open = cut.entries.iter().any(|entry| !entry.open.is_empty());
-    let commits = if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { BTreeSet::new() };
+    let commits =
+        if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { BTreeSet::new() };
     let backup = Rc::new(Backup { cut, catalog, commits });
     service.fill.backups.borrow_mut().insert(key.to_owned(), Rc::clone(&backup));
     Ok(backup)
@@ -120,11 +123,14 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                 let source = &sources[&status.partition];
                 jobs.push((status, source, backup(service, &source.cut).await?));
             }
-            let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| match backup.entry(source, status.partition) {
+            let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| match backup
+                .entry(source, status.partition)
+            {
                 Some(entry) => fill(service, &backup, entry, status).await,
                 None => Ok(()),
             };
-            let results: Vec<_> = futures_util::stream::iter(jobs).map(job).buffer_unordered(PARTITIONS_MAX).collect().await;
+            let results: Vec<_> =
+                futures_util::stream::iter(jobs).map(job).buffer_unordered(PARTITIONS_MAX).collect().await;
             results.into_iter().collect::<Result<()>>()
         };
         match filled.await {
@@ -140,8 +146,10 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 
 async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status) -> Result<()> {
     let (id, mut end) = (status.partition, status.end);
-    let is_offsets = backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
-    let aborted: BTreeMap<_, _> = entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
+    let is_offsets =
+        backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
+    let aborted: BTreeMap<_, _> =
+        entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
     let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
     let mut next = reader.next().await?;
     while let Some(piece) = next {
@@ -152,7 +160,8 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
                 compute(&*service.runtime, move || resolve(&batches, end, &aborted, is_offsets)).await
             }
             Piece::Lost(offsets, problem) => {
-                let loss = cut_reader::describe_loss(&backup.catalog.name_of(entry.partition), &offsets, &problem);
+                let loss =
+                    cut_reader::describe_loss(&backup.catalog.name_of(entry.partition), &offsets, &problem);
                 tracing::error!("restoring {loss}");
                 service.fill.losses.borrow_mut().entry(id).or_default().push(loss);
                 (blanks(end..offsets.end), offsets.end)
@@ -174,18 +183,32 @@ async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offs
     let (partition, mut committed) = (status.partition, status.high_watermark);
     while committed < end {
         if !batches.is_empty() {
-            match service.ask(service.owner(partition), |reply| Request::Append { partition, batches: batches.clone(), reply }).await {
+            match service
+                .ask(service.owner(partition), |reply| Request::Append {
+                    partition,
+                    batches: batches.clone(),
+                    reply,
+                })
+                .await
+            {
                 Ok(taken) => batches.advance(taken),
                 Err(Reason::OverBudget) => {}
                 Err(reason @ (Reason::MessageTooLarge | Reason::DiskFull)) => {
-                    return Err(Error::Invalid(format!("{}: {reason}", service.catalog().name_of(partition))));
+                    return Err(Error::Invalid(format!(
+                        "{}: {reason}",
+                        service.catalog().name_of(partition)
+                    )));
                 }
                 Err(reason) => return Err(Error::Retry(reason.to_string())),
             }
         }
         service.sleep(Duration::from_millis(2)).await;
-        let current = leader::statuses(service, &[partition]).await.pop().filter(|current| current.epoch == status.epoch);
-        committed = current.ok_or_else(|| Error::Retry("the partition has a new leader".to_owned()))?.high_watermark;
+        let current = leader::statuses(service, &[partition])
+            .await
+            .pop()
+            .filter(|current| current.epoch == status.epoch);
+        committed =
+            current.ok_or_else(|| Error::Retry("the partition has a new leader".to_owned()))?.high_watermark;
     }
     Ok(())
 }
@@ -199,11 +222,17 @@ fn blanks(offsets: Range<Offset>) -> Vec<u8> {
 
 /// Converts batches for a log that ends at `end`, and returns them with the new end. `aborted` has the first offsets of the open
 /// transactions that were not committed.
-fn resolve(batches: &[u8], mut end: Offset, aborted: &BTreeMap<ProducerId, Offset>, is_offsets: bool) -> (Vec<u8>, Offset) {
+fn resolve(
+    batches: &[u8],
+    mut end: Offset,
+    aborted: &BTreeMap<ProducerId, Offset>,
+    is_offsets: bool,
+) -> (Vec<u8>, Offset) {
     let (mut out, mut next) = (Vec::with_capacity(batches.len()), end);
     for (header, batch) in Batches::new(batches).map_while(Result::ok) {
         next = next.max(header.next_offset());
-        let is_aborted = header.is_transactional() && aborted.get(&header.producer).is_some_and(|&first| header.base_offset >= first);
+        let is_aborted = header.is_transactional()
+            && aborted.get(&header.producer).is_some_and(|&first| header.base_offset >= first);
         if header.records == 0 || header.is_control() || is_aborted || header.base_offset < end {
             continue;
         }
@@ -254,7 +283,9 @@ mod tests {
 
     #[test]
     fn a_start_beyond_the_reach_of_one_batch_takes_several() {
-        let ends: Vec<_> = Batches::new(&blanks(Offset(0)..Offset(5_000_000_000))).map(|batch| batch.unwrap().0.next_offset()).collect();
+        let ends: Vec<_> = Batches::new(&blanks(Offset(0)..Offset(5_000_000_000)))
+            .map(|batch| batch.unwrap().0.next_offset())
+            .collect();
         assert_eq!((ends.len(), ends.last()), (3, Some(&Offset(5_000_000_000))));
     }
 }

@@ -27,11 +27,14 @@ pub(crate) async fn fingerprint(service: &Service) -> u64 {
 }
 
 pub(crate) async fn freeze(service: &Service, cut: u64) {
-    join_all(service.shard_ids().map(|shard| service.ask(shard, move |reply| Request::Freeze(cut, reply)))).await;
+    join_all(service.shard_ids().map(|shard| service.ask(shard, move |reply| Request::Freeze(cut, reply))))
+        .await;
 }
 
 pub(crate) async fn thaw(service: &Service, cut: u64) -> Option<Vec<Snapshot>> {
-    let shards = join_all(service.shard_ids().map(|shard| service.ask(shard, move |reply| Request::Thaw(cut, reply)))).await;
+    let shards =
+        join_all(service.shard_ids().map(|shard| service.ask(shard, move |reply| Request::Thaw(cut, reply))))
+            .await;
     Some(shards.into_iter().collect::<Option<Vec<_>>>()?.concat())
 }
 
@@ -41,18 +44,28 @@ pub(crate) async fn fingerprints(service: &Service) -> BTreeMap<NodeId, u64> {
 }
 
 /// Takes a cut on `nodes`. Also returns the partitions that have no majority among them.
-pub(crate) async fn take_cut(service: &Service, role: &Role, nodes: &[NodeId]) -> Result<(Cut, Vec<PartitionId>)> {
+pub(crate) async fn take_cut(
+    service: &Service,
+    role: &Role,
+    nodes: &[NodeId],
+) -> Result<(Cut, Vec<PartitionId>)> {
     let (number, began) = (service.runtime.random(), service.runtime.now());
     let frozen = rpc::call::<()>(service, role, nodes, &Rpc::Freeze(number), FREEZE_TIMEOUT).await;
     let (at, pause) = (service.runtime.now().wall, service.now().since(began.mono));
-    let thawed = rpc::call::<Option<Vec<Snapshot>>>(service, role, nodes, &Rpc::Thaw(number), rpc::TIMEOUT).await;
-    let snapshots: BTreeMap<_, _> = thawed.into_iter().filter_map(|(node, snapshot)| Some((node, snapshot?))).collect();
-    if let Some(late) = nodes.iter().find(|node| !frozen.contains_key(node) || !snapshots.contains_key(node)) {
+    let thawed =
+        rpc::call::<Option<Vec<Snapshot>>>(service, role, nodes, &Rpc::Thaw(number), rpc::TIMEOUT).await;
+    let snapshots: BTreeMap<_, _> =
+        thawed.into_iter().filter_map(|(node, snapshot)| Some((node, snapshot?))).collect();
+    if let Some(late) = nodes.iter().find(|node| !frozen.contains_key(node) || !snapshots.contains_key(node))
+    {
         return Err(Error::Retry(format!("node {late} was too slow for a cut")));
     }
     let (entries, unknown) = cut::combine(&service.catalog(), snapshots);
     if unknown.contains(&PartitionId::METADATA) {
         return Err(Error::Retry("a majority of the nodes must run with --tier and respond".to_owned()));
     }
-    Ok((Cut { at, pause_us: pause.as_micros() as u64, entries, tokens: Vec::new(), warnings: Vec::new() }, unknown))
+    Ok((
+        Cut { at, pause_us: pause.as_micros() as u64, entries, tokens: Vec::new(), warnings: Vec::new() },
+        unknown,
+    ))
 }

@@ -138,7 +138,8 @@ impl Led {
             Mode::Tiered(false) => false,
             _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
         };
-        (is_full || self.is_awaited()) && self.uploaded_end().is_none_or(|end| end < self.status.get().stable_end)
+        (is_full || self.is_awaited())
+            && self.uploaded_end().is_none_or(|end| end < self.status.get().stable_end)
     }
 
     fn progress(&self, now: Mono, catalog: &Catalog) -> Progress {
@@ -148,10 +149,14 @@ impl Led {
         let offset = match self.mode {
             Mode::Tiered(false) => None,
             // Clients find the uploaded records only through the start in the metadata.
-            Mode::Tiered(true) if !catalog.storage().starts.contains_key(&status.partition) => Some(Offset::ZERO),
+            Mode::Tiered(true) if !catalog.storage().starts.contains_key(&status.partition) => {
+                Some(Offset::ZERO)
+            }
             Mode::Tiered(true) => Some(end),
             Mode::Compacted if self.chain.get().is_none() => None,
-            Mode::Plain | Mode::Compacted => Some(if has_waited { end.max(status.expired_upto) } else { end }),
+            Mode::Plain | Mode::Compacted => {
+                Some(if has_waited { end.max(status.expired_upto) } else { end })
+            }
         };
         Progress { uploaded_end, pin: offset.map(|offset| Pin { epoch: status.epoch, offset }) }
     }
@@ -170,7 +175,9 @@ pub(crate) fn backs_up(service: &Service) -> bool {
 fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
     let topic = catalog.topic_of(id);
     match topic.map(|topic| (topic, topic.settings_in_force())) {
-        Some((topic, settings)) if catalog.is_tiered(topic) => Some(Mode::Tiered(!settings.tier.is_copy_disabled)),
+        Some((topic, settings)) if catalog.is_tiered(topic) => {
+            Some(Mode::Tiered(!settings.tier.is_copy_disabled))
+        }
         Some((_, settings)) if settings.is_compacted() => backs_up.then_some(Mode::Compacted),
         _ => (backs_up && (topic.is_some() || id == PartitionId::METADATA)).then_some(Mode::Plain),
     }
@@ -180,7 +187,8 @@ fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
 pub(crate) async fn statuses(service: &Service, partitions: &[PartitionId]) -> Vec<Status> {
     let mut statuses = Vec::new();
     for shard in service.shard_ids() {
-        let owned: Vec<PartitionId> = partitions.iter().copied().filter(|&id| service.owner(id) == shard).collect();
+        let owned: Vec<PartitionId> =
+            partitions.iter().copied().filter(|&id| service.owner(id) == shard).collect();
         for page in owned.chunks(PAGE_PARTITIONS) {
             statuses.extend(service.ask(shard, |reply| Request::Status(page.to_vec(), reply)).await);
         }
@@ -196,7 +204,9 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
     let update = |status: Status| {
         let id = status.partition;
         let mode = mode_of(&catalog, id, backs_up)?;
-        if let Some(led) = all.get(&id).filter(|led| (led.mode, led.status.get().epoch) == (mode, status.epoch)) {
+        if let Some(led) =
+            all.get(&id).filter(|led| (led.mode, led.status.get().epoch) == (mode, status.epoch))
+        {
             led.status.set(status);
             return Some(Rc::clone(led));
         }
@@ -226,7 +236,12 @@ pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
     for page in partitions.chunks(PAGE_PARTITIONS) {
         let mut changed: BTreeMap<ShardId, Vec<(PartitionId, Progress)>> = BTreeMap::new();
         for &id in page {
-            let progress = service.leaders.led.borrow().get(&id).map(|led| led.progress(service.now(), &service.catalog()));
+            let progress = service
+                .leaders
+                .led
+                .borrow()
+                .get(&id)
+                .map(|led| led.progress(service.now(), &service.catalog()));
             let mut published = service.leaders.published.borrow_mut();
             let before = match progress {
                 Some(progress) => published.insert(id, progress),
@@ -237,7 +252,9 @@ pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
             }
         }
         // All are sent before anything else runs, so that shards get them in the order in which they were determined.
-        let sent = changed.into_iter().map(|(shard, all)| service.ask(shard, |reply| Request::SetProgress(all, reply)));
+        let sent = changed
+            .into_iter()
+            .map(|(shard, all)| service.ask(shard, |reply| Request::SetProgress(all, reply)));
         futures_util::future::join_all(sent).await;
     }
 }
@@ -247,7 +264,10 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
     let candidates: Vec<PartitionId> = {
         let (catalog, backs_up) = (service.catalog(), backs_up(service));
         let topics = catalog.stored_topics().filter(|topic| backs_up || catalog.is_tiered(topic));
-        topics.flat_map(|topic| topic.partition_ids()).chain(backs_up.then_some(PartitionId::METADATA)).collect()
+        topics
+            .flat_map(|topic| topic.partition_ids())
+            .chain(backs_up.then_some(PartitionId::METADATA))
+            .collect()
     };
     let mut known: Vec<PartitionId> = service.leaders.led.borrow().keys().copied().collect();
     let (all, now) = (refresh(service, &candidates).await, service.now());
@@ -259,11 +279,15 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
         led.waiting_since.set(led.is_awaited().then(|| led.waiting_since.get().unwrap_or(now)));
         if led.uploaded_end() >= Some(led.status.get().stable_end) {
             led.uploaded_at.set(now);
-        } else if led.chain.get().is_some() && !led.is_busy.get() && now >= led.uploaded_at.get() + COMPACTION_WAIT {
+        } else if led.chain.get().is_some()
+            && !led.is_busy.get()
+            && now >= led.uploaded_at.get() + COMPACTION_WAIT
+        {
             led.drop_chain();
         }
     }
-    let is_overdue = |led: &&Rc<Led>| led.waiting_since.get().is_some_and(|since| now >= since + OVERDUE_AFTER);
+    let is_overdue =
+        |led: &&Rc<Led>| led.waiting_since.get().is_some_and(|since| now >= since + OVERDUE_AFTER);
     service.stats.overdue_partitions.set(all.iter().filter(is_overdue).count() as u64);
     service.stats.backlog_bytes.set(all.iter().map(|led| led.backlog_bytes()).sum::<u64>());
     publish(service, &[known, current].concat()).await;
@@ -271,7 +295,9 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
 }
 
 fn needs_work(service: &Service, led: &Led) -> bool {
-    !led.is_busy.get() && service.ownership.token().is_ok() && (led.needs_upload(service) || starts::is_due(service, led))
+    !led.is_busy.get()
+        && service.ownership.token().is_ok()
+        && (led.needs_upload(service) || starts::is_due(service, led))
 }
 
 /// Scans the partitions, and runs a bounded number of jobs on those that need work, in turn.
@@ -336,7 +362,8 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
         return Vec::new();
     }
     service.leaders.backs_up_until.set(service.now() + BACKUP_LEASE);
-    let ends: BTreeMap<PartitionId, Offset> = targets.iter().map(|target| (target.partition, target.end)).collect();
+    let ends: BTreeMap<PartitionId, Offset> =
+        targets.iter().map(|target| (target.partition, target.end)).collect();
     let report = async |led: Rc<Led>| {
         let Status { partition, epoch, end: log_end, bytes, .. } = led.status.get();
         let (chain, offsets) = (led.chain.get(), led.uploaded.get());
@@ -344,14 +371,20 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
         let end = ends[&partition].min(log_end);
         // Only when the chain has all that earlier cuts need, which this report tells the controller.
         let is_long = led.remote_bytes.get() > Some(2 * bytes + CHAIN_SLACK_BYTES);
-        if chain.is_some() && is_long && end > needed && led.uploaded_end() >= Some(needed) && !led.is_busy.get() {
+        if chain.is_some()
+            && is_long
+            && end > needed
+            && led.uploaded_end() >= Some(needed)
+            && !led.is_busy.get()
+        {
             led.drop_chain();
         }
         led.target.set((needed.max(end), if is_urgent { urgent.max(end) } else { urgent }));
         if needs_work(service, &led) {
             service.leaders.wake.notify();
         }
-        let epochs = service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await?;
+        let epochs =
+            service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await?;
         Some(Uploaded {
             partition,
             location: Location { chain: chain.map(|(chain, _)| chain), leader_epoch: epoch },

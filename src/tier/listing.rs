@@ -38,7 +38,9 @@ pub(crate) fn resolve(mut objects: Vec<ObjectName>) -> Vec<Span> {
 
 /// Returns the span that holds `offset`.
 pub(crate) fn find(spans: &[Span], offset: Offset) -> Option<&Span> {
-    spans.get(spans.partition_point(|span| span.offsets.end <= offset)).filter(|span| span.offsets.start <= offset)
+    spans
+        .get(spans.partition_point(|span| span.offsets.end <= offset))
+        .filter(|span| span.offsets.start <= offset)
 }
 
 /// Returns how far the spans reach from `from` on without a gap, counting only objects that `counts` accepts.
@@ -57,14 +59,17 @@ mod tests {
     use crate::object::tests::object;
 
     fn spans(objects: &[(i64, i64, i32)]) -> Vec<Span> {
-        let name = |&(base, end, epoch): &(i64, i64, i32)| object(core::slice::from_ref(&(base..end)), epoch, Codec::None).0;
+        let name = |&(base, end, epoch): &(i64, i64, i32)| {
+            object(core::slice::from_ref(&(base..end)), epoch, Codec::None).0
+        };
         resolve(objects.iter().map(name).collect())
     }
 
     #[test]
     fn the_latest_leader_wins_where_objects_overlap() {
         let spans = spans(&[(0, 10, 1), (10, 30, 1), (10, 15, 2), (12, 14, 1), (20, 25, 3), (40, 50, 1)]);
-        let row = |span: &Span| (span.offsets.start.get(), span.offsets.end.get(), span.object.leader_epoch.get());
+        let row =
+            |span: &Span| (span.offsets.start.get(), span.offsets.end.get(), span.object.leader_epoch.get());
         let expected = [(0, 10, 1), (10, 15, 2), (15, 20, 1), (20, 25, 3), (25, 30, 1), (40, 50, 1)];
         assert_eq!(spans.iter().map(row).collect::<Vec<_>>(), expected);
     }

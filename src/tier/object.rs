@@ -73,7 +73,18 @@ pub(crate) fn key_after(directory: &str, offset: Offset) -> String {
 impl ObjectName {
     /// Returns the object's key.
     pub fn key(&self) -> String {
-        let Self { last_epoch, leader_epoch, newest, uploaded, bytes, record_bytes, chunks, token, random, .. } = self;
+        let Self {
+            last_epoch,
+            leader_epoch,
+            newest,
+            uploaded,
+            bytes,
+            record_bytes,
+            chunks,
+            token,
+            random,
+            ..
+        } = self;
         format!(
             "{}{:019}-{}-{last_epoch}-{leader_epoch}-{}-{uploaded}-{bytes}-{record_bytes}-{chunks}-{token}-{random}",
             directory(self.partition, self.chain),
@@ -90,12 +101,26 @@ impl ObjectName {
         let topic = TopicId(u128::from_str_radix(&path.next()?.replace('-', ""), 16).ok()?.to_be_bytes());
         let partition = PartitionId::new(topic, PartitionIndex(path.next()?.parse().ok()?));
         let numbers = path.next_back()?.split('-').map(|number| number.parse().ok());
-        let [end, base, last_epoch, leader_epoch, newest, uploaded, bytes, record_bytes, chunks, token, random]: [u64; 11] =
-            numbers.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+        let [
+            end,
+            base,
+            last_epoch,
+            leader_epoch,
+            newest,
+            uploaded,
+            bytes,
+            record_bytes,
+            chunks,
+            token,
+            random,
+        ]: [u64; 11] = numbers.collect::<Option<Vec<_>>>()?.try_into().ok()?;
         let chain = match path.next() {
             Some(chain) => {
                 let (epoch, started) = chain.strip_prefix('c')?.split_once('-')?;
-                Some(Chain { epoch: LeaderEpoch(epoch.parse().ok()?), started: TimestampMs(started.parse().ok()?) })
+                Some(Chain {
+                    epoch: LeaderEpoch(epoch.parse().ok()?),
+                    started: TimestampMs(started.parse().ok()?),
+                })
             }
             None => None,
         };
@@ -275,7 +300,12 @@ pub(crate) mod tests {
     pub(crate) fn batches(offsets: Range<i64>) -> Vec<u8> {
         let batch = |offset| {
             let mut builder = BatchBuilder::new(Codec::None);
-            builder.append(TimestampMs(1_000 + offset), None, Some(b"order for customer 4711, paid by card"), &[]);
+            builder.append(
+                TimestampMs(1_000 + offset),
+                None,
+                Some(b"order for customer 4711, paid by card"),
+                &[],
+            );
             let mut batch = builder.finish().unwrap().to_vec();
             stamp(&mut batch, Offset(offset), LeaderEpoch(2));
             batch
@@ -293,7 +323,8 @@ pub(crate) mod tests {
 
     fn read(name: &ObjectName, stored: &Bytes) -> Option<Vec<u8>> {
         let index = decode_footer(name, &stored[name.footer().start as usize..])?;
-        let chunk = |chunk: &Chunk| chunk.decode(stored.slice(chunk.bytes.start as usize..chunk.bytes.end as usize));
+        let chunk =
+            |chunk: &Chunk| chunk.decode(stored.slice(chunk.bytes.start as usize..chunk.bytes.end as usize));
         Some(index.iter().map(chunk).collect::<Option<Vec<_>>>()?.concat())
     }
 
@@ -302,7 +333,10 @@ pub(crate) mod tests {
         for codec in Codec::ALL {
             let (name, stored) = object(&[10..300, 300..500], 4, codec);
             assert_eq!(read(&name, &stored), Some(batches(10..500)), "{codec:?}");
-            assert_eq!((name.offsets.end, name.newest, name.bytes), (Offset(500), TimestampMs(1_499), stored.len() as u64));
+            assert_eq!(
+                (name.offsets.end, name.newest, name.bytes),
+                (Offset(500), TimestampMs(1_499), stored.len() as u64)
+            );
             assert_eq!(name.bytes * 3 < name.record_bytes, codec != Codec::None, "{codec:?}");
         }
     }

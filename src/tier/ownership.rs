@@ -81,7 +81,11 @@ pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
         probe(service, tier).await
     };
     match checked.await {
-        Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })) if service.catalog().storage().claim.is_some() => Ok(()),
+        Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. }))
+            if service.catalog().storage().claim.is_some() =>
+        {
+            Ok(())
+        }
         Ok(()) | Err(Error::Retry(_)) => Ok(()),
         Err(error) => Err(Error::Invalid(format!("the tier {} cannot be used: {error}", tier.bucket.url()))),
     }
@@ -94,7 +98,8 @@ async fn probe(service: &Service, tier: &Remote) -> Result<()> {
     for key in [&keys[2], &keys[0], &keys[1]] {
         tier.put(key, vec![Bytes::from_static(b"probe")]).await?;
     }
-    let (read, listed) = (tier.get(&keys[0], Some(1..4)).await?, tier.list_page(&directory, Some(&keys[0])).await?);
+    let (read, listed) =
+        (tier.get(&keys[0], Some(1..4)).await?, tier.list_page(&directory, Some(&keys[0])).await?);
     for key in &keys {
         tier.delete(key).await?;
     }
@@ -115,8 +120,10 @@ pub(crate) async fn run(service: &Service) -> Result<Infallible> {
             state.claimed_at.set(None);
         }
         let latest = service.catalog().storage().claim.as_ref().map(|(token, _)| *token);
-        let is_settled = state.token.get().is_some() && (!role.is_controller() || state.claimed_at.get().is_some());
-        let is_new = state.token.get().is_none() && state.problem.borrow().as_ref().is_none_or(|(_, since)| service.now() < *since + WARN_AFTER);
+        let is_settled =
+            state.token.get().is_some() && (!role.is_controller() || state.claimed_at.get().is_some());
+        let is_new = state.token.get().is_none()
+            && state.problem.borrow().as_ref().is_none_or(|(_, since)| service.now() < *since + WARN_AFTER);
         let interval = match (is_settled, is_new && latest.is_some()) {
             (true, _) => CHECK_INTERVAL,
             (_, true) => Duration::ZERO,
@@ -125,7 +132,10 @@ pub(crate) async fn run(service: &Service) -> Result<Infallible> {
         if service.now() >= checked_at + interval {
             checked_at = service.now();
             if let Err(Error::Invalid(problem)) = check(service, &role).await {
-                return Err(Error::Invalid(format!("the tier {} cannot be used: {problem}", service.tier()?.bucket.url())));
+                return Err(Error::Invalid(format!(
+                    "the tier {} cannot be used: {problem}",
+                    service.tier()?.bucket.url()
+                )));
             }
         }
         service.sleep(if is_settled { RECHECK_INTERVAL } else { RECHECK_INTERVAL / 4 }).await;
@@ -139,7 +149,8 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     // A token that is committed during the listing need not be in it.
     let latest = service.catalog().storage().claim.clone();
     let owners = owners(tier, cluster).await?;
-    let is_known = |owner: &Owner| owner.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token));
+    let is_known =
+        |owner: &Owner| owner.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token));
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
     let is_elsewhere = owners.is_empty() && !service.catalog().storage().starts.is_empty();
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
@@ -147,7 +158,9 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
         "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
     } else if is_elsewhere {
         let url = latest.as_ref().map_or("", |(_, url)| url);
-        format!("it lacks this cluster's objects, which were in {url}; all nodes need that tier, or a complete copy of it")
+        format!(
+            "it lacks this cluster's objects, which were in {url}; all nodes need that tier, or a complete copy of it"
+        )
     } else if !owners.iter().all(is_known) {
         if may_claim && state.token.get().is_some() {
             // The other cluster may know all our tokens so far. A new one stops it too.
@@ -156,7 +169,9 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
         "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other".to_owned()
     } else if may_claim && state.claimed_at.get().is_none_or(|at| service.now() >= at + TOKEN_LIFETIME) {
         return claim(service, cluster, &owners).await;
-    } else if let Some((token, _)) = latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token))) {
+    } else if let Some((token, _)) =
+        latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token)))
+    {
         set_owner(service, token);
         return Ok(());
     } else if role.level < Level::STORAGE {
@@ -210,11 +225,20 @@ pub(crate) async fn confirm(service: &Service) -> Result<()> {
     service.ownership.claimed_at.set(None);
     check(service, &role).await?;
     service.ownership.token()?;
-    service.ownership.claimed_at.get().map(drop).ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))
+    service
+        .ownership
+        .claimed_at
+        .get()
+        .map(drop)
+        .ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))
 }
 
 /// Takes the prefix from copies of this cluster. Their objects are ignored, and expire like backups.
 pub(crate) async fn take_over(service: &Service) -> Result<()> {
-    let cluster = service.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))?;
+    let cluster = service
+        .role()
+        .await
+        .cluster
+        .ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))?;
     claim(service, cluster, &owners(service.tier()?, cluster).await?).await
 }

@@ -5,7 +5,7 @@
 use core::ops::Range;
 
 use bytes::Bytes;
-use futures_channel::oneshot::Sender;
+pub use futures_channel::oneshot::Sender;
 use ringmain_metadata::catalog::{Catalog, Change};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
@@ -32,7 +32,12 @@ pub enum Request {
     /// Asks for a partition's leader epochs, if the shard leads it in this epoch.
     Epochs(PartitionId, LeaderEpoch, Sender<Option<EpochTable>>),
     /// Reads stable records of a partition that the shard leads in `epoch`.
-    Read { partition: PartitionId, epoch: LeaderEpoch, offset: Offset, reply: Sender<Result<LocalRecords, Reason>> },
+    Read {
+        partition: PartitionId,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        reply: Sender<Result<LocalRecords, Reason>>,
+    },
     /// Reports how far partitions are uploaded. The response comes once the pins are in force.
     SetProgress(Vec<(PartitionId, Progress)>, Sender<()>),
     /// Asks for a number that changes whenever any partition does.
@@ -134,7 +139,11 @@ pub enum Call {
 #[derive(Debug)]
 pub enum Response {
     /// The batches with records among `offsets`, and where the next few chunks begin.
-    Records { offsets: Range<Offset>, batches: Bytes, following: Vec<Offset> },
+    Records {
+        offsets: Range<Offset>,
+        batches: Bytes,
+        following: Vec<Offset>,
+    },
     Found(Option<(Offset, TimestampMs)>),
     Done,
     Admin(StorageResponse),

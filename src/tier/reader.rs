@@ -25,10 +25,12 @@ const FOLLOWING_MAX: usize = 4;
 /// Memory limit for decompressing one batch during a search by time.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
+type Index = Rc<[Chunk]>;
+
 #[derive(Default)]
 pub(crate) struct State {
     windows: RefCell<VecDeque<Window>>,
-    indexes: RefCell<VecDeque<(Rc<ObjectName>, Rc<[Chunk]>)>>,
+    indexes: RefCell<VecDeque<(Rc<ObjectName>, Index)>>,
 }
 
 /// The objects for some offsets of a partition. They were all below the log start when they were listed, so no upload changes them.
@@ -49,33 +51,56 @@ async fn span(service: &Service, partition: PartitionId, offset: Offset, log_sta
     let is_for = |window: &&Window| window.partition == partition && window.offsets.contains(&offset);
     if !service.reader.windows.borrow().iter().any(|window| is_for(&window)) {
         let tier = service.tier()?;
-        let (mut objects, is_whole) = tier.objects((partition, None), offset, |objects| objects.len() >= WINDOW_OBJECTS).await?;
+        let (mut objects, is_whole) =
+            tier.objects((partition, None), offset, |objects| objects.len() >= WINDOW_OBJECTS).await?;
         let is_all = is_whole && objects.len() <= WINDOW_OBJECTS;
-        let end = objects.get(WINDOW_OBJECTS / 2).filter(|_| !is_all).map_or(log_start, |object| object.offsets.end.min(log_start));
-        objects.retain(|object| object.offsets.start < end && service.catalog().storage().tokens.contains(&object.token));
-        remember(&service.reader.windows, Window { partition, offsets: offset..end, spans: listing::resolve(objects) });
+        let end = objects
+            .get(WINDOW_OBJECTS / 2)
+            .filter(|_| !is_all)
+            .map_or(log_start, |object| object.offsets.end.min(log_start));
+        objects.retain(|object| {
+            object.offsets.start < end && service.catalog().storage().tokens.contains(&object.token)
+        });
+        remember(
+            &service.reader.windows,
+            Window { partition, offsets: offset..end, spans: listing::resolve(objects) },
+        );
     }
     let windows = service.reader.windows.borrow();
     let found = windows.iter().find(is_for).and_then(|window| {
         let Span { offsets, object } = listing::find(&window.spans, offset)?.clone();
-        Some(Span { offsets: offsets.start.max(window.offsets.start)..offsets.end.min(window.offsets.end), object })
+        Some(Span {
+            offsets: offsets.start.max(window.offsets.start)..offsets.end.min(window.offsets.end),
+            object,
+        })
     });
     let missing = || Error::Damaged(format!("no object in the tier has offset {offset}"));
     found.ok_or_else(missing)
 }
 
-async fn index(service: &Service, object: &Rc<ObjectName>) -> Result<Rc<[Chunk]>> {
-    let cached = service.reader.indexes.borrow().iter().find(|(name, _)| name == object).map(|(_, index)| Rc::clone(index));
+async fn index(service: &Service, object: &Rc<ObjectName>) -> Result<Index> {
+    let cached = service
+        .reader
+        .indexes
+        .borrow()
+        .iter()
+        .find(|(name, _)| name == object)
+        .map(|(_, index)| Rc::clone(index));
     if let Some(index) = cached {
         return Ok(index);
     }
-    let index: Rc<[Chunk]> = service.tier()?.index(object).await?.into();
+    let index: Index = service.tier()?.index(object).await?.into();
     remember(&service.reader.indexes, (Rc::clone(object), Rc::clone(&index)));
     Ok(index)
 }
 
 /// Runs `read`. Damage is believed only if it is found again with a fresh listing and catalog, and the records have not expired meanwhile.
-async fn confirming<T>(service: &Service, id: PartitionId, from: Offset, read: impl AsyncFn() -> Result<T>) -> Result<T> {
+async fn confirming<T>(
+    service: &Service,
+    id: PartitionId,
+    from: Offset,
+    read: impl AsyncFn() -> Result<T>,
+) -> Result<T> {
     let forget = || service.reader.windows.borrow_mut().retain(|window| window.partition != id);
     match read().await {
         Err(Error::Damaged(_)) => forget(),
@@ -98,14 +123,23 @@ async fn confirming<T>(service: &Service, id: PartitionId, from: Offset, read: i
 }
 
 /// See [`Call::Read`](crate::port::Call::Read).
-pub(crate) async fn read(service: &Service, partition: PartitionId, offset: Offset, log_start: Offset) -> Result<Response> {
+pub(crate) async fn read(
+    service: &Service,
+    partition: PartitionId,
+    offset: Offset,
+    log_start: Offset,
+) -> Result<Response> {
     confirming(service, partition, offset, async || {
         let span = span(service, partition, offset, log_start).await?;
         let index = index(service, &span.object).await?;
         let chunks = &index[index.partition_point(|chunk| chunk.offsets.end <= offset)..];
-        let offsets = chunks[0].offsets.start.max(span.offsets.start)..chunks[0].offsets.end.min(span.offsets.end);
+        let offsets =
+            chunks[0].offsets.start.max(span.offsets.start)..chunks[0].offsets.end.min(span.offsets.end);
         let (batches, within) = (service.tier()?.chunk(&span.object, &chunks[0]).await?, offsets.clone());
-        let batches = compute(&*service.runtime, move || with_records(object::slice(&batches, within.clone()), within.start).0).await;
+        let batches = compute(&*service.runtime, move || {
+            with_records(object::slice(&batches, within.clone()), within.start).0
+        })
+        .await;
         let mut following: Vec<Offset> =
             chunks.iter().take(FOLLOWING_MAX).map(|chunk| chunk.offsets.end.min(span.offsets.end)).collect();
         following.dedup();
@@ -124,19 +158,30 @@ pub(crate) async fn find_time(
     let (tier, start) = (service.tier()?, service.catalog().storage().start(partition, log_start));
     confirming(service, partition, start, async || {
         // The last object may be a deposed leader's, or have the time only in records that are deleted.
-        let is_enough = |objects: &[ObjectName]| objects.iter().filter(|object| Some(object.newest) >= time).count() > WINDOW_OBJECTS;
-        let (mut objects, _) = tier.objects((partition, None), start, |objects| time.is_some() && is_enough(objects)).await?;
-        objects.retain(|object| object.offsets.start < log_start && service.catalog().storage().tokens.contains(&object.token));
+        let is_enough = |objects: &[ObjectName]| {
+            objects.iter().filter(|object| Some(object.newest) >= time).count() > WINDOW_OBJECTS
+        };
+        let (mut objects, _) =
+            tier.objects((partition, None), start, |objects| time.is_some() && is_enough(objects)).await?;
+        objects.retain(|object| {
+            object.offsets.start < log_start && service.catalog().storage().tokens.contains(&object.token)
+        });
         let spans = listing::resolve(objects);
-        let Some(time) = time.or(spans.iter().map(|span| span.object.newest).max()).filter(|time| time.get() >= 0) else {
+        let Some(time) =
+            time.or(spans.iter().map(|span| span.object.newest).max()).filter(|time| time.get() >= 0)
+        else {
             return Ok(None);
         };
         for span in spans.iter().filter(|span| span.object.newest >= time) {
             let offsets = span.offsets.start.max(start)..span.offsets.end.min(log_start);
-            let may_have = |chunk: &&Chunk| chunk.newest >= time && chunk.offsets.end > offsets.start && chunk.offsets.start < offsets.end;
+            let may_have = |chunk: &&Chunk| {
+                chunk.newest >= time && chunk.offsets.end > offsets.start && chunk.offsets.start < offsets.end
+            };
             for chunk in index(service, &span.object).await?.iter().filter(may_have) {
                 let (batches, offsets) = (tier.chunk(&span.object, chunk).await?, offsets.clone());
-                if let Some(found) = compute(&*service.runtime, move || first_at(&batches, &offsets, time)).await {
+                if let Some(found) =
+                    compute(&*service.runtime, move || first_at(&batches, &offsets, time)).await
+                {
                     return Ok(Some(found));
                 }
             }
@@ -148,10 +193,12 @@ pub(crate) async fn find_time(
 
 /// Returns the first record among `offsets` at or after `time`.
 fn first_at(batches: &[u8], offsets: &Range<Offset>, time: TimestampMs) -> Option<(Offset, TimestampMs)> {
-    let mut candidates = Batches::new(batches).map_while(Result::ok).filter(|(header, _)| header.max_timestamp >= time);
+    let mut candidates =
+        Batches::new(batches).map_while(Result::ok).filter(|(header, _)| header.max_timestamp >= time);
     candidates.find_map(|(_, batch)| {
         let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).ok()?;
-        let mut records = reader.records().map_while(Result::ok).map(|record| (record.offset, record.timestamp));
+        let mut records =
+            reader.records().map_while(Result::ok).map(|record| (record.offset, record.timestamp));
         records.find(|(offset, timestamp)| *timestamp >= time && offsets.contains(offset))
     })
 }

@@ -55,7 +55,9 @@ impl Remote {
         let is_write = core::ptr::eq(requests, &raw const self.stats.puts);
         self.failures.borrow_mut()[usize::from(is_write)] = failure.map(ToString::to_string);
         match (before, self.failure()) {
-            (None, Some(error)) => tracing::warn!("a request to {} failed, and is retried: {error}", self.bucket.url()),
+            (None, Some(error)) => {
+                tracing::warn!("a request to {} failed, and is retried: {error}", self.bucket.url());
+            }
             (Some(_), None) => tracing::info!("{} is available again", self.bucket.url()),
             _ => {}
         }
@@ -74,7 +76,9 @@ impl Remote {
 
     pub(crate) async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {
         match self.count(&self.stats.gets, self.bucket.get(key, range).await) {
-            Err(Error::Store(BucketError { kind: ErrorKind::Missing, .. })) => Err(self.damaged(key, "is missing")),
+            Err(Error::Store(BucketError { kind: ErrorKind::Missing, .. })) => {
+                Err(self.damaged(key, "is missing"))
+            }
             result => result.inspect(|bytes| self.stats.downloaded_bytes.add(bytes.len())),
         }
     }
@@ -109,7 +113,9 @@ impl Remote {
         let (mut after, mut objects) = (object::key_after(&directory, offset), Vec::new());
         loop {
             let Page { mut keys, is_truncated } = self.list_page(&directory, Some(&after)).await?;
-            objects.extend(keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|name| name.chain == chain));
+            objects.extend(
+                keys.iter().filter_map(|key| ObjectName::parse(key)).filter(|name| name.chain == chain),
+            );
             match keys.pop().filter(|_| is_truncated) {
                 Some(last) if !is_enough(&objects) => after = last,
                 more => return Ok((objects, more.is_none())),
@@ -126,7 +132,9 @@ impl Remote {
     /// Reads the batches of a chunk.
     pub(crate) async fn chunk(&self, name: &ObjectName, chunk: &Chunk) -> Result<Bytes> {
         let (stored, chunk) = (self.get(&name.key(), Some(chunk.bytes.clone())).await?, chunk.clone());
-        compute(&*self.runtime, move || chunk.decode(stored)).await.ok_or_else(|| self.damaged(&name.key(), "is corrupt"))
+        compute(&*self.runtime, move || chunk.decode(stored))
+            .await
+            .ok_or_else(|| self.damaged(&name.key(), "is corrupt"))
     }
 
     pub(crate) fn damaged(&self, key: &str, problem: &str) -> Error {

@@ -38,20 +38,28 @@ fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageC
         name: name.to_owned(),
         partitions: topic.partitions,
         replication_factor: topic.replication_factor,
-        configs: topic.configs.iter().map(|(key, value)| ConfigEntry { key: key.clone(), value: value.clone() }).collect(),
+        configs: topic
+            .configs
+            .iter()
+            .map(|(key, value)| ConfigEntry { key: key.clone(), value: value.clone() })
+            .collect(),
         source: RestoreSource { cut: cut.to_owned(), topic: topic.id },
     })
 }
 
 /// Returns once the cluster has been restored, if this node was started with `--restore`.
 pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
-    let Some((source, settings)) = service.source.as_ref().zip(service.settings.restore.as_ref()) else { return Ok(()) };
+    let Some((source, settings)) = service.source.as_ref().zip(service.settings.restore.as_ref()) else {
+        return Ok(());
+    };
     let failed = |error| Error::Invalid(format!("cannot restore from {}: {error}", source.bucket.url()));
     let state = || service.catalog().storage().restore.clone();
     let mut selected = None;
     if state() == ClusterRestore::None {
         if service.catalog().stored_topics().next().is_some() {
-            return Err(failed(Error::Invalid("this node has topics; use empty data directories, or remove --restore".to_owned())));
+            return Err(failed(Error::Invalid(
+                "this node has topics; use empty data directories, or remove --restore".to_owned(),
+            )));
         }
         let cuts = cut::list(source).await.map_err(failed)?;
         selected = Some(cut::select(source, &cuts, settings.at).map_err(failed)?);
@@ -107,7 +115,9 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
     report.warnings.iter().for_each(|warning| tracing::warn!("the restored backup has a limit: {warning}"));
     if catalog.auth().demand() > service.catalog().auth().demand() {
         let demand = catalog.auth().demand().name();
-        tracing::warn!("the backed-up cluster ran with --auth {demand}; unless this one does too, its ACLs do not protect it");
+        tracing::warn!(
+            "the backed-up cluster ran with --auth {demand}; unless this one does too, its ACLs do not protect it"
+        );
     }
     let (topics, partitions, offsets) = (topics.len(), report.partitions, report.offsets);
     tracing::info!(topics, partitions, offsets, "the cluster is restored as it was at {time}");
@@ -115,7 +125,10 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
 }
 
 /// Asks the leaders how far they are. Returns for each topic that is being restored whether it is complete.
-async fn poll_progress(service: &Service, logged_at: &mut ringmain_shard::time::Mono) -> Result<BTreeMap<TopicId, bool>> {
+async fn poll_progress(
+    service: &Service,
+    logged_at: &mut ringmain_shard::time::Mono,
+) -> Result<BTreeMap<TopicId, bool>> {
     if !service.role().await.is_controller() {
         return Err(Error::Retry("this node is no longer the controller".to_owned()));
     }
@@ -129,22 +142,27 @@ async fn poll_progress(service: &Service, logged_at: &mut ringmain_shard::time::
         }
     }
     reports.sort_by_key(|report| report.high_watermark);
-    let reports: BTreeMap<PartitionId, Filled> = reports.into_iter().map(|report| (report.partition, report)).collect();
+    let reports: BTreeMap<PartitionId, Filled> =
+        reports.into_iter().map(|report| (report.partition, report)).collect();
     let (mut topics, mut done, mut total, mut leaderless) = (BTreeMap::new(), 0, 0, 0);
     for (id, source) in fill::restoring(service) {
         let is_complete = topics.entry(id.topic).or_insert(true);
         let backup = fill::backup(service, &source.cut).await?;
         let Some(entry) = backup.entry(&source, id).filter(|entry| entry.end.get() > 0) else { continue };
         let report = reports.get(&id);
-        *is_complete &= report.is_some_and(|report| report.high_watermark >= entry.end && report.start >= entry.start);
-        done += report.map_or(0, |report| report.high_watermark.clamp(entry.start, entry.end).get() - entry.start.get());
+        *is_complete &=
+            report.is_some_and(|report| report.high_watermark >= entry.end && report.start >= entry.start);
+        done += report.map_or(0, |report| {
+            report.high_watermark.clamp(entry.start, entry.end).get() - entry.start.get()
+        });
         total += entry.end.get() - entry.start.get();
         leaderless += usize::from(report.is_none());
     }
     if service.now() >= *logged_at + PROGRESS_INTERVAL {
         *logged_at = service.now();
         let percent = i128::from(done) * 100 / i128::from(total.max(1));
-        let waiting = (leaderless > 0).then(|| format!("; {leaderless} partitions have no leader that can read the backup"));
+        let waiting = (leaderless > 0)
+            .then(|| format!("; {leaderless} partitions have no leader that can read the backup"));
         tracing::info!("restoring: {done} of {total} offsets ({percent} %){}", waiting.unwrap_or_default());
     }
     Ok(topics)
@@ -154,15 +172,20 @@ async fn poll_progress(service: &Service, logged_at: &mut ringmain_shard::time::
 pub(crate) async fn run(service: &Service) -> Infallible {
     let mut logged_at = service.now();
     loop {
-        let is_idle = fill::restoring(service).is_empty() || matches!(service.catalog().storage().restore, ClusterRestore::Running(_));
+        let is_idle = fill::restoring(service).is_empty()
+            || matches!(service.catalog().storage().restore, ClusterRestore::Running(_));
         if is_idle {
             logged_at = service.now();
         } else if let Ok(topics) = poll_progress(service, &mut logged_at).await {
             for (id, _) in topics.into_iter().filter(|&(_, is_complete)| is_complete) {
-                let Some(mut name) = service.catalog().by_id(id).map(|topic| topic.name.clone()) else { continue };
+                let Some(mut name) = service.catalog().by_id(id).map(|topic| topic.name.clone()) else {
+                    continue;
+                };
                 if service.catalog().by_name(&name).is_some() {
                     let free = format!("restored-{id}");
-                    tracing::warn!("topic {name:?} was created during its restore, so the restored topic is named {free:?}");
+                    tracing::warn!(
+                        "topic {name:?} was created during its restore, so the restored topic is named {free:?}"
+                    );
                     name = free;
                 }
                 if let Err(error) = service.submit(StorageChange::Reveal { id, name }).await {
@@ -175,7 +198,12 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 }
 
 /// Restores `topic` from the cluster's own backups as `name`, and waits until it is complete.
-pub(crate) async fn restore_topic(service: &Service, topic: &str, name: &str, at: Option<TimestampMs>) -> Result<BackupReport> {
+pub(crate) async fn restore_topic(
+    service: &Service,
+    topic: &str,
+    name: &str,
+    at: Option<TimestampMs>,
+) -> Result<BackupReport> {
     let key = cut::select(service.tier()?, &backup::own_cuts(service).await?, at)?;
     let backup = fill::backup(service, &key).await?;
     let source = backup.catalog.by_name(topic).ok_or_else(|| {
@@ -183,9 +211,13 @@ pub(crate) async fn restore_topic(service: &Service, topic: &str, name: &str, at
         Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
     })?;
     if name.starts_with("__") {
-        return Err(Error::Invalid(format!("names that begin with two underscores are reserved; use another than {name:?}")));
+        return Err(Error::Invalid(format!(
+            "names that begin with two underscores are reserved; use another than {name:?}"
+        )));
     }
-    let mut id = TopicId((u128::from(service.runtime.random()) << 64 | u128::from(service.runtime.random())).to_be_bytes());
+    let mut id = TopicId(
+        (u128::from(service.runtime.random()) << 64 | u128::from(service.runtime.random())).to_be_bytes(),
+    );
     // A UUID of version 4.
     (id.0[6], id.0[8]) = (id.0[6] & 0x0f | 0x40, id.0[8] & 0x3f | 0x80);
     service.submit(restored_topic(source, id, name, &key)).await?;
@@ -195,7 +227,9 @@ pub(crate) async fn restore_topic(service: &Service, topic: &str, name: &str, at
     let mut report = backup.cut.report(|partition| partition.topic == source.id);
     report.problems = service.restore.losses.borrow_mut().remove(&id).unwrap_or_default();
     match service.catalog().by_id(id) {
-        Some(restored) if restored.name != name => report.problems.push(format!("{name:?} was taken; the topic is {:?}", restored.name)),
+        Some(restored) if restored.name != name => {
+            report.problems.push(format!("{name:?} was taken; the topic is {:?}", restored.name));
+        }
         Some(_) => {}
         None => return Err(Error::Invalid("the topic was deleted during its restore".to_owned())),
     }

@@ -106,7 +106,11 @@ pub(crate) async fn call<T: Body>(
 }
 
 /// Like [`call`], for all connected nodes.
-pub(crate) async fn call_all<T: Body>(service: &Service, rpc: &Rpc, timeout: Duration) -> BTreeMap<NodeId, T> {
+pub(crate) async fn call_all<T: Body>(
+    service: &Service,
+    rpc: &Rpc,
+    timeout: Duration,
+) -> BTreeMap<NodeId, T> {
     let role = service.role().await;
     call(service, &role, &[&role.peers[..], &[role.node]].concat(), rpc, timeout).await
 }
@@ -126,7 +130,8 @@ pub(crate) async fn call_long<T: Body>(service: &Service, role: &Role, node: Nod
                 "the controller, node {node}, has stopped responding or has no tier; the request may have been carried out"
             )));
         }
-        is_running = call(service, role, &[node], &Rpc::IsRunning(number), TIMEOUT).await.remove(&node) == Some(true);
+        is_running =
+            call(service, role, &[node], &Rpc::IsRunning(number), TIMEOUT).await.remove(&node) == Some(true);
     }
 }
 
@@ -170,7 +175,9 @@ async fn serve(service: &Service, from: NodeId, rpc: Rpc) -> Vec<u8> {
                 service.catalog().by_id(topic).into_iter().flat_map(|topic| topic.partition_ids()).collect();
             encode(&admin::describe(service, &partitions).await)
         }
-        Rpc::Admin(request) => encode(&admin::carry_out(service, request).await.map_err(|error| error.to_string())),
+        Rpc::Admin(request) => {
+            encode(&admin::carry_out(service, request).await.map_err(|error| error.to_string()))
+        }
         Rpc::IsRunning(number) => encode(&service.rpc.running.borrow().contains(&(from, number))),
     }
 }

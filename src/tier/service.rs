@@ -30,6 +30,9 @@ use crate::shard::{Cache, ShardPort};
 use crate::stats::Stats;
 use crate::{admin, backup, cleanup, fill, leader, ownership, reader, restore, rpc, starts};
 
+/// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
+
 /// Time, randomness and threads for the service.
 pub trait Runtime {
     /// Reads the clocks.
@@ -46,8 +49,15 @@ pub trait Runtime {
 }
 
 /// Runs `work` off the service's thread, which has to respond quickly while shards are frozen.
-pub(crate) async fn compute<T: Send + 'static>(runtime: &dyn Runtime, work: impl FnOnce() -> T + Send + 'static) -> T {
-    *runtime.compute(Computation::new(work)).await.downcast().expect("a computation returns what its closure does")
+pub(crate) async fn compute<T: Send + 'static>(
+    runtime: &dyn Runtime,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    *runtime
+        .compute(Computation::new(work))
+        .await
+        .downcast()
+        .expect("a computation returns what its closure does")
 }
 
 /// Wakes a shard, so that it runs an iteration.
@@ -199,9 +209,15 @@ impl Service {
             Event::Call(shard, number, call) => (shard, number, call),
         };
         let result = match call {
-            Call::Read { partition, offset, log_start } => reader::read(self, partition, offset, log_start).await,
+            Call::Read { partition, offset, log_start } => {
+                reader::read(self, partition, offset, log_start).await
+            }
             Call::FindTime { partition, time, log_start } => {
-                reader::find_time(self, partition, time, log_start).await.map(Response::Found)
+                let found =
+                    self.within(SEARCH_TIMEOUT, reader::find_time(self, partition, time, log_start)).await;
+                found
+                    .unwrap_or_else(|| Err(Error::Retry("the tier is too slow".to_owned())))
+                    .map(Response::Found)
             }
             Call::Delete(partition, offset) => {
                 starts::prepare_deletion(self, partition, offset).await.map(|()| Response::Done)
@@ -272,7 +288,11 @@ impl Service {
     }
 
     /// Sends a request and returns the response. Never completes once the shard is stopping, since the service is then dropped.
-    pub(crate) async fn ask<T>(&self, shard: ShardId, request: impl FnOnce(oneshot::Sender<T>) -> Request) -> T {
+    pub(crate) async fn ask<T>(
+        &self,
+        shard: ShardId,
+        request: impl FnOnce(oneshot::Sender<T>) -> Request,
+    ) -> T {
         let (reply, response) = oneshot::channel();
         self.send(shard, request(reply));
         match response.await {
@@ -289,7 +309,9 @@ impl Service {
     pub(crate) async fn submit(&self, change: StorageChange) -> Result<Decided> {
         let decision = self.ask(ShardId(0), |reply| Request::Submit(change.into_command(), reply)).await;
         decision.map_err(|Refusal { reason, message }| match reason {
-            Reason::TopicExists | Reason::InvalidTopicName | Reason::InvalidRequest => Error::Invalid(message),
+            Reason::TopicExists | Reason::InvalidTopicName | Reason::InvalidRequest => {
+                Error::Invalid(message)
+            }
             _ => Error::Retry(message),
         })
     }

@@ -36,8 +36,11 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         let queued = service.starts.queue.take();
         for page in queued.chunks(UPDATES_MAX) {
             // Of several updates for a partition, the others fail and are retried.
-            let updates: BTreeMap<_, _> = page.iter().map(|(update, _)| (update.partition, *update)).collect();
-            if let Err(error) = service.submit(StorageChange::SetStarts(updates.into_values().collect())).await {
+            let updates: BTreeMap<_, _> =
+                page.iter().map(|(update, _)| (update.partition, *update)).collect();
+            if let Err(error) =
+                service.submit(StorageChange::SetStarts(updates.into_values().collect())).await
+            {
                 tracing::debug!("the starts of tiered partitions were not updated: {error}");
             }
         }
@@ -49,15 +52,24 @@ fn recorded(service: &Service, id: PartitionId) -> Option<TierStart> {
 }
 
 /// Replaces the start `before`.
-async fn set(service: &Service, status: Status, before: Option<TierStart>, offset: Offset, oldest: TimestampMs) -> Result<()> {
+async fn set(
+    service: &Service,
+    status: Status,
+    before: Option<TierStart>,
+    offset: Offset,
+    oldest: TimestampMs,
+) -> Result<()> {
     let (start, (done, submitted)) = (TierStart { offset, oldest, epoch: status.epoch }, oneshot::channel());
-    let update = StartUpdate { partition: status.partition, expected: before.map(|start| start.offset), start };
+    let update =
+        StartUpdate { partition: status.partition, expected: before.map(|start| start.offset), start };
     service.starts.queue.borrow_mut().push((update, done));
     service.starts.queued.notify();
     // The sender is dropped once the controller has decided.
     let _ = submitted.await;
     let is_set = recorded(service, status.partition) == Some(start);
-    is_set.then_some(()).ok_or_else(|| Error::Retry("the partition's start in the tier was not updated".to_owned()))
+    is_set
+        .then_some(())
+        .ok_or_else(|| Error::Retry("the partition's start in the tier was not updated".to_owned()))
 }
 
 /// What is to be done about a partition's start.
@@ -75,11 +87,16 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     let (status, now) = (led.status.get(), service.runtime.now());
     let Some(start) = recorded(service, status.partition) else {
         let (from, end) = led.uploaded.get()?;
-        return (copies && from < end).then_some(Due::Set(if end < status.log_start { status.log_start } else { from }));
+        return (copies && from < end).then_some(Due::Set(if end < status.log_start {
+            status.log_start
+        } else {
+            from
+        }));
     };
     if start.offset >= status.log_start {
         // An earlier leader did not complete a deletion, or the partition has lost records and reuses their offsets.
-        return (start.offset > status.log_start && start.epoch < status.epoch).then_some(Due::Set(status.log_start));
+        return (start.offset > status.log_start && start.epoch < status.epoch)
+            .then_some(Due::Set(status.log_start));
     }
     match led.uploaded_end() {
         // Retention has deleted records that were never uploaded, so all before them have expired too.
@@ -89,8 +106,13 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     }
     let limits = service.catalog().topic_of(status.partition)?.settings_in_force().limits();
     let age_ms = limits.retention_ms.filter(|_| !status.distrusts_clock);
-    let has_rested = |ms: u64| led.trimmed_at.get().is_none_or(|at| now.mono >= at + Duration::from_millis(ms).max(TRIM_INTERVAL_MIN));
-    let is_old = age_ms.is_some_and(|ms| is_expired(start.oldest, now.wall, ms) && has_rested(ms / RETENTION_STEPS));
+    let has_rested = |ms: u64| {
+        led.trimmed_at
+            .get()
+            .is_none_or(|at| now.mono >= at + Duration::from_millis(ms).max(TRIM_INTERVAL_MIN))
+    };
+    let is_old =
+        age_ms.is_some_and(|ms| is_expired(start.oldest, now.wall, ms) && has_rested(ms / RETENTION_STEPS));
     // A partition that this leader has not had to look at has not grown.
     let is_large = limits.retention_bytes.is_some_and(|bytes| {
         let exceeds = |remote| remote > bytes + bytes / RETENTION_STEPS;
@@ -121,13 +143,20 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
             set(service, status, before, offset, TimestampMs(0)).await
         }
         (Some(Due::List), _) => upload::find_uploaded(service, led).await,
-        (Some(Due::Trim(age_ms, bytes_max)), Some(start)) => trim(service, led, start, (age_ms, bytes_max)).await,
+        (Some(Due::Trim(age_ms, bytes_max)), Some(start)) => {
+            trim(service, led, start, (age_ms, bytes_max)).await
+        }
         _ => Ok(()),
     }
 }
 
 /// Moves the start past the objects that have expired, but not past the local log start.
-async fn trim(service: &Service, led: &Led, start: TierStart, (age_ms, bytes_max): (Option<u64>, Option<u64>)) -> Result<()> {
+async fn trim(
+    service: &Service,
+    led: &Led,
+    start: TierStart,
+    (age_ms, bytes_max): (Option<u64>, Option<u64>),
+) -> Result<()> {
     let (status, now) = (led.status.get(), service.runtime.now());
     let is_old = |object: &ObjectName| age_ms.is_some_and(|ms| is_expired(object.aged_from(), now.wall, ms));
     let is_enough = |objects: &[ObjectName]| bytes_max.is_none() && !objects.iter().all(is_old);
@@ -135,10 +164,12 @@ async fn trim(service: &Service, led: &Led, start: TierStart, (age_ms, bytes_max
     objects.retain(|object| service.catalog().storage().tokens.contains(&object.token));
     let spans = listing::resolve(objects);
     let size = |span: &listing::Span| {
-        let length = |offsets: &core::ops::Range<Offset>| u128::from(offsets.end.get().abs_diff(offsets.start.get()));
+        let length =
+            |offsets: &core::ops::Range<Offset>| u128::from(offsets.end.get().abs_diff(offsets.start.get()));
         (u128::from(span.object.record_bytes) * length(&span.offsets) / length(&span.object.offsets)) as u64
     };
-    let (mut left, mut offset, mut oldest) = (spans.iter().map(size).sum::<u64>(), start.offset, start.oldest);
+    let (mut left, mut offset, mut oldest) =
+        (spans.iter().map(size).sum::<u64>(), start.offset, start.oldest);
     for span in spans.iter().filter(|span| span.offsets.end > start.offset) {
         oldest = span.object.aged_from();
         if !is_old(&span.object) && bytes_max.is_none_or(|bytes| left - size(span) < bytes) {
@@ -172,7 +203,8 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
         led.target.set((needed.max(upto), urgent.max(upto)));
         service.leaders.wake.notify();
         let until = service.now() + RETENTION_WAIT;
-        while led.uploaded_end() < Some(upto) && service.now() < until && service.tier()?.failure().is_none() {
+        while led.uploaded_end() < Some(upto) && service.now() < until && service.tier()?.failure().is_none()
+        {
             service.sleep(Duration::from_millis(10)).await;
         }
     }
@@ -182,7 +214,8 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
         && before.map_or(status.log_start, |start| start.offset) < offset
     {
         attempts += 1;
-        match set(service, status, before, offset, before.map_or(TimestampMs(0), |start| start.oldest)).await {
+        match set(service, status, before, offset, before.map_or(TimestampMs(0), |start| start.oldest)).await
+        {
             Err(error) if attempts == 3 => return Err(error),
             _ => led.remote_bytes.set(None),
         }

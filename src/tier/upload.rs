@@ -18,7 +18,10 @@ fn deposed() -> Error {
 /// Updates the partition's status. Fails if its leader or its mode has changed.
 async fn refresh(service: &Service, led: &Led) -> Result<Status> {
     let current = leader::refresh(service, &[led.status.get().partition]).await.pop();
-    current.filter(|current| core::ptr::eq(&raw const **current, led)).map(|_| led.status.get()).ok_or_else(deposed)
+    current
+        .filter(|current| core::ptr::eq(&raw const **current, led))
+        .map(|_| led.status.get())
+        .ok_or_else(deposed)
 }
 
 /// Does the next piece of work on a partition: uploads one object of at most about `bytes_max`, and moves its start in the tier. Returns
@@ -47,12 +50,16 @@ pub(crate) async fn work_on(service: &Service, led: &Led, bytes_max: usize) -> R
 pub(crate) async fn find_uploaded(service: &Service, led: &Led) -> Result<()> {
     let Status { partition, epoch, log_start, end, .. } = led.status.get();
     let (mut objects, _) = service.tier()?.objects((partition, None), log_start, |_| false).await?;
-    let epochs = service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await.ok_or_else(deposed)?;
+    let epochs = service
+        .ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
+        .await
+        .ok_or_else(deposed)?;
     let catalog = service.catalog();
     objects.retain(|object| catalog.storage().tokens.contains(&object.token));
     // If the last record is in this log, so are all before it (Raft's log matching). Otherwise the partition has lost that record.
     let matches = |object: &ObjectName| {
-        object.offsets.end <= end && epochs.at(Offset(object.offsets.end.get() - 1)) == Some(object.last_epoch)
+        object.offsets.end <= end
+            && epochs.at(Offset(object.offsets.end.get() - 1)) == Some(object.last_epoch)
     };
     let upto = listing::covered_upto(&listing::resolve(objects), log_start, matches);
     if led.uploaded.get().is_none() {
@@ -87,8 +94,11 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
     }
     let chunks = read(service, status, end.max(log_start), bytes_max).await?;
     let chain = led.chain.get().map(|(chain, _)| chain);
-    let (now, token, random) = (service.runtime.now().wall, service.ownership.token()?, service.runtime.random() as u32);
-    let Some((name, parts)) = object::assemble(Uploader { partition, chain, epoch, now, token, random }, chunks) else {
+    let (now, token, random) =
+        (service.runtime.now().wall, service.ownership.token()?, service.runtime.random() as u32);
+    let Some((name, parts)) =
+        object::assemble(Uploader { partition, chain, epoch, now, token, random }, chunks)
+    else {
         return Ok(());
     };
     let tier = service.tier()?;
@@ -111,17 +121,27 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
 }
 
 /// Reads stable records from `offset` on, until they exceed `bytes_max`.
-async fn read(service: &Service, status: Status, mut offset: Offset, bytes_max: usize) -> Result<Vec<Encoded>> {
+async fn read(
+    service: &Service,
+    status: Status,
+    mut offset: Offset,
+    bytes_max: usize,
+) -> Result<Vec<Encoded>> {
     let Status { partition, epoch, stable_end, .. } = status;
     let codec = service.catalog().topic_of(partition).and_then(|topic| topic.settings_in_force().tier.codec);
     let (mut chunks, mut batches, mut bytes) = (Vec::new(), Vec::new(), 0);
     loop {
         let from = offset;
         if offset < stable_end && bytes + batches.len() < bytes_max {
-            match service.ask(service.owner(partition), |reply| Request::Read { partition, epoch, offset, reply }).await {
+            match service
+                .ask(service.owner(partition), |reply| Request::Read { partition, epoch, offset, reply })
+                .await
+            {
                 Ok(records) => offset = copy_records(&records, offset, &mut batches),
                 Err(reason) if chunks.is_empty() && batches.is_empty() || reason == Reason::NotLeader => {
-                    return Err(Error::Retry(format!("its records at offset {offset} cannot be read: {reason}")));
+                    return Err(Error::Retry(format!(
+                        "its records at offset {offset} cannot be read: {reason}"
+                    )));
                 }
                 Err(_) => {}
             }
@@ -129,7 +149,10 @@ async fn read(service: &Service, status: Status, mut offset: Offset, bytes_max: 
         if batches.len() >= CHUNK_BYTES || offset == from && !batches.is_empty() {
             bytes += batches.len();
             let full = core::mem::take(&mut batches);
-            chunks.push(compute(&*service.runtime, move || object::encode_chunk(full, codec.unwrap_or(Codec::None))).await);
+            chunks.push(
+                compute(&*service.runtime, move || object::encode_chunk(full, codec.unwrap_or(Codec::None)))
+                    .await,
+            );
         }
         if offset == from {
             return Ok(chunks);

@@ -169,6 +169,7 @@ impl Pending {
             Inquiry::Cluster
             | Inquiry::Drivers
             | Inquiry::Users
+            | Inquiry::DeletedTopics
             | Inquiry::Acls
             | Inquiry::Quotas
             | Inquiry::TopicSizes => {
@@ -179,6 +180,12 @@ impl Pending {
                 connection.send(api, &body, Vec::new(), deadline, purpose);
             }
             Inquiry::Hot(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Undelete(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Purge(body) => {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::AlterUser(body) => {

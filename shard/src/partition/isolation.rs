@@ -85,7 +85,7 @@ impl Partition {
 }
 
 /// Returns the batches with markers and aborted batches replaced by empty ones.
-fn blank_aborted(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
+pub fn blank_aborted(pieces: &[Bytes], aborted: &AbortedSet) -> Vec<Bytes> {
     let mut visible = Vec::with_capacity(pieces.len());
     for piece in pieces {
         let (mut kept_from, mut position) = (0, 0);

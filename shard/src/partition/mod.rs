@@ -33,7 +33,7 @@ use self::tail::{Carried, LogPosition, Tail, TailBatch};
 use self::transactions::Transactions;
 use crate::replica::position::Position;
 
-pub use self::isolation::Isolation;
+pub use self::isolation::{Isolation, blank_aborted};
 pub use self::visible::with_records;
 
 /// Sizes in bytes of the parts of a logged state: the fixed part including the entry header, one segment, and one leader epoch.

@@ -34,7 +34,7 @@ pub struct UndeleteArguments {
 /// Takes a topic out of the trash.
 pub(super) fn undelete(arguments: &UndeleteArguments, format: Format) -> Result<(), Failure> {
     let UndeleteArguments { name, new_name, broker } = arguments;
-    let topic = with_client(broker, async |client| {
+    let (topic, document) = with_client(broker, async |client| {
         let id = deleted_last(&client, name).await?.ok_or_else(|| {
             Failure::failed(
                 ErrorCode::UnknownTopicOrPartition.name(),
@@ -42,9 +42,13 @@ pub(super) fn undelete(arguments: &UndeleteArguments, format: Format) -> Result<
             )
             .hint("see what is there with: ringmain topic list --deleted")
         })?;
-        Ok(client.undelete_topic(id, new_name.as_ref().unwrap_or(name)).await?)
+        Ok(super::administer::with_document(
+            &client,
+            client.undelete_topic(id, new_name.as_ref().unwrap_or(name)),
+        )
+        .await?)
     })?;
-    print_result(&topic, format, |topic| {
+    print_result(&topic, &document, format, |topic| {
         let renamed = new_name.as_ref().map(|new| format!(" as {new}")).unwrap_or_default();
         format!("undeleted {name}{renamed}: {}\n", counted(topic.partitions.len(), "partition"))
     })

@@ -18,8 +18,8 @@ pub mod transaction;
 use core::time::Duration;
 use std::sync::Arc;
 
-pub use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 pub use record::PendingCommits;
+pub use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 pub use transaction::State;
 
 /// A transactional id.

@@ -442,12 +442,12 @@ fn no_controller() -> Refusal {
     Refusal { reason: Reason::NotLeader, message: message.to_owned() }
 }
 
-/// Converts a position for a remote lookup. `Position::Nowhere` is never forwarded.
+/// Converts a position for a remote lookup. Positions in the tier are looked up by Kafka clients only, which ask the leader.
 fn lookup_target_of(position: Position) -> Sought {
     match position {
-        Position::End | Position::Nowhere => Sought::End,
+        Position::End | Position::LastUploaded => Sought::End,
         Position::KnownEnd => Sought::KnownEnd,
-        Position::Start => Sought::Start,
+        Position::Start | Position::LocalStart => Sought::Start,
         Position::Time(time) => Sought::Time(time),
         Position::LatestTime => Sought::LatestTime,
         Position::EpochEnd(epoch) => Sought::EpochEnd(epoch),

@@ -49,6 +49,7 @@ mod watermarks;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
 use ringmain_metadata::placement;
 use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use ringmain_shard::effect::Effects;
@@ -251,8 +252,12 @@ impl ShardHost {
             Kind::LeaseGrant => self.state.handle_lease_grant(frame),
             Kind::AuthMode => self.handle_auth_mode(from, frame, effects),
             Kind::AcceptLoss => self.state.handle_loss_accepted(),
-            Kind::Tier
-            | Kind::Alive
+            Kind::Tier => {
+                let event =
+                    || ringmain_tier::port::Event::Peer(from.node, Bytes::copy_from_slice(frame.payload));
+                self.state.tier_port().inspect(|port| port.send(event()));
+            }
+            Kind::Alive
             | Kind::Hello
             | Kind::Welcome
             | Kind::Refusal

@@ -8,6 +8,7 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::replica::message::{Body, Message};
+use ringmain_tier::port::CatalogUpdate;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use tracing::error;
 
@@ -59,6 +60,7 @@ impl ShardHost {
             self.state.store.step_down(id);
         }
         self.state.catalog = Catalog::default();
+        self.state.tier_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Replace(Box::default())));
         self.state.timers.wake(Task::Unmute);
         self.groups.note_moved();
         self.transactions.note_moved();

@@ -7,23 +7,21 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::tier::reads;
 use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
-use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::Read;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{LeaderEpoch, PartitionId, ShardId};
+use ringmain_wire::ids::ShardId;
 
 use super::fetch_messages::FetchMail;
 use super::gathering::{FetchProgress, ProgressAction, ProgressReporter};
-use super::list_offsets::check_epoch;
 use super::{FetchPart, FetchRequest, FetchedPart, PartError};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
-use crate::host::components::{Clients, ShardState};
+use crate::host::components::Clients;
 use crate::host::connection::{Connection, Segment};
 use crate::host::lending::Allowance;
 use crate::host::mail::{Mail, RequestNumber};
@@ -122,7 +120,8 @@ impl ShardHost {
     }
 
     /// Runs this shard's sub-fetch: serves it now, or waits until there is enough data.
-    pub(crate) fn fetch_local(&mut self, now: Mono, here: LocalFetch, effects: &mut Effects<Mail>) {
+    pub(crate) fn fetch_local(&mut self, now: Mono, mut here: LocalFetch, effects: &mut Effects<Mail>) {
+        reads::start(&mut self.state, now, &mut here);
         let bytes = self.state.sub_fetch_bytes_available(&here);
         if bytes >= here.bytes_min || here.deadline <= now || !self.life.is_serving() {
             self.serve_fetch(here, effects);
@@ -132,6 +131,9 @@ impl ShardHost {
         let deadline = here.deadline;
         let number = self.requests.insert(Waiting::LocalFetch(here));
         self.requests.set_deadline(deadline, number);
+        if let Some(Waiting::LocalFetch(here)) = self.requests.get(number) {
+            reads::wait(&mut self.state, here, number);
+        }
         self.state.wait_for_remote_reads(&places, number);
         self.state.query_watermarks(&places);
         for (partition, _) in places {
@@ -144,14 +146,16 @@ impl ShardHost {
     pub(crate) fn retry_local_fetch(&mut self, number: RequestNumber, effects: &mut Effects<Mail>) {
         let Some(Waiting::LocalFetch(here)) = self.requests.get_mut(number) else { return };
         let places: Vec<_> = here.places().collect();
-        let Some(Waiting::LocalFetch(here)) = self.requests.remove(number) else { return };
+        let Some(Waiting::LocalFetch(mut here)) = self.requests.remove(number) else { return };
         self.request_remote_records(&here);
+        reads::start(&mut self.state, self.stages.event_began(), &mut here);
         let bytes = self.state.sub_fetch_bytes_available(&here);
         if bytes >= here.bytes_min {
             self.end_wait(number, &here);
             self.serve_fetch(here, effects);
         } else {
             let wants_next = here.bytes_min <= 1;
+            reads::wait(&mut self.state, &here, number);
             self.requests.put_back(number, Waiting::LocalFetch(here));
             self.state.wait_for_remote_reads(&places, number);
             // For a fetch that waits for many records, this would query the leader after every record.
@@ -358,6 +362,7 @@ impl ShardHost {
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
         self.requests.clear_deadline(here.deadline, number);
+        self.state.tier.iter_mut().for_each(|tier| tier.port.cache.forget(number));
         for (partition, _) in here.places() {
             self.state.store.unwatch(partition, ticket(number, 0));
         }
@@ -458,14 +463,23 @@ impl ShardHost {
                 Some(Err(code)) => Err(*code),
                 None => {
                     let one_at_least = !has_given && part.bytes_max > 0;
-                    self.state
-                        .read_memory(part, budget, one_at_least, &mut batches)
-                        .inspect(|bytes| total += bytes)
+                    reads::take(
+                        &mut self.state,
+                        self.stages.event_began(),
+                        part,
+                        (budget, one_at_least),
+                        &mut batches,
+                    )
+                    .unwrap_or_else(|| self.state.read_memory(part, budget, one_at_least, &mut batches))
+                    .inspect(|bytes| total += bytes)
                 }
             };
             has_given |= matches!(read, Ok(1..));
             let fetched_part = match read.and_then(|_| self.state.readable(part)) {
-                Ok(partition) => part.fetched(partition, &mut batches),
+                Ok(partition) => FetchedPart {
+                    log_start: self.state.start_of(partition),
+                    ..part.fetched(partition, &mut batches)
+                },
                 Err(code) => {
                     batches.clear();
                     self.state.fetch_error(part.partition, code)
@@ -497,98 +511,4 @@ impl Clients {
     pub(crate) fn can_fetch(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_none_or(Connection::is_idle)
     }
-}
-
-impl ShardState {
-    /// Returns the bytes available to a sub-fetch, counting no further than its minimum. An error counts as the minimum, so that it is
-    /// reported immediately.
-    fn sub_fetch_bytes_available(&self, here: &LocalFetch) -> usize {
-        let mut readable = 0;
-        for (_, part) in &here.parts {
-            if self.is_remote_part(here, part.partition) {
-                match self.remote_cached_bytes(part) {
-                    Ok(bytes) => readable += bytes,
-                    Err(_) => return here.bytes_min,
-                }
-                continue;
-            }
-            match self.readable(part) {
-                Ok(partition) => {
-                    readable += part.bytes_in(partition, here.bytes_min - readable.min(here.bytes_min));
-                }
-                Err(_) => return here.bytes_min,
-            }
-        }
-        readable
-    }
-
-    /// Whether a sub-fetch has anything to read.
-    fn has_records(&self, here: &LocalFetch) -> bool {
-        here.parts.iter().any(|(_, part)| {
-            self.remote_cached_bytes(part) != Ok(0)
-                || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
-        })
-    }
-
-    /// Reads the records that are in memory; returns nothing for those that are only in a segment.
-    fn read_memory(
-        &self,
-        part: &FetchPart,
-        budget: usize,
-        one_at_least: bool,
-        batches: &mut Vec<Bytes>,
-    ) -> Result<usize, Reason> {
-        if part.offset >= self.readable(part)?.end_for(part.isolation) {
-            return Ok(0);
-        }
-        match self.store.read_records(part.partition, part.offset, budget, one_at_least, batches)? {
-            Read::Given(bytes) => Ok(bytes),
-            Read::InSegment => Ok(0),
-        }
-    }
-
-    fn fetch_error(&self, id: PartitionId, code: Reason) -> FetchedPart {
-        match self.store.partition(id) {
-            Some(partition) => FetchedPart {
-                high_watermark: partition.high_watermark(),
-                stable_end: partition.stable_end(),
-                log_start: partition.log_start(),
-                ..FetchedPart::failed(code)
-            },
-            None => FetchedPart::failed(code),
-        }
-    }
-
-    /// Returns the partition if the client may read it at the requested offset (KIP-320).
-    pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
-        let id = part.partition;
-        self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
-        if self.awaits_founder() {
-            return Err(Reason::NotLeader);
-        }
-        let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;
-        // A client that specifies an epoch wants to read from its leader.
-        let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
-        if is_for_leader && !partition.is_led_here() {
-            return Err(Reason::NotLeader);
-        }
-        let is_behind = partition.is_replicated() && part.offset > partition.high_watermark();
-        if is_behind && !is_beyond_log_end(part, partition) {
-            // Another replica served these records before this one learned that they are committed.
-            return Ok(partition);
-        }
-        check_epoch(partition, part.leader_epoch)?;
-        if part.offset < partition.log_start() || part.offset > partition.high_watermark() {
-            return Err(Reason::OffsetOutOfRange);
-        }
-        Ok(partition)
-    }
-}
-
-/// Whether no replica can have served records up to the requested offset, because this replica is the leader and has all that was ever
-/// committed. A client that also reads from followers may come from one that follows a newer leader.
-fn is_beyond_log_end(part: &FetchPart, partition: &Partition) -> bool {
-    let names_none = part.leader_epoch < LeaderEpoch(0);
-    let is_of_epoch = part.leader_epoch == partition.leader_epoch() || names_none;
-    partition.is_leading() && part.from_leader && is_of_epoch && part.offset > partition.end()
 }

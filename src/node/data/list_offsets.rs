@@ -4,6 +4,7 @@ use core::iter::Enumerate;
 use std::collections::{BTreeMap, VecDeque};
 use std::vec;
 
+use crate::tier::{self, PendingCall};
 use ringmain_access::permissions::Operation;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_scheduling::timers::Task;
@@ -12,6 +13,7 @@ use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, TimestampQuery};
 use ringmain_shard::time::Mono;
+use ringmain_tier::port::Call;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 
 use super::{OffsetFound, OffsetLookup, PartError, Position};
@@ -80,7 +82,9 @@ pub(crate) struct TimeSearch {
     /// Its index in that sub-request.
     place: usize,
     partition: PartitionId,
+    /// For `is_latest`, the largest local timestamp, or -1 if there is none.
     timestamp: TimestampMs,
+    is_latest: bool,
     isolation: Isolation,
 }
 
@@ -197,7 +201,7 @@ impl ShardHost {
         // A lagging replica could miss records with that timestamp.
         let is_of_time = matches!(position, Position::Time(_) | Position::LatestTime);
         let is_for_leader = position == Position::End || is_of_time;
-        if is_for_leader || position != Position::Nowhere && self.state.is_read_remotely(partition) {
+        if is_for_leader || position != Position::LastUploaded && self.state.is_read_remotely(partition) {
             match self.state.remote_leader(partition) {
                 Ok(None) => {}
                 // Without a leader, the local replica's result is better than none.
@@ -242,18 +246,40 @@ impl ShardHost {
                 ));
             }
             Position::Start => {
+                return Some(self.state.found(partition, Some((self.state.start_of(here), TimestampMs(-1)))));
+            }
+            Position::LocalStart => {
                 return Some(self.state.found(partition, Some((here.log_start(), TimestampMs(-1)))));
             }
             Position::EpochEnd(epoch) => return Some(Ok(epoch_end(here, epoch))),
-            Position::Nowhere => return Some(self.state.found(partition, None)),
-            Position::LatestTime => match latest_time(here) {
-                Some(latest) => latest,
-                None => return Some(self.state.found(partition, None)),
-            },
+            Position::LastUploaded => {
+                let end = self
+                    .state
+                    .tier_port()
+                    .and_then(|port| port.uploaded_end(partition))
+                    .unwrap_or_default()
+                    .max(here.log_start());
+                let has_any = self
+                    .state
+                    .catalog
+                    .storage()
+                    .starts
+                    .get(&partition)
+                    .is_some_and(|start| start.offset < end);
+                return Some(
+                    self.state.found(partition, has_any.then_some((Offset(end.get() - 1), TimestampMs(-1)))),
+                );
+            }
+            Position::LatestTime => latest_time(here).unwrap_or(TimestampMs(-1)),
             Position::Time(time) if time.get() < 0 => return Some(Err(Reason::InvalidRequest)),
             Position::Time(time) => time,
         };
-        self.search_time(TimeSearch { share, place, partition, timestamp, isolation }, None, effects);
+        let is_latest = position == Position::LatestTime;
+        begin_time_search(
+            self,
+            TimeSearch { share, place, partition, timestamp, is_latest, isolation },
+            effects,
+        );
         None
     }
 
@@ -294,7 +320,7 @@ impl ShardHost {
                 self.handle_lookup_result(share, place, listed, effects);
             }
             // Retention or a truncation removed the segment: search the remaining records again.
-            Ok(Found::Moved) => self.search_time(search, None, effects),
+            Ok(Found::Moved) => begin_time_search(self, search, effects),
             Ok(other) => unreachable!("looked for a time and found {other:?}"),
             Err(code) => self.handle_lookup_result(share, place, Err(code), effects),
         }
@@ -349,6 +375,42 @@ impl ShardHost {
             reply.respond(self, Response::Offsets(parts));
         }
     }
+}
+
+/// Starts a search by timestamp, in the tier if the partition has records there.
+fn begin_time_search(host: &mut ShardHost, search: TimeSearch, effects: &mut Effects<Mail>) {
+    let partition = host.state.store.partition(search.partition);
+    let log_start = partition.map_or(Offset::ZERO, Partition::log_start);
+    if partition.is_none_or(|partition| host.state.start_of(partition) == log_start) {
+        handle_tier_time(host, search, log_start, Ok(None), effects);
+    } else if host.state.tier.is_some() {
+        let call = Call::FindTime {
+            partition: search.partition,
+            time: (!search.is_latest).then_some(search.timestamp),
+            log_start,
+        };
+        tier::call(&mut host.state, call, PendingCall::FindTime(search, log_start));
+    } else {
+        host.handle_lookup_result(search.share, search.place, Err(Reason::PartitionDamaged), effects);
+    }
+}
+
+/// Continues a search by timestamp with what was found below `searched_upto`.
+pub(crate) fn handle_tier_time(
+    host: &mut ShardHost,
+    search: TimeSearch,
+    searched_upto: Offset,
+    found: Result<Option<(Offset, TimestampMs)>, Reason>,
+    effects: &mut Effects<Mail>,
+) {
+    let has_moved =
+        host.state.store.partition(search.partition).is_some_and(|here| here.log_start() > searched_upto);
+    let listed = match found.map(|found| found.filter(|&(_, time)| time >= search.timestamp)) {
+        Ok(None) if has_moved => return begin_time_search(host, search, effects),
+        Ok(None) if search.timestamp.get() >= 0 => return host.search_time(search, None, effects),
+        found => found.and_then(|found| host.state.found_time(search, found)),
+    };
+    host.handle_lookup_result(search.share, search.place, listed, effects);
 }
 
 impl ShardState {

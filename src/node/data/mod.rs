@@ -13,6 +13,7 @@ pub(crate) mod order;
 pub(crate) mod partition_tasks;
 pub(crate) mod permissions;
 pub(crate) mod produce;
+mod readable;
 pub(crate) mod records;
 pub(crate) mod segment_reads;
 mod timestamps;
@@ -192,8 +193,8 @@ pub struct FetchPart {
 impl FetchPart {
     /// Returns the bytes available to the reader, counting no further than `enough`.
     fn bytes_in(&self, partition: &Partition, enough: usize) -> usize {
-        let is_held_back = self.offset >= partition.end_for(self.isolation);
-        if is_held_back { 0 } else { partition.readable_bytes(self.offset, enough) }
+        let is_local = (partition.log_start()..partition.end_for(self.isolation)).contains(&self.offset);
+        if is_local { partition.readable_bytes(self.offset, enough) } else { 0 }
     }
 
     /// Trims `batches` to what the reader's isolation level allows, and returns the partition's fetch result.
@@ -269,8 +270,10 @@ pub enum Position {
     End,
     /// The high watermark as known to this replica, leader or not; more may be committed.
     KnownEnd,
-    /// The log start.
+    /// The first offset that can be read.
     Start,
+    /// The first offset on the local disk.
+    LocalStart,
     /// The first record at or after this time.
     Time(TimestampMs),
     /// The first record with the largest timestamp.
@@ -278,8 +281,8 @@ pub enum Position {
     /// The end of this leader epoch: yields that epoch, or the latest earlier one in the partition, and the offset at which the next one
     /// begins.
     EpochEnd(LeaderEpoch),
-    /// A position that does not exist in this broker.
-    Nowhere,
+    /// The last offset that is known to be in the tier.
+    LastUploaded,
 }
 
 /// The result of an offset lookup in one partition.

@@ -3,12 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use crate::host::components::ShardState;
+use crate::tier::{self, PendingCall};
 use ringmain_access::audit::Description;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
+use ringmain_tier::port::Call;
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, ShardId,
 };
@@ -98,6 +101,53 @@ pub(crate) struct LocalTasks {
     /// The results, each with its index in the request.
     parts: Vec<(u32, TaskResult)>,
     missing: usize,
+}
+
+/// A task that deletes the records of partition `id` below `offset`: the task at `index` in the sub-request `number`.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deletion {
+    number: RequestNumber,
+    index: usize,
+    id: PartitionId,
+    offset: Offset,
+}
+
+/// Deletes local records. Returns `None` if the task finishes when its ticket completes.
+fn delete_local(
+    state: &mut ShardState,
+    Deletion { number, index, id, offset }: Deletion,
+) -> Result<Option<TaskDone>, Reason> {
+    let partition = state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
+    let (start, log_start) = (state.start_of(partition), partition.log_start());
+    if !partition.is_led_here() && state.tier.is_some() {
+        return Err(Reason::NotLeader);
+    }
+    // Without this, the tier would be left with a gap, or with records that are reported as deleted.
+    if state.catalog.storage().starts.get(&id).is_some_and(|start| start.offset < offset) {
+        return Err(if offset > partition.high_watermark() {
+            Reason::OffsetOutOfRange
+        } else {
+            Reason::TimedOut
+        });
+    }
+    if offset > log_start {
+        state.store.move_log_start(id, offset, Some(ticket(number, index)))?;
+    } else if start < log_start || !state.store.wait_for_deletion(id, offset, ticket(number, index))? {
+        return Ok(Some(TaskDone::LogStart(start)));
+    }
+    Ok(None)
+}
+
+/// Continues a deletion after the tier service has done its part, or has failed for `reason`.
+pub(crate) fn handle_deletion_prepared(
+    host: &mut ShardHost,
+    deletion: Deletion,
+    reason: Option<Reason>,
+    effects: &mut Effects<Mail>,
+) {
+    if let Some(result) = reason.map_or_else(|| delete_local(&mut host.state, deletion), Err).transpose() {
+        host.handle_task_done(deletion.number, deletion.index, result, effects);
+    }
 }
 
 /// Describes what the tasks of one request change, for the audit log. They are all of one kind.
@@ -193,12 +243,14 @@ impl ShardHost {
             PartitionTask::ListActiveProducers => Ok(Some(TaskDone::Producers(producers_of(partition)))),
             PartitionTask::DeleteBefore(offset) => {
                 let offset = offset.unwrap_or(partition.high_watermark());
-                let log_start = partition.log_start();
-                if offset > log_start {
-                    self.state.store.move_log_start(id, offset, Some(ticket(number, index)))?;
-                } else if !self.state.store.wait_for_deletion(id, offset, ticket(number, index))? {
-                    return Ok(Some(TaskDone::LogStart(log_start)));
+                let deletion = Deletion { number, index, id, offset };
+                if self.state.tier.is_none()
+                    || offset <= self.state.start_of(partition)
+                    || offset > partition.high_watermark()
+                {
+                    return delete_local(&mut self.state, deletion);
                 }
+                tier::call(&mut self.state, Call::Delete(id, offset), PendingCall::Delete(deletion));
                 Ok(None)
             }
         }

@@ -26,6 +26,7 @@ impl ShardHost {
     ) {
         let id = client.connection;
         if self.life == Lifecycle::Serving
+            && !ringmain_tier::shard::is_restoring(self.state.tier_port(), &self.state.catalog)
             && let Some(wait) = self.admit_connection(now, &client)
             && let placed @ (AdmitOutcome::Permitted | AdmitOutcome::OverLimit) =
                 self.acquire_permit(now, &client, effects)

@@ -90,6 +90,7 @@ impl Host for ShardHost {
         tasks::run_due(self, tasks::BEFORE_REQUESTS, now.mono, effects);
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
+        crate::tier::poll(self, now.mono, effects);
         while let Some(request) = self.requests.pop_due(now.mono) {
             self.finish_local_fetch(request, effects);
         }
@@ -120,7 +121,9 @@ impl Host for ShardHost {
         // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);
         let before_writes = effects.len();
-        self.state.store.finish_turn(now, effects);
+        if self.state.frozen_until().is_none() {
+            self.state.store.finish_turn(now, effects);
+        }
         // Reads for lagging replicas are issued after the log's own write.
         self.state.feed_replicas(now.mono, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);
@@ -149,7 +152,7 @@ impl Host for ShardHost {
 
     fn deadline(&self) -> Option<Mono> {
         let deadlines = [
-            self.state.store.deadline(),
+            self.state.frozen_until().or_else(|| self.state.store.deadline()),
             self.requests.deadline(),
             self.life.deadline(),
             self.clients.frame_memory_budget.deadline(),

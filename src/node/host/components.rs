@@ -52,6 +52,8 @@ pub(crate) struct ShardState {
     /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,
+    /// Set if the node has a tier, or restores a backup.
+    pub(crate) tier: Option<Box<crate::tier::Tier>>,
     pub(crate) timers: Timers,
 }
 

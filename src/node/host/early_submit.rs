@@ -17,7 +17,9 @@ impl ShardHost {
         }
         self.handle_completions(now.mono, effects);
         let before_writes = effects.len();
-        self.state.store.start_groups_early(now, effects);
+        if self.state.frozen_until().is_none() {
+            self.state.store.start_groups_early(now, effects);
+        }
         let has_batches = effects.len() > before_writes;
         self.state.send_urgent_replica_messages(now.mono, has_batches, effects);
         self.state.send_ahead_of(before_writes, now.mono, effects);

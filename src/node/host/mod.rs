@@ -238,6 +238,7 @@ impl ShardHost {
                 cluster: None,
                 drivers: Drivers::default(),
                 truncated: VecDeque::new(),
+                tier: None,
                 timers,
                 identity,
             },

@@ -84,6 +84,10 @@ pub(crate) enum Waiting {
     Admission(PendingJoin),
     /// A controller decision for an automatic action of the cluster.
     Steward,
+    /// The decision on a command of the tier service.
+    TierDecision(ringmain_tier::port::Sender<ringmain_metadata::controller::Decision>),
+    /// A read from a segment for the tier service.
+    UploadRead(crate::tier::UploadRead),
     /// The decision on purging a topic from the trash, and the line to log if it is purged.
     Purge(String),
     /// Reports from other shards.

@@ -188,7 +188,14 @@ impl ShardHost {
             self.throttling.memory(),
         ];
         let remote_read_cache = self.state.cluster.as_ref().map(|cluster| cluster.remote_read_cache.memory());
-        let owners = self.state.store.memory().into_iter().chain(owners).chain(remote_read_cache);
+        let owners = self
+            .state
+            .store
+            .memory()
+            .into_iter()
+            .chain(owners)
+            .chain(remote_read_cache)
+            .chain(self.state.tier_port().map(|port| port.cache.memory()));
         let memory = owners.chain(self.access.encryption_memory()).map(|owner| MemoryUse {
             owner: owner.name.to_owned(),
             bytes: owner.bytes as u64,
@@ -289,7 +296,9 @@ impl ShardHost {
             ("index_files_written_total", index_files_written),
             ("index_files_read_total", index_files_read),
         ];
-        let counters = counters.into_iter().map(|(name, value)| Counter { name: name.to_owned(), value });
+        let tier = self.state.tier_port().filter(|_| self.state.identity.shard == ShardId(0));
+        let counters = counters.into_iter().chain(tier.into_iter().flat_map(|port| port.stats().values()));
+        let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         // These follow the counters that every shard has.
         counters
             .chain(heat_counters(self))

@@ -46,11 +46,10 @@ fn read(context: &IncomingRequest<'_>) -> Result<Sought, Closing> {
 fn position(timestamp: i64) -> Position {
     match timestamp {
         -1 => Position::End,
-        // The whole log is local.
-        -2 | -4 => Position::Start,
+        -2 => Position::Start,
         -3 => Position::LatestTime,
-        // No part of the log is in remote storage.
-        -5 => Position::Nowhere,
+        -4 => Position::LocalStart,
+        -5 => Position::LastUploaded,
         timestamp => Position::Time(TimestampMs(timestamp)),
     }
 }

@@ -171,10 +171,10 @@ impl ShardState {
 
     pub(crate) fn set_limits_of(&mut self, topic: TopicId, partitions: &[PartitionId]) {
         let Some(topic) = self.catalog.by_id(topic) else { return };
-        let limits = topic.settings_in_force().limits();
         let in_sync_min = topic.min_insync_replicas();
         for &id in partitions {
-            self.store.set_limits(id, limits);
+            self.store
+                .set_limits(id, ringmain_tier::shard::limits(self.tier_port(), &self.catalog, topic, id));
             if let Some(cluster) = &mut self.cluster {
                 cluster.replicas.set_in_sync_min(id, in_sync_min, &mut self.store);
             }

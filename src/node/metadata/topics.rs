@@ -119,6 +119,7 @@ impl ShardHost {
                 self.state.send_decision_to_peer(peer, request, decision);
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
+            Some(Waiting::TierDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
@@ -227,6 +228,7 @@ impl ShardHost {
         let changes = self.state.catalog.apply(change);
         trash::end_waiting_fetches(self, change, effects);
         self.state.require_catalog_level();
+        crate::tier::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);
         if matches!(change, Change::Members { .. }) {

@@ -20,6 +20,7 @@ mod quotas;
 mod registry;
 mod response;
 mod stats;
+mod storage;
 mod topics;
 mod transactions;
 mod trash;
@@ -212,7 +213,10 @@ fn handle_native_frame(
             | Api::DescribeGroup
             | Api::DeleteGroup),
         ) => native_groups(host, now, from, frame, api, effects),
-        None | Some(Api::DescribeStorage | Api::AlterStorage) => {
+        Some(api @ (Api::DescribeStorage | Api::AlterStorage)) => {
+            storage::native_storage(host, from, frame, api)
+        }
+        None => {
             let problem = format!("this broker has no API {}", header.api);
             refuse(
                 &mut host.clients,

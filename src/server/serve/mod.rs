@@ -1,5 +1,6 @@
 //! Runs a node: locks and boots its data directory, binds its ports, runs one thread per shard, and shuts them down gracefully.
 
+mod announce;
 mod boot_report;
 mod cores;
 mod descriptors;
@@ -19,15 +20,16 @@ mod reserve;
 mod setup;
 mod shards;
 mod stop;
+mod tier;
 mod traces;
 mod wall_clock;
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
+use self::announce::announce;
 use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::ClientPorts;
@@ -205,6 +207,7 @@ struct Node {
     tls: Option<Arc<Tls>>,
     /// Exports spans until it is dropped.
     exporter: Option<Exporter>,
+    tier: Option<tier::Tier>,
     /// Unlocked when the node is dropped.
     directory: DataDirectory,
 }
@@ -251,6 +254,9 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     filesystem::warn_about_guarantees(directory.root(), direct_io);
     // Determine the budget before replay fills memory.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
+    let tier_memory =
+        setup.tier.as_ref().map(|settings| tier::TierMemory::of(settings, tail_bytes_max, options.shards));
+    let tail_bytes_max = tier_memory.as_ref().map_or(tail_bytes_max, |memory| memory.left_bytes);
     let (mut entropy, seed) = generate_entropy();
     let arrival = InitialIdentity::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
     let node = arrival.node;
@@ -264,6 +270,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let last_seen = wall_clock::last_written(directory.root());
     let booted = reserve::boot_with_reserve(&mut directory, boot_options).map_err(ServeError::Boot)?;
     let history = crate::boot::record_start(&mut directory, &booted, seed);
+    tier::check_flags(setup.tier.as_ref(), &booted.catalog)?;
     driver.tell(setup.driver);
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
@@ -302,6 +309,17 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         Exporter::start(settings, (superblock.cluster_id, node), options.shards, generate_entropy().1)
     });
     let exporter = exporter.transpose().map_err(ServeError::Runtime)?;
+    let doorbells: Vec<_> = (0..options.shards)
+        .map(|_| Doorbell::create())
+        .collect::<Result<_, _>>()
+        .map_err(ServeError::Runtime)?;
+    let tier = setup
+        .tier
+        .as_ref()
+        .zip(tier_memory)
+        .map(|(settings, memory)| tier::Tier::start(settings, &memory, &doorbells));
+    let (tier, tier_ports) = tier.transpose().map_err(ServeError::Runtime)?.unzip();
+    let mut tier_ports = tier_ports.into_iter().flatten();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
         (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
@@ -370,7 +388,8 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             spin: options.spin,
             sockets,
             mailbox,
-            doorbell: Doorbell::create().map_err(ServeError::Runtime)?,
+            tier: tier_ports.next(),
+            doorbell: doorbells[usize::from(number)].clone(),
             rendezvous: rendezvous.clone(),
         });
     }
@@ -387,15 +406,17 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         disk,
         tls,
         exporter,
+        tier,
         directory,
     })
 }
 
 impl Node {
     async fn wait_until_listening(&mut self, stop: &mut StopRequests) -> Result<StartOutcome, ServeError> {
-        let mut silent = self.shards.count();
-        while silent > 0 {
+        let (mut silent, mut is_tier_ready) = (self.shards.count(), false);
+        while silent > 0 || !is_tier_ready {
             tokio::select! {
+                ready = tier::ready(&mut self.tier), if !is_tier_ready => is_tier_ready = ready.map(|()| true)?,
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
                     ShardEvent::Ended(shard) => {
@@ -491,6 +512,7 @@ impl Node {
                 () = Self::wait_for_http_exit(&mut self.http) => if deadline.is_some() {
                     self.shards.request_shutdown();
                 },
+                error = tier::failed(&mut self.tier) => return Err(error),
                 () = too_late => return Err(ServeError::StopTookTooLong),
                 never = &mut wall_clock => match never {},
                 _ = disk_check.tick() => {
@@ -509,40 +531,6 @@ impl Node {
         info!("stopped");
         Ok(())
     }
-}
-
-fn announce(options: &ServeOptions, addresses: Addresses, driver: &DriverChoice, started: Instant) {
-    let shards = options.shards;
-    let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
-    let DriverChoice { driver, reason } = driver;
-    let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
-    let elapsed_ms = now().duration_since(started).as_millis();
-    let line = if options.json {
-        let mut line = serde_json::json!({
-            "event": "ready",
-            "node": id.get(),
-            "shards": shards,
-            "native": native.to_string(),
-            "driver": driver.to_string(),
-            "driver_reason": reason,
-            "elapsed_ms": u64::try_from(elapsed_ms).unwrap_or(u64::MAX),
-        });
-        for (name, address) in further {
-            if let Some(address) = address {
-                line[name] = address.to_string().into();
-            }
-        }
-        line.to_string()
-    } else {
-        let further = further.into_iter().filter_map(|(name, address)| Some(format!(" {name}={}", address?)));
-        let further: String = further.collect();
-        let why = reason.as_ref().map_or(String::new(), |reason| format!(", without io_uring: {reason}"));
-        format!(
-            "ready node={id} shards={shards} native={native}{further} driver={driver} in {elapsed_ms} ms{why}"
-        )
-    };
-    // The broker keeps serving even if stdout is closed.
-    let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while

@@ -69,6 +69,7 @@ pub(super) struct Shard {
     pub(super) spin: Duration,
     pub(super) sockets: Sockets,
     pub(super) mailbox: Mailbox<Mail>,
+    pub(super) tier: Option<ringmain_tier::shard::ShardPort>,
     pub(super) doorbell: Doorbell,
     pub(super) rendezvous: Arc<Rendezvous>,
 }
@@ -196,6 +197,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         spin,
         sockets,
         mailbox,
+        tier,
         doorbell,
         rendezvous,
     } = shard;
@@ -240,6 +242,9 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
         ringmain_node::host::enable_trash(&mut host, trash);
+        if let Some(port) = tier {
+            ringmain_node::tier::attach(&mut host, port);
+        }
         Ok(among.link(host, links, history))
     };
     match encryption {

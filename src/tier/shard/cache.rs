@@ -69,13 +69,23 @@ impl Chunk {
     /// Returns the batches from the one that holds `offset`.
     fn rest(&self, offset: Offset) -> Option<Bytes> {
         let batches = self.batches.as_ref().ok()?;
-        Some(if self.cursor.0 == offset { batches.slice(self.cursor.1..) } else { slice(batches, offset..self.end) })
+        Some(if self.cursor.0 == offset {
+            batches.slice(self.cursor.1..)
+        } else {
+            slice(batches, offset..self.end)
+        })
     }
 }
 
 impl Cache {
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { bytes_max, bytes: 0, chunks: BTreeMap::new(), in_flight: BTreeSet::new(), waiting: BTreeSet::new() }
+        Self {
+            bytes_max,
+            bytes: 0,
+            chunks: BTreeMap::new(),
+            in_flight: BTreeSet::new(),
+            waiting: BTreeSet::new(),
+        }
     }
 
     /// Returns the memory that the cache holds.
@@ -138,7 +148,8 @@ impl Cache {
     /// Evicts chunks until another fits into `budget`. Returns whether it does.
     fn make_room(&mut self, now: Mono, budget: usize) -> bool {
         while self.bytes + (self.in_flight.len() + 1) * CHUNK_BYTES > budget.max(CHUNK_BYTES) {
-            let evictable = self.chunks.iter().filter(|(_, chunk)| chunk.protected_until <= now && chunk.size() > 0);
+            let evictable =
+                self.chunks.iter().filter(|(_, chunk)| chunk.protected_until <= now && chunk.size() > 0);
             let Some((&key, _)) = evictable.min_by_key(|(_, chunk)| chunk.expires) else { return false };
             self.bytes -= self.chunks.remove(&key).map_or(0, |chunk| chunk.size());
         }
@@ -168,9 +179,17 @@ impl Cache {
             Err(reason) => (position.1..position.1.plus(1), Err(reason), Vec::new(), FAILED_FOR),
         };
         let (protected_until, expires) = (now + PROTECTED_FOR, now + kept_for);
-        let chunk = Chunk { end: offsets.end, batches, following, protected_until, expires, cursor: (offsets.start, 0) };
+        let chunk = Chunk {
+            end: offsets.end,
+            batches,
+            following,
+            protected_until,
+            expires,
+            cursor: (offsets.start, 0),
+        };
         self.bytes += chunk.size();
-        let covered = self.chunks.extract_if((position.0, offsets.start)..(position.0, offsets.end), |_, _| true);
+        let covered =
+            self.chunks.extract_if((position.0, offsets.start)..(position.0, offsets.end), |_, _| true);
         self.bytes -= covered.map(|(_, chunk)| chunk.size()).sum::<usize>();
         self.chunks.insert((position.0, offsets.start), chunk);
         core::mem::take(&mut self.waiting)

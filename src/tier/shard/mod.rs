@@ -124,12 +124,20 @@ pub fn is_restoring(port: Option<&ShardPort>, catalog: &Catalog) -> bool {
 }
 
 /// Returns the limits for a partition's local records. A tiered partition keeps them all until the service says otherwise.
-pub fn limits(port: Option<&ShardPort>, catalog: &Catalog, topic: &Topic, id: PartitionId) -> PartitionLimits {
+pub fn limits(
+    port: Option<&ShardPort>,
+    catalog: &Catalog,
+    topic: &Topic,
+    id: PartitionId,
+) -> PartitionLimits {
     let settings = topic.settings_in_force();
     let pin = port.and_then(|port| port.progress.get(&id)?.pin);
     let has_tier = port.is_some() || catalog.storage().has_starts(topic.id);
     if has_tier && catalog.is_tiered(topic) && !settings.tier.is_copy_disabled {
-        PartitionLimits { pin: Some(pin.unwrap_or_default()), ..settings.tier.local_limits(settings.limits()) }
+        PartitionLimits {
+            pin: Some(pin.unwrap_or_default()),
+            ..settings.tier.local_limits(settings.limits())
+        }
     } else {
         PartitionLimits { pin, ..settings.limits() }
     }
@@ -146,13 +154,19 @@ pub fn status(store: &Store, id: PartitionId) -> Option<Status> {
     let (segments, flushed_end, end) = (partition.segments(), partition.flushed_end(), partition.end());
     // The tail also caches flushed records.
     let in_memory = end.get().abs_diff(partition.in_memory_from().get()).max(1);
-    let unflushed = partition.tail().charged_bytes() as u64 * end.get().abs_diff(flushed_end.get()).min(in_memory) / in_memory;
+    let unflushed = partition.tail().charged_bytes() as u64
+        * end.get().abs_diff(flushed_end.get()).min(in_memory)
+        / in_memory;
     Some(Status {
         partition: id,
         epoch: partition.leader_epoch(),
         log_start: partition.log_start(),
         expired_upto: partition.expired_upto.min(end),
-        closed_end: segments.open().map(|open| open.base).or(segments.extents().last().map(|last| last.end)).unwrap_or_default(),
+        closed_end: segments
+            .open()
+            .map(|open| open.base)
+            .or(segments.extents().last().map(|last| last.end))
+            .unwrap_or_default(),
         stable_end: partition.stable_end(),
         high_watermark: partition.high_watermark(),
         end,
@@ -181,7 +195,9 @@ pub fn append(store: &mut Store, id: PartitionId, batches: &[u8]) -> Result<usiz
     let mut taken = 0;
     for (header, batch) in Batches::new(batches).map_while(Result::ok) {
         let outcome = match store.partition(id) {
-            Some(partition) if partition.end() == header.base_offset => store.produce(id, &header, batch, None, None),
+            Some(partition) if partition.end() == header.base_offset => {
+                store.produce(id, &header, batch, None, None)
+            }
             _ => ProduceOutcome::Refused(Reason::NotLeader),
         };
         match outcome {

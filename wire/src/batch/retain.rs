@@ -1,7 +1,7 @@
 //! Rewrites a batch for compaction, keeping some of its records at their original offsets.
 
 use super::Record;
-use CODEC_MASK;
+use super::attributes::CODEC_MASK;
 use super::stamp::stamp_crc;
 use super::varint::{read_i32, read_i64, write_i64};
 use super::{
@@ -138,7 +138,10 @@ fn put_record(attributes: u8, timestamp_delta: i64, behind: &[u8], out: &mut Vec
 ///
 /// # Errors
 /// Returns the errors of [`Records`](super::Records) for malformed records.
-pub fn edit_values(reader: &RecordReader<'_>, mut edit: impl FnMut(&[u8], &mut [u8])) -> Result<Vec<u8>, BatchError> {
+pub fn edit_values(
+    reader: &RecordReader<'_>,
+    mut edit: impl FnMut(&[u8], &mut [u8]),
+) -> Result<Vec<u8>, BatchError> {
     let body = reader.body();
     let mut batch = [&[0; HEADER_BYTES][..], body].concat();
     for record in reader.records() {

@@ -220,7 +220,6 @@ pub enum Kind {
     /// The authentication mode that the sender was started with: [`AuthMode`].
     AuthMode = KINDS_FROM + 49,
     /// A message between the tier services of two nodes. It has no body; the payload is defined by that service.
-    #[doc(hidden)]
     Tier = KINDS_FROM + 50,
 }
 

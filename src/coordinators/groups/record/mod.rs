@@ -205,8 +205,10 @@ pub fn without_leader_epochs(batch: &[u8]) -> Option<Vec<u8>> {
     const EPOCH: core::ops::Range<usize> = 10..14;
     let number = |bytes: &[u8]| bytes.first_chunk().map(|number| i16::from_be_bytes(*number));
     let edit = |key: &[u8], value: &mut [u8]| {
-        if number(key).is_some_and(|kind| OFFSET_KEYS.contains(&kind)) && number(value) >= Some(OFFSET_VALUE)
-            && let Some(epoch) = value.get_mut(EPOCH) {
+        if number(key).is_some_and(|kind| OFFSET_KEYS.contains(&kind))
+            && number(value) >= Some(OFFSET_VALUE)
+            && let Some(epoch) = value.get_mut(EPOCH)
+        {
             epoch.copy_from_slice(&(-1_i32).to_be_bytes());
         }
     };

@@ -1,0 +1,123 @@
+//! Determines what a shard can read for a part of a fetch.
+
+use crate::tier::reads;
+use bytes::Bytes;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::reason::Reason;
+use ringmain_shard::store::Read;
+use ringmain_wire::ids::Offset;
+use ringmain_wire::ids::{LeaderEpoch, PartitionId};
+
+use crate::data::list_offsets::check_epoch;
+use crate::data::{FetchPart, FetchedPart};
+use crate::host::components::ShardState;
+use crate::host::requests::LocalFetch;
+
+impl ShardState {
+    /// Returns the bytes available to a sub-fetch, counting no further than its minimum. An error counts as the minimum, so that it is
+    /// reported immediately.
+    pub(super) fn sub_fetch_bytes_available(&self, here: &LocalFetch) -> usize {
+        let mut readable = 0;
+        for (_, part) in &here.parts {
+            if self.is_remote_part(here, part.partition) {
+                match self.remote_cached_bytes(part) {
+                    Ok(bytes) => readable += bytes,
+                    Err(_) => return here.bytes_min,
+                }
+                continue;
+            }
+            match self.readable(part) {
+                Ok(_) if reads::is_ready(self, part) => return here.bytes_min,
+                Ok(partition) => {
+                    readable += part.bytes_in(partition, here.bytes_min - readable.min(here.bytes_min));
+                }
+                Err(_) => return here.bytes_min,
+            }
+        }
+        readable
+    }
+
+    /// Whether a sub-fetch has anything to read.
+    pub(super) fn has_records(&self, here: &LocalFetch) -> bool {
+        here.parts.iter().any(|(_, part)| {
+            self.remote_cached_bytes(part) != Ok(0)
+                || reads::is_ready(self, part)
+                || self.readable(part).is_ok_and(|partition| part.bytes_in(partition, 1) > 0)
+        })
+    }
+
+    /// Reads the records that are in memory; returns nothing for those that are only in a segment.
+    pub(super) fn read_memory(
+        &self,
+        part: &FetchPart,
+        budget: usize,
+        one_at_least: bool,
+        batches: &mut Vec<Bytes>,
+    ) -> Result<usize, Reason> {
+        if part.offset >= self.readable(part)?.end_for(part.isolation) {
+            return Ok(0);
+        }
+        match self.store.read_records(part.partition, part.offset, budget, one_at_least, batches)? {
+            Read::Given(bytes) => Ok(bytes),
+            Read::InSegment => Ok(0),
+        }
+    }
+
+    pub(super) fn fetch_error(&self, id: PartitionId, code: Reason) -> FetchedPart {
+        match self.store.partition(id) {
+            Some(partition) => FetchedPart {
+                high_watermark: partition.high_watermark(),
+                stable_end: partition.stable_end(),
+                log_start: self.start_of(partition),
+                ..FetchedPart::failed(code)
+            },
+            None => FetchedPart::failed(code),
+        }
+    }
+
+    /// Returns the partition if the client may read it at the requested offset (KIP-320).
+    pub(crate) fn readable(&self, part: &FetchPart) -> Result<&Partition, Reason> {
+        let id = part.partition;
+        self.catalog.visible_topic_of(id).ok_or_else(|| self.unknown_topic_error())?;
+        if self.awaits_founder() {
+            return Err(Reason::NotLeader);
+        }
+        let partition = self.store.partition(id).ok_or_else(|| self.missing_partition_error(id))?;
+        // A client that specifies an epoch wants to read from its leader.
+        let is_for_leader = part.from_leader || part.leader_epoch >= LeaderEpoch(0);
+        if is_for_leader && !partition.is_led_here() {
+            return Err(Reason::NotLeader);
+        }
+        let is_behind = partition.is_replicated() && part.offset > partition.high_watermark();
+        if is_behind && !is_beyond_log_end(part, partition) {
+            // Another replica served these records before this one learned that they are committed.
+            return Ok(partition);
+        }
+        check_epoch(partition, part.leader_epoch)?;
+        if part.offset < partition.log_start() {
+            return match self.tier {
+                _ if part.offset < self.start_of(partition) => Err(Reason::OffsetOutOfRange),
+                // The records are in a tier that this node was not given.
+                None => Err(Reason::PartitionDamaged),
+                Some(_) => Ok(partition),
+            };
+        }
+        if part.offset > partition.high_watermark() {
+            return Err(Reason::OffsetOutOfRange);
+        }
+        Ok(partition)
+    }
+
+    /// Returns the first offset that clients can read, locally or from the tier.
+    pub(crate) fn start_of(&self, partition: &Partition) -> Offset {
+        self.catalog.storage().start(partition.id(), partition.log_start())
+    }
+}
+
+/// Whether no replica can have served records up to the requested offset, because this replica is the leader and has all that was ever
+/// committed. A client that also reads from followers may come from one that follows a newer leader.
+fn is_beyond_log_end(part: &FetchPart, partition: &Partition) -> bool {
+    let names_none = part.leader_epoch < LeaderEpoch(0);
+    let is_of_epoch = part.leader_epoch == partition.leader_epoch() || names_none;
+    partition.is_leading() && part.from_leader && is_of_epoch && part.offset > partition.end()
+}

@@ -1,0 +1,45 @@
+//! The native APIs for the tier and backups, which the tier service carries out.
+
+use ringmain_access::audit::Description;
+use ringmain_metadata::controller::Refusal;
+use ringmain_shard::reason::Reason;
+use ringmain_tier::port::Call;
+use ringmain_wire::native::frame::{Api, Frame, NativeHeader};
+use ringmain_wire::native::storage::StorageRequest;
+
+use super::{decode, encode_refusal};
+use crate::host::ShardHost;
+use crate::host::audit::PendingChange;
+use crate::host::protocol::Flow;
+use crate::host::requester::Requester;
+use crate::tier::{self, PendingCall};
+
+pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
+    let Some(request) = decode::<StorageRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    let header = NativeHeader::of(frame);
+    let refusal = if request.alters() && api != Api::AlterStorage {
+        Some((Reason::InvalidRequest, "this request changes the cluster, and must be sent as AlterStorage"))
+    } else {
+        host.state.tier.is_none().then_some((Reason::Unsupported, ringmain_tier::NO_TIER))
+    };
+    if let Some((reason, message)) = refusal {
+        let refusal = Refusal { reason, message: message.to_owned() };
+        host.clients.respond_immediately(from.connection, encode_refusal(header, &refusal));
+        return Flow::Next;
+    }
+    let change = PendingChange::begin(host, from, || {
+        Some(Description::new(match &request {
+            StorageRequest::BackUp => "backup made".to_owned(),
+            StorageRequest::RestoreTopic { topic, name, .. } => {
+                format!("topic {topic:?} restored as {name:?}")
+            }
+            StorageRequest::Claim => "tier claimed".to_owned(),
+            _ => return None,
+        }))
+    });
+    if let Some(connection) = host.clients.connections.get_mut(&from.connection) {
+        let pending = PendingCall::Admin(connection.reserve_answer(), header, change);
+        tier::call(&mut host.state, Call::Admin(request), pending);
+    }
+    Flow::Next
+}

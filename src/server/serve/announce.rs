@@ -1,0 +1,45 @@
+//! Prints the ready line.
+
+use std::io::Write;
+use std::time::Instant;
+
+use super::{Addresses, DriverChoice, ServeOptions, now};
+
+pub(super) fn announce(
+    options: &ServeOptions,
+    addresses: Addresses,
+    driver: &DriverChoice,
+    started: Instant,
+) {
+    let shards = options.shards;
+    let Addresses { node: id, native, rpc, kafka, kafka_tls, http } = addresses;
+    let DriverChoice { driver, reason } = driver;
+    let further = [("kafka", kafka), ("kafka_tls", kafka_tls), ("http", http), ("rpc", rpc)];
+    let elapsed_ms = now().duration_since(started).as_millis();
+    let line = if options.json {
+        let mut line = serde_json::json!({
+            "event": "ready",
+            "node": id.get(),
+            "shards": shards,
+            "native": native.to_string(),
+            "driver": driver.to_string(),
+            "driver_reason": reason,
+            "elapsed_ms": u64::try_from(elapsed_ms).unwrap_or(u64::MAX),
+        });
+        for (name, address) in further {
+            if let Some(address) = address {
+                line[name] = address.to_string().into();
+            }
+        }
+        line.to_string()
+    } else {
+        let further = further.into_iter().filter_map(|(name, address)| Some(format!(" {name}={}", address?)));
+        let further: String = further.collect();
+        let why = reason.as_ref().map_or(String::new(), |reason| format!(", without io_uring: {reason}"));
+        format!(
+            "ready node={id} shards={shards} native={native}{further} driver={driver} in {elapsed_ms} ms{why}"
+        )
+    };
+    // The broker keeps serving even if stdout is closed.
+    let _ = writeln!(std::io::stdout(), "{line}");
+}
