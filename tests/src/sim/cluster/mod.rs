@@ -326,6 +326,7 @@ impl World {
             plan.calm(scenario);
         }
         plan.encrypts = Random::new(seed, 0x715_0006).chance(250);
+        plan.has_trash = Random::new(seed, 0x7ea5_4001).chance(600);
         if grows {
             plan.let_grow(&mut Random::new(seed, 0x940_0007), seed.is_multiple_of(4));
         }

@@ -231,7 +231,7 @@ impl Plan {
             retention_bytes: (!retains_all).then(|| *random.pick(&[1, 4 << 10, 64 << 10])),
             in_sync_min: *topics.pick(&[1, 1, 2]),
             has_transient_topics: topics.chance(300),
-            has_trash: topics.chance(600),
+            has_trash: false,
             growth: None,
             throttling: None,
             without_auth: None,
