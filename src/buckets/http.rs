@@ -30,7 +30,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
-use crate::{error, status};
+use crate::error;
+use crate::status::{self, Secrets};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A request fails if it makes no progress for this long.
@@ -76,6 +77,7 @@ struct Shared {
     allows_other_hosts: bool,
     /// CAs that are trusted in addition to the host's.
     extra_roots: RootCertStore,
+    secrets: Secrets,
     tls: OnceLock<Arc<ClientConfig>>,
     /// Idle connections to the endpoint, each with the time at which it expires.
     idle: Mutex<Vec<(Connection, Instant)>>,
@@ -89,9 +91,14 @@ struct Connection {
 }
 
 impl Transport {
-    pub(crate) fn new(endpoint: Origin, allows_other_hosts: bool, extra_roots: RootCertStore) -> Self {
+    pub(crate) fn new(
+        endpoint: Origin,
+        allows_other_hosts: bool,
+        extra_roots: RootCertStore,
+        secrets: Secrets,
+    ) -> Self {
         let (tls, idle) = Default::default();
-        Self(Arc::new(Shared { endpoint, allows_other_hosts, extra_roots, tls, idle }))
+        Self(Arc::new(Shared { endpoint, allows_other_hosts, extra_roots, secrets, tls, idle }))
     }
 }
 
@@ -128,7 +135,12 @@ impl Shared {
             Ok(response) if origin == self.endpoint => {
                 let region =
                     response.headers().get("x-amz-bucket-region").and_then(|name| name.to_str().ok());
-                Err(status::interpret(response.status(), region, &String::from_utf8_lossy(response.body())))
+                Err(status::interpret(
+                    response.status(),
+                    region,
+                    &String::from_utf8_lossy(response.body()),
+                    &self.secrets,
+                ))
             }
             Ok(response) => {
                 let status = response.status();
@@ -292,7 +304,12 @@ mod tests {
         let uri = |listener: &std::net::TcpListener| -> Uri {
             format!("http://{}/", listener.local_addr().unwrap()).parse().unwrap()
         };
-        let transport = Transport::new(Origin::of(&uri(&endpoint)).unwrap(), false, RootCertStore::empty());
+        let transport = Transport::new(
+            Origin::of(&uri(&endpoint)).unwrap(),
+            false,
+            RootCertStore::empty(),
+            Secrets::default(),
+        );
         let request = Request::get(uri(&other)).body(HttpRequestBody::empty()).unwrap();
         assert_eq!(transport.0.call(request).await.unwrap_err().kind, ErrorKind::Rejected);
         other.set_nonblocking(true).unwrap();

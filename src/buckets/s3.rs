@@ -17,7 +17,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
 use crate::http::{Origin, Transport};
-use crate::status::is_region;
+use crate::status::{Secrets, is_region};
 use crate::threads::Threads;
 use crate::{Credentials, check_key, check_prefix, error, too_short};
 
@@ -33,8 +33,6 @@ struct Client {
     store: AmazonS3,
     /// Empty, or ends with a slash.
     prefix: String,
-    /// Removed from error messages.
-    secrets: Vec<String>,
 }
 
 impl S3 {
@@ -70,7 +68,14 @@ impl S3 {
             .ok_or(
                 "AWS_ENDPOINT_URL must be http://HOST[:PORT] or https://HOST[:PORT], without a user or query",
             )?;
-        let transport = Transport::new(origin, credentials != Credentials::Keys, extra_roots(environment)?);
+        let secrets =
+            ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].into_iter().filter_map(environment).collect();
+        let transport = Transport::new(
+            origin,
+            credentials != Credentials::Keys,
+            extra_roots(environment)?,
+            Secrets(secrets),
+        );
         let builder = AmazonS3Builder::new()
             .with_bucket_name(bucket)
             .with_region(region)
@@ -81,9 +86,7 @@ impl S3 {
         let store = with_credentials(builder, environment, credentials)?
             .build()
             .map_err(|cause| cause.to_string())?;
-        let secrets =
-            ["AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"].into_iter().filter_map(environment).collect();
-        let client = Arc::new(Client { store, prefix, secrets });
+        let client = Arc::new(Client { store, prefix });
         Ok(Self { url: format!("s3://{location}"), client, threads: Threads::new() })
     }
 
@@ -144,22 +147,20 @@ fn extra_roots(environment: Environment<'_>) -> Result<RootCertStore, String> {
     if roots.is_empty() { Err(format!("AWS_CA_BUNDLE: {path} has no PEM certificate")) } else { Ok(roots) }
 }
 
+/// Extracts the transport's error. The messages of `object_store` are never used: they quote URLs and responses.
+fn explain(failure: object_store::Error) -> BucketError {
+    let mut causes = iter::successors(Some(&failure as &dyn Error), |&cause| cause.source());
+    causes.find_map(|cause| cause.downcast_ref::<BucketError>().cloned()).unwrap_or_else(|| {
+        let message = "the response is not valid for S3; check AWS_ENDPOINT_URL, and that the store supports \
+                       ranged GET and ListObjectsV2";
+        error(ErrorKind::Rejected, message)
+    })
+}
+
 impl Client {
     fn path(&self, key: &str) -> Result<Path, BucketError> {
         check_key(key)?;
         Ok(Path::parse([&self.prefix, key].concat()).expect("prefix and key were checked"))
-    }
-
-    /// Extracts the transport's error. The messages of `object_store` are never used: they quote URLs and responses.
-    fn explain(&self, failure: &object_store::Error) -> BucketError {
-        let mut causes = iter::successors(Some(failure as &dyn Error), |&cause| cause.source());
-        let Some(cause) = causes.find_map(|cause| cause.downcast_ref::<BucketError>()) else {
-            let message = "the response is not valid for S3; check AWS_ENDPOINT_URL, and that the store supports \
-                           ranged GET and ListObjectsV2";
-            return error(ErrorKind::Rejected, message);
-        };
-        let redact = |message: String, secret: &String| message.replace(secret, "[redacted]");
-        error(cause.kind, self.secrets.iter().fold(cause.message.clone(), redact))
     }
 
     async fn list(&self, prefix: &str, after: Option<String>) -> Result<Page, BucketError> {
@@ -170,11 +171,7 @@ impl Client {
         // S3 may return an empty page that is not the last.
         loop {
             let options = PaginatedListOptions { offset: after.clone(), page_token, ..Default::default() };
-            let page = self
-                .store
-                .list_paginated(Some(&prefix), options)
-                .await
-                .map_err(|cause| self.explain(&cause))?;
+            let page = self.store.list_paginated(Some(&prefix), options).await.map_err(explain)?;
             // Tools create folder markers and other files; neither are keys of ours.
             let names = page.result.objects.iter().map(|object| object.location.as_ref());
             let names: Vec<&str> = names
@@ -200,10 +197,9 @@ impl Client {
             .filter(|range| range.end > 0)
             .map(|range| range.start.min(range.end - 1)..range.end);
         let options = GetOptions { range: requested.map(Into::into), ..GetOptions::default() };
-        let response =
-            self.store.get_opts(&self.path(key)?, options).await.map_err(|cause| self.explain(&cause))?;
+        let response = self.store.get_opts(&self.path(key)?, options).await.map_err(explain)?;
         let (size, sent) = (response.meta.size, response.range.clone());
-        let bytes = response.bytes().await.map_err(|cause| self.explain(&cause))?;
+        let bytes = response.bytes().await.map_err(explain)?;
         match range {
             Some(range) if range.end > size => Err(too_short()),
             Some(range) if range.is_empty() => Ok(Bytes::new()),
@@ -224,7 +220,7 @@ impl Bucket for S3 {
     fn put(&self, key: &str, parts: Vec<Bytes>) -> Pending<()> {
         self.run("PUT", key, |client, key| async move {
             let stored = client.store.put(&client.path(&key)?, parts.into_iter().collect()).await;
-            stored.map(drop).map_err(|cause| client.explain(&cause))
+            stored.map(drop).map_err(explain)
         })
     }
 
@@ -239,7 +235,7 @@ impl Bucket for S3 {
 
     fn delete(&self, key: &str) -> Pending<()> {
         self.run("DELETE", key, |client, key| async move {
-            match client.store.delete(&client.path(&key)?).await.map_err(|cause| client.explain(&cause)) {
+            match client.store.delete(&client.path(&key)?).await.map_err(explain) {
                 Err(cause) if cause.kind == ErrorKind::Missing => Ok(()),
                 result => result,
             }

@@ -6,12 +6,30 @@ use ringmain_tier::bucket::ErrorKind::{Rejected, Unavailable};
 
 use crate::{error, no_such_object, too_short};
 
+/// Values that must not be repeated from a response.
+#[derive(Default)]
+pub(crate) struct Secrets(pub(crate) Vec<String>);
+
+impl core::fmt::Debug for Secrets {
+    fn fmt(&self, out: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        out.write_str("Secrets")
+    }
+}
+
 /// Returns the error for a response. Of the body, which may echo credentials, it repeats only the error code and the region.
-pub(crate) fn interpret(status: StatusCode, region_header: Option<&str>, body: &str) -> BucketError {
+pub(crate) fn interpret(
+    status: StatusCode,
+    region_header: Option<&str>,
+    body: &str,
+    secrets: &Secrets,
+) -> BucketError {
+    let is_public = |text: &str| !secrets.0.iter().any(|secret| text.contains(secret));
     let code = element(body, "Code")
         .filter(|code| code.len() < 40 && code.bytes().all(|byte| byte.is_ascii_alphabetic()))
         .unwrap_or_default();
-    let region = region_header.or_else(|| element(body, "Region")).filter(|region| is_region(region));
+    let region = region_header
+        .or_else(|| element(body, "Region"))
+        .filter(|region| is_region(region) && is_public(region));
     let (kind, advice) = match (status.as_u16(), code) {
         // A bare 404 can come from a proxy, and says nothing about the object.
         (404, "NoSuchKey") => return no_such_object(),
@@ -52,7 +70,7 @@ pub(crate) fn interpret(status: StatusCode, region_header: Option<&str>, body: &
         }
         _ => (Rejected, "unexpected response; check that AWS_ENDPOINT_URL names an S3 API"),
     };
-    let response = format!("HTTP {} {code}", status.as_u16());
+    let response = format!("HTTP {} {}", status.as_u16(), if is_public(code) { code } else { "" });
     error(kind, format!("{advice} ({})", response.trim_end()))
 }
 
