@@ -121,6 +121,8 @@ pub(crate) const STEPS: &[Step] = &[
     proof("failover-restart", 120, FAILOVER_RESTART).run_concurrently(),
     proof("kill-9", 300, KILL_9).run_concurrently(),
     proof("kill-9-proxy", 300, KILL_9_PROXY).run_concurrently(),
+    proof("tier-faults", 300, &["tier", "faults"]).run_concurrently(),
+    proof("tier-backup", 300, &["tier", "backup"]).run_concurrently(),
     proof("fuzz", 900, &["fuzz"]).at_low_priority(),
     proof("commands", 300, &["commands"]).run_concurrently(),
     proof("fulldisk", 300, FULLDISK).run_concurrently(),

@@ -40,7 +40,7 @@ pub use idle::run as run_idle;
 pub use mishaps::run as run_mishaps;
 pub use network::{Network, OwnNetwork, obstacle};
 pub use node::be_node;
-pub(crate) use nodes::Nodes;
+pub(crate) use nodes::{Nodes, places};
 pub use partitions::run as run_partitions;
 pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
@@ -49,7 +49,7 @@ pub use upgrade::run as run_upgrade;
 pub use workers::{run as run_workers, run_if_worker};
 
 /// The program name under which a test's own binary acts as the command line.
-const PROGRAM: &str = "ringmain";
+pub(crate) const PROGRAM: &str = "ringmain";
 /// The environment variable with the path of another build, which a process with that name executes instead.
 const OTHER_BUILD: &str = "FAILOVER_OTHER_BUILD";
 const NODES: usize = 3;

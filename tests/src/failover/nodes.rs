@@ -59,6 +59,8 @@ pub(crate) struct Nodes {
     processes: [Option<Child>; ROOM],
     /// Extra arguments for each node.
     further: [Vec<String>; ROOM],
+    /// Extra environment variables for all nodes.
+    pub(crate) environment: Vec<(&'static str, String)>,
     /// Security settings for client connections.
     security: Security,
     /// The nodes that are currently cluster members.
@@ -98,6 +100,7 @@ impl Nodes {
             programs: [const { None }; ROOM],
             processes: [const { None }; ROOM],
             further: [const { Vec::new() }; ROOM],
+            environment: Vec::new(),
             security: Security::default(),
             members: (0..NODES).collect(),
             are_joining: false,
@@ -105,7 +108,7 @@ impl Nodes {
     }
 
     /// Returns the working directory of the run.
-    pub(super) fn place(&self) -> &Path {
+    pub(crate) fn place(&self) -> &Path {
         self.place.path()
     }
 
@@ -125,7 +128,7 @@ impl Nodes {
     }
 
     /// Sets the extra arguments that a node gets from its next start.
-    pub(super) fn set_extra_args(&mut self, node: usize, further: Vec<String>) {
+    pub(crate) fn set_extra_args(&mut self, node: usize, further: Vec<String>) {
         self.further[node] = further;
     }
 
@@ -180,7 +183,7 @@ impl Nodes {
     }
 
     /// Returns the path of the file with a node's output since its first start.
-    pub(super) fn log(&self, node: usize) -> PathBuf {
+    pub(crate) fn log(&self, node: usize) -> PathBuf {
         self.place.path().join(format!("node-{}.log", node + 1))
     }
 
@@ -222,7 +225,7 @@ impl Nodes {
             command.args(["--peers", peers]);
         }
         command.args(["--kafka", &self.address(node, 2)]);
-        command.args(&self.further[node]);
+        command.args(&self.further[node]).envs(self.environment.iter().cloned());
         command.envs(self.programs[node].iter().map(|program| (OTHER_BUILD, program)));
         // Older builds need io_uring.
         if self.are_mixed && node == NODES - 1 && self.programs[node].is_none() {
@@ -405,7 +408,7 @@ impl Drop for Nodes {
 }
 
 /// Returns the parent directory for runs. It has to be on a disk, which the system's temporary directory may not be.
-pub(super) fn places() -> std::io::Result<PathBuf> {
+pub(crate) fn places() -> std::io::Result<PathBuf> {
     let build = std::env::current_exe()?;
     Ok(build.parent().unwrap_or(&build).to_owned())
 }
