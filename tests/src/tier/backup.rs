@@ -35,7 +35,7 @@ pub fn run() -> Outcome {
         let mut nodes = Nodes::new(None)?;
         nodes.environment = minio.variables(proxy.address());
         let arguments: Vec<_> =
-            arguments.split(' ').chain(["--auth", "optional"]).map(str::to_owned).collect();
+            arguments.split(' ').chain(["--auth", "optional", "--http", "off"]).map(str::to_owned).collect();
         (0..3).for_each(|node| nodes.set_extra_args(node, arguments.clone()));
         nodes.start_all()?;
         Ok(nodes)

@@ -112,7 +112,9 @@ fn read(
     consumer.assign(topic, partition, Start::Offset(offsets.start))?;
     let mut idle = Stopwatch::start();
     while let Some(at) = consumer.position(topic, partition).filter(|at| at.offset < offsets.end) {
-        ensure(idle.elapsed() < PATIENCE, || format!("{topic}: reading is stuck at offset {}", at.offset))?;
+        ensure(idle.elapsed() < PATIENCE, || {
+            format!("{topic}: reading is stuck at {at:?}, in {offsets:?} of partition {partition}")
+        })?;
         for record in poll(&consumer)?.into_iter().filter(|record| record.offset < offsets.end) {
             each(record)?;
             idle = Stopwatch::start();
