@@ -17,8 +17,8 @@ use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource};
 use ringmain_shard::reason::Reason;
-use ringmain_wire::batch::{Batches, blank, strip_producer};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
+use ringmain_wire::batch::{Batches, Marker, blank, stamp, strip_producer};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::{self, Cut, Entry};
@@ -151,6 +151,7 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
     let aborted: BTreeMap<_, _> =
         entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
     let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
+    let finish = |batches| Bytes::from(with_final_marker(batches, entry.end, backup.cut.at));
     let mut next = reader.next().await?;
     while let Some(piece) = next {
         let batches;
@@ -167,10 +168,10 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
                 (blanks(end..offsets.end), offsets.end)
             }
         };
-        let (appended, following) = join(append(service, status, batches.into(), end), reader.next()).await;
+        let (appended, following) = join(append(service, status, finish(batches), end), reader.next()).await;
         next = appended.and(following)?;
     }
-    append(service, status, blanks(end..entry.end).into(), entry.end).await?;
+    append(service, status, finish(blanks(end..entry.end)), entry.end).await?;
     if service.catalog().storage().start(id, status.log_start) < entry.start {
         starts::prepare_deletion(service, id, entry.start).await?;
         service.send(service.owner(id), Request::MoveLogStart(id, entry.start));
@@ -220,6 +221,28 @@ fn blanks(offsets: Range<Offset>) -> Vec<u8> {
     bases.flat_map(|base| blank(base, base.plus(OFFSETS_MAX).min(offsets.end), LeaderEpoch(0))).collect()
 }
 
+/// If `batches` end at `log_end` with an empty batch, turns the last offset into a marker of no transaction. Empty batches are hidden from
+/// consumers, whose position would otherwise never reach the end of the partition.
+fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -> Vec<u8> {
+    let last = Batches::new(&batches).map_while(Result::ok).last().map(|(header, _)| header);
+    let Some(last) = last.filter(|last| last.records == 0 && last.next_offset() == log_end) else {
+        return batches;
+    };
+    let marker = Marker {
+        // Never allocated.
+        producer: ProducerId(i64::MAX),
+        epoch: ProducerEpoch(0),
+        commits: true,
+        coordinator_epoch: LeaderEpoch(0),
+        decided_at: None,
+        first: None,
+    };
+    let (mut marker, offset) = (marker.encode(time).to_vec(), Offset(log_end.get() - 1));
+    stamp(&mut marker, offset, LeaderEpoch(0));
+    batches.truncate(batches.len() - last.length as usize);
+    [batches, blanks(last.base_offset..offset), marker].concat()
+}
+
 /// Converts batches for a log that ends at `end`, and returns them with the new end. `aborted` has the first offsets of the open
 /// transactions that were not committed.
 fn resolve(
@@ -253,8 +276,8 @@ fn resolve(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::batch::{BatchBuilder, Codec, check, stamp};
-    use ringmain_wire::ids::{ProducerEpoch, ProducerSequence, TimestampMs};
+    use ringmain_wire::batch::{BatchBuilder, Codec, check};
+    use ringmain_wire::ids::ProducerSequence;
 
     use super::*;
 
@@ -279,6 +302,21 @@ mod tests {
         };
         let rows: Vec<_> = Batches::new(&out).map(Result::unwrap).map(row).collect();
         assert_eq!((rows, end), (vec![(0, 5, 0), (5, 6, 1), (6, 7, 1), (7, 8, 0)], Offset(8)));
+    }
+
+    #[test]
+    fn a_log_that_would_end_with_an_empty_batch_ends_with_a_marker() {
+        let rows = |batches, log_end| -> Vec<_> {
+            let batches = with_final_marker(batches, Offset(log_end), TimestampMs(1));
+            let headers = Batches::new(&batches).map(|batch| check(batch.unwrap().1).unwrap());
+            headers
+                .map(|header| (header.base_offset.get(), header.next_offset().get(), header.is_control()))
+                .collect()
+        };
+        assert_eq!(rows(blanks(Offset(5)..Offset(8)), 8), [(5, 7, false), (7, 8, true)]);
+        assert_eq!(rows(blanks(Offset(7)..Offset(8)), 8), [(7, 8, true)]);
+        assert_eq!(rows(blanks(Offset(5)..Offset(8)), 9), [(5, 8, false)]);
+        assert_eq!(rows(transactional(1, 7), 8), [(7, 8, false)]);
     }
 
     #[test]
