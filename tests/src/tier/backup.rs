@@ -37,6 +37,7 @@ pub fn run() -> Outcome {
         let arguments: Vec<_> =
             arguments.split(' ').chain(["--auth", "optional", "--http", "off"]).map(str::to_owned).collect();
         (0..3).for_each(|node| nodes.set_extra_args(node, arguments.clone()));
+        std::fs::write(nodes.place().join("password"), "correct horse")?;
         nodes.start_all()?;
         Ok(nodes)
     };
@@ -81,7 +82,6 @@ fn back_up(nodes: &Nodes) -> Outcome<Backup> {
         1,
         "cleanup.policy=compact segment.bytes=1048576 min.cleanable.dirty.ratio=0.01",
     )?;
-    std::fs::write(nodes.place().join("password"), "correct horse")?;
     for line in [
         "user create root --super --password-file password",
         "user create billing --password-file password",
