@@ -122,11 +122,16 @@ impl World {
         let is_known = matches!(client.core.topic(TOPIC), Ok(Some(_)));
         if !is_known && index == 0 && client.creation.is_none() {
             let entry = |key: &str, value: u64| ConfigEntry { key: key.to_owned(), value: value.to_string() };
-            let retention = self.plan.retention_bytes.map(|bytes| entry("retention.bytes", bytes));
+            let key = if self.tier.is_some() { "local.retention.bytes" } else { "retention.bytes" };
+            let retention = self.plan.retention_bytes.map(|bytes| entry(key, bytes));
+            let tiered = self
+                .tier
+                .as_ref()
+                .map(|_| ConfigEntry { key: "remote.storage.enable".to_owned(), value: "true".to_owned() });
             let in_sync_min = Some(self.plan.in_sync_min).filter(|&copies| copies > 1);
             let in_sync_min = in_sync_min.map(|copies| entry("min.insync.replicas", copies));
             let request = CreateTopicRequest {
-                configs: retention.into_iter().chain(in_sync_min).collect(),
+                configs: retention.into_iter().chain(in_sync_min).chain(tiered).collect(),
                 ..CreateTopicRequest::new(TOPIC, self.plan.partitions)
             };
             client.creation = Some(client.core.ask(now, Request::CreateTopic(request), 4 * ANSWERED_WITHIN));
@@ -229,6 +234,10 @@ impl World {
     }
 
     fn start_of(&self, partition: Partition) -> i64 {
+        if self.tier.is_some() { 0 } else { self.log_start_of(partition) }
+    }
+
+    fn log_start_of(&self, partition: Partition) -> i64 {
         self.agreement.start_of(PartitionIndex(partition)).get()
     }
 
@@ -394,6 +403,9 @@ impl World {
                     let value = found.map_or(Value(u64::MAX), |(tag, _)| Value(tag.0));
                     let reader = self.clients[READER].reader;
                     self.history.handle_read(reader, partition, record.offset.get(), value);
+                    if self.tier.is_some() && record.offset.get() < self.log_start_of(partition) {
+                        *self.met.entry(super::tier::TIER_READ).or_default() += 1;
+                    }
                 }
             }
             Fetched::Failed { topic, partition, error } => {

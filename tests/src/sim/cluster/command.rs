@@ -10,7 +10,8 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
 use super::{
-    ClusterOutcome, growth, identity, run, run_growing, run_scenario, run_transactions, transactions, wanted,
+    ClusterOutcome, growth, identity, run, run_growing, run_scenario, run_transactions, tier, transactions,
+    wanted,
 };
 
 #[derive(Debug)]
@@ -26,6 +27,8 @@ struct Arguments {
     transacts: bool,
     /// Whether addresses change and disks are copied.
     identity: bool,
+    /// Whether the cluster has a tier.
+    tier: bool,
 }
 
 /// The combined result of many seeds.
@@ -46,7 +49,13 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     let mut total = run_many(&arguments);
     let Arguments { seeds, scenario, .. } = &arguments;
     let number = seeds.end - seeds.start;
-    if scenario.is_none() && number > 1 && !arguments.grows && !arguments.transacts && !arguments.identity {
+    if scenario.is_none()
+        && number > 1
+        && !arguments.grows
+        && !arguments.transacts
+        && !arguments.identity
+        && !arguments.tier
+    {
         // Also list the situations that never occurred.
         for (what, _) in wanted() {
             total.met.entry(what).or_default();
@@ -70,6 +79,8 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.identity {
         identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
+    } else if arguments.tier {
+        tier::WANTED.into_iter().filter(|what| number >= 20 && !total.met.contains_key(what)).collect()
     } else if arguments.transacts {
         transactions::WANTED
             .into_iter()
@@ -101,6 +112,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         grows: false,
         transacts: false,
         identity: false,
+        tier: false,
     };
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -117,6 +129,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--growth" => arguments.grows = true,
             "--transactions" => arguments.transacts = true,
             "--identity" => arguments.identity = true,
+            "--tier" => arguments.tier = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -127,6 +140,12 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
     let is_one_kind = !arguments.transacts || !arguments.grows && arguments.scenario.is_none();
     let is_one_kind = is_one_kind
         && !(arguments.identity && (arguments.grows || arguments.transacts || arguments.scenario.is_some()));
+    let is_one_kind = is_one_kind
+        && !(arguments.tier
+            && (arguments.identity
+                || arguments.grows
+                || arguments.transacts
+                || arguments.scenario.is_some()));
     (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
 
@@ -146,6 +165,7 @@ fn run_many(arguments: &Arguments) -> Total {
                         None if arguments.grows => run_growing(seed),
                         None if arguments.transacts => run_transactions(seed),
                         None if arguments.identity => identity::run(seed),
+                        None if arguments.tier => tier::run(seed),
                         None => run(seed),
                     };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");

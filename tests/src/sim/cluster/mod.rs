@@ -35,6 +35,7 @@ mod replacement;
 mod rush;
 pub mod scenarios;
 mod shards;
+mod tier;
 mod topics;
 mod transactions;
 mod voters;
@@ -145,6 +146,8 @@ enum SimEvent {
     Scene { number: usize },
     /// The operator checks whether the cluster has recovered, and then the scenario continues.
     Recover { scene: usize },
+    /// A timer of the `tier` is due.
+    Tier,
     /// All faults end.
     Heal,
     /// Checks whether the cluster has converged.
@@ -202,6 +205,7 @@ struct World {
     changes: growth::Changes,
     transactions: transactions::Transactions,
     probes: probes::Probes,
+    tier: Option<tier::Tier>,
     history: History,
     agreement: Agreement,
     /// The time from which end offsets are queried.
@@ -355,6 +359,7 @@ impl World {
             changes: growth::Changes::default(),
             transactions: transactions::Transactions::default(),
             probes: probes::Probes::default(),
+            tier: None,
             history: History::default(),
             agreement: Agreement::default(),
             queries_ends_from: u64::MAX,
@@ -414,6 +419,7 @@ impl World {
         };
         self.now = self.now.max(at);
         self.happen(happening)?;
+        self.drive_tier()?;
         if let Some(finding) = self.history.findings().first() {
             return Err(Violation { invariant: "history", what: finding.to_string() });
         }
@@ -464,6 +470,7 @@ impl World {
             SimEvent::Recover { scene } => return self.wait_for_recovery(scene),
             SimEvent::Outage => return self.follow_outage(),
             SimEvent::Replacement => return self.follow_replacement(),
+            SimEvent::Tier => {}
             SimEvent::Heal => self.heal(),
             SimEvent::Look => return self.look(),
         }

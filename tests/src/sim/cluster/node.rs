@@ -267,7 +267,7 @@ impl World {
             Flags { stops_if_claimed, accepts_loss: self.recovery.take_flag(node), ..self.flags(node) };
         let (generation, salt) = (booted.superblock.generation, booted.superblock.log_salt);
         self.tell("node starts", [node as u64 + 1, u64::from(shards), u64::from(generation.0)]);
-        let seed = self.random.number();
+        let (seed, tier) = (self.random.number(), self.start_tier(node, shards));
         let found = &mut self.nodes[node];
         let mut directory = SimDirectory::new(&mut found.disk, &mut self.random, None, errors);
         let history = record_start(&mut directory, &booted, seed);
@@ -276,7 +276,7 @@ impl World {
         found.peer_ports =
             (0..shards).map(|shard| if shard == 0 { PEER_PORT } else { free + shard }).collect();
         let ports = found.peer_ports.clone();
-        found.shards = shards::make(booted, admission, (seed, history), &ports, &self.plan, &flags);
+        found.shards = shards::make(booted, admission, (seed, history), &ports, &self.plan, &flags, tier);
         let now = found.clocks(self.now);
         found.shards.iter_mut().for_each(|shard| shard.host.begin(now));
         (0..shards).for_each(|shard| self.wake_shard(node, shard));
@@ -361,7 +361,7 @@ impl World {
         self.wake_shard(node, shard);
     }
 
-    fn wake_shard(&mut self, node: usize, shard: u16) {
+    pub(super) fn wake_shard(&mut self, node: usize, shard: u16) {
         let delay = self.random.between(1, 20) * MICROSECOND;
         self.set_turn(node, shard, self.now + delay);
     }

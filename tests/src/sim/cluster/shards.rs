@@ -25,6 +25,7 @@ pub(super) fn make(
     ports: &[u16],
     plan: &Plan,
     flags: &Flags,
+    tier: Vec<ringmain_tier::shard::ShardPort>,
 ) -> Vec<Shard> {
     let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
     let leader_epoch = booted.leader_epoch();
@@ -39,6 +40,7 @@ pub(super) fn make(
         partitions.iter().flatten().any(|log| log.id() == PartitionId::METADATA && log.is_replicated());
     let cluster = admission.map(|admission| admission.cluster);
     let mut former_logs = Some(former_logs);
+    let mut tier = tier.into_iter();
     let mut made = Vec::new();
     for (shard, partitions) in (0..shards).zip(partitions) {
         let identity = Identity {
@@ -78,6 +80,9 @@ pub(super) fn make(
         });
         if plan.has_trash {
             ringmain_node::host::enable_trash(&mut host, core::time::Duration::MAX);
+        }
+        if let Some(port) = tier.next() {
+            ringmain_node::tier::attach(&mut host, port);
         }
         if let Some(throttling) = plan.throttling {
             host.set_hot_share(if node == throttling { 5 } else { 100 });
