@@ -35,6 +35,8 @@ const CLUSTER: &str = "cluster";
 const GROWTH: &str = "growth";
 /// The folder and `sim` argument for mutations that need a cluster with transactional clients.
 const TRANSACTIONS: &str = "transactions";
+/// The folder and `sim` argument for mutations that need a cluster with a tier.
+const TIER: &str = "tier";
 /// Default number of seeds within which a mutant must be caught.
 const SEEDS_MAX: u64 = 10_000;
 /// Default number of seeds for clusters, each of which takes as long as many single-node seeds.
@@ -94,7 +96,7 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
 /// Selects the patches in `names`, or all if there are no names. Returns an error for an unknown name.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
     let is_called = |patch: &Path, name: &str| {
-        name_of(patch) == name || [CLUSTER, GROWTH, TRANSACTIONS].contains(&name) && is_in(patch, name)
+        name_of(patch) == name || [CLUSTER, GROWTH, TRANSACTIONS, TIER].contains(&name) && is_in(patch, name)
     };
     if let Some(name) = names.iter().find(|name| !patches.iter().any(|patch| is_called(patch, name))) {
         return Err(format!("there is no {name}.patch in tests/sim/mutations"));
@@ -105,7 +107,7 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
 
 /// Returns whether only a cluster can detect a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
-    is_in(patch, CLUSTER) || is_in(patch, GROWTH) || is_in(patch, TRANSACTIONS)
+    is_in(patch, CLUSTER) || is_in(patch, GROWTH) || is_in(patch, TRANSACTIONS) || is_in(patch, TIER)
 }
 
 fn is_in(patch: &Path, folder: &str) -> bool {
@@ -123,6 +125,7 @@ fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     patches.extend(patches_in(&folder.join(CLUSTER))?);
     patches.extend(patches_in(&folder.join(GROWTH))?);
     patches.extend(patches_in(&folder.join(TRANSACTIONS))?);
+    patches.extend(patches_in(&folder.join(TIER))?);
     Ok(patches)
 }
 
@@ -166,6 +169,7 @@ fn words(
     };
     words.extend((scenario.is_none() && is_in(patch, GROWTH)).then(|| "--growth".to_owned()));
     words.extend(is_in(patch, TRANSACTIONS).then(|| "--transactions".to_owned()));
+    words.extend(is_in(patch, TIER).then(|| "--tier".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
     words
 }
@@ -224,8 +228,12 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     let words_of = |scenario| words(patch, seeds, scenario);
     let text = fs::read_to_string(patch)?;
     let outcome = simulate(copy, &words_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
-    // Neither those unit tests nor the scenarios use transactions.
-    if !is_of_cluster(patch) || is_in(patch, TRANSACTIONS) || !matches!(outcome, Outcome::Missed { .. }) {
+    // Neither those unit tests nor the scenarios use transactions or a tier.
+    if !is_of_cluster(patch)
+        || is_in(patch, TIER)
+        || is_in(patch, TRANSACTIONS)
+        || !matches!(outcome, Outcome::Missed { .. })
+    {
         return Ok(outcome);
     }
     let [package, names] = tests_about(&text);

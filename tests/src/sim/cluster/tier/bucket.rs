@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use ringmain_tier::bucket::{Bucket, BucketError, ErrorKind, Page, Pending};
 use tokio::sync::oneshot;
 
+use crate::sim::cluster::QUIET;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
@@ -71,7 +72,7 @@ impl SimBucket {
         let mut state = self.state();
         let delay = state.random.between(1, 40) * MILLISECOND;
         state.after(delay, move |state| {
-            if !state.random.chance(state.failures) {
+            if state.now < QUIET || !state.random.chance(state.failures) {
                 state.met.push(what);
                 return drop(reply.send(work(&mut state.objects)));
             }

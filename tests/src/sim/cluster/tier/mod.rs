@@ -22,6 +22,7 @@ use ringmain_wire::ids::TimestampMs;
 use tokio::sync::oneshot;
 
 use self::bucket::SimBucket;
+use super::faults::Ending;
 use super::node::WALL_BEGINS;
 use super::wires::nanoseconds;
 use super::{ClusterOutcome, SimEvent, Step, World, finish, stuck};
@@ -154,11 +155,18 @@ impl World {
         }
         let met = core::mem::take(&mut state.met);
         drop(state);
-        let mut woken = Vec::new();
+        let (mut woken, mut refused) = (Vec::new(), Vec::new());
         for (&node, service) in &mut tier.services {
             while self.nodes[node].paused_until <= now && service.woken.take() {
                 let waker = Waker::from(Arc::clone(&service.woken));
                 if let Poll::Ready(problem) = service.future.poll_unpin(&mut Context::from_waker(&waker)) {
+                    // A node that knows of no earlier use of the store refuses to start while that is unavailable.
+                    let is_first_use =
+                        self.nodes[node].shards[0].host.inner().catalog().storage().claim.is_none();
+                    if is_first_use && problem.ends_with("Unavailable") {
+                        refused.push(node);
+                        break;
+                    }
                     return Err(stuck(format!("the tier stops node {}: {problem}", node + 1)));
                 }
             }
@@ -171,6 +179,10 @@ impl World {
             self.after(at - now, SimEvent::Tier);
         }
         woken.into_iter().for_each(|(node, shard)| self.wake_shard(node, shard));
+        for node in refused {
+            self.tell("start refused for the tier", [node as u64 + 1, 0, 0]);
+            self.end(node, Ending::Process, 200 * MILLISECOND);
+        }
         for what in met {
             self.note(what, [0; 3]);
             *self.met.entry(what).or_default() += 1;
