@@ -20,6 +20,8 @@ use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
 
 const OWNERS: &str = "owners/";
+/// How often a node without metadata tries an unavailable store before it gives up starting.
+const START_ATTEMPTS: u32 = 3;
 /// How often an owner confirms that it still is one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a node checks while it is no owner.
@@ -76,11 +78,20 @@ async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
 /// Checks the store and the prefix before the node serves. A store that is merely unavailable does not stop a cluster that has used it.
 pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
     let tier = service.tier()?;
-    let checked = async {
+    let check = async || {
         check(service, &service.role().await).await?;
         probe(service, tier).await
     };
-    match checked.await {
+    let mut checked = check().await;
+    for _ in 1..START_ATTEMPTS {
+        let is_unavailable =
+            matches!(checked, Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })));
+        if is_unavailable && service.catalog().storage().claim.is_none() {
+            service.sleep(Duration::from_secs(1)).await;
+            checked = check().await;
+        }
+    }
+    match checked {
         Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. }))
             if service.catalog().storage().claim.is_some() =>
         {

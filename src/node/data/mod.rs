@@ -16,7 +16,6 @@ pub(crate) mod produce;
 mod readable;
 pub(crate) mod records;
 pub(crate) mod segment_reads;
-mod timestamps;
 mod traced;
 
 use core::time::Duration;

@@ -16,7 +16,6 @@ use ringmain_wire::batch::{ProduceLimits, TimestampType, check_produced, stamp_m
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 
 use super::records::{RecordRules, refuse_batch};
-use super::timestamps::TimestampLimits;
 use super::{Acks, ForwardedBatch, Order, PartError, ProducePart, ProducedPart, Within};
 use crate::data::permissions::refuse_records;
 use crate::host::ShardHost;
@@ -30,6 +29,7 @@ use crate::host::reply::{Reply, Response, ResponseContext};
 use crate::host::requester::Requester;
 use crate::host::requests::{Waiting, split_ticket, ticket};
 use crate::hot::{note_forwarded, note_written, push_back, throttle_peer};
+use ringmain_metadata::timestamps::TimestampLimits;
 
 /// A produce request from a client of this shard.
 #[derive(Debug)]

@@ -8,8 +8,8 @@ use ringmain_traces::SampleCollector;
 use ringmain_wire::batch::{BatchError, BatchHeader, RecordCheck, RecordFacts};
 use ringmain_wire::ids::TimestampMs;
 
-use super::timestamps::{TimestampLimits, WrongTime};
 use super::{PartError, RefusedRecord};
+use ringmain_metadata::timestamps::{TimestampLimits, WrongTime};
 
 /// Maximum number of rejected records listed individually; more are only counted. Keeps the error no larger than a small batch.
 const LISTED_REJECTIONS_MAX: usize = 1_000;

@@ -12,10 +12,12 @@ use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
-use super::config_descriptions::{DescribedSetting, Kind, default_of, describe_topic, is_known, read_value};
 use super::describe_configs::{BROKER, GROUP, TOPIC, acl_resource_of};
 use super::errors::{Refused, code_of_decision};
 use super::throttles;
+use ringmain_metadata::config_descriptions::{
+    DescribedSetting, Kind, default_of, describe_topic, is_known, read_value,
+};
 
 /// A change to one setting.
 #[derive(Clone, Copy, Debug)]
@@ -170,7 +172,7 @@ impl Wanted<'_> {
             let exists = known.is_some() || is_known(key);
             match change {
                 Change::Set(value) if exists => {
-                    let value = read_value(key, value)?.into_owned();
+                    let value = read_value(key, value).map_err(Refused::invalid_config)?.into_owned();
                     set.push(ConfigEntry { key: key.to_owned(), value });
                 }
                 Change::Unset if exists => unset.push(key.to_owned()),

@@ -18,7 +18,6 @@ use ringmain_wire::kafka::create_topics::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::config_descriptions::{DescribedSetting, describe_topic, is_known, read_value};
 use super::errors::admit_topic;
 use super::errors::{Refused, code_of_decision};
 use super::long_lists::LongList;
@@ -33,6 +32,7 @@ use crate::host::kafka_settings::KafkaSettings;
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
+use ringmain_metadata::config_descriptions::{DescribedSetting, describe_topic, is_known, read_value};
 
 /// Maximum number of topics per request, since each result lists all of the topic's settings.
 const TOPICS_MAX: usize = 10_000;
@@ -132,7 +132,7 @@ fn requested_topic(
             let message = format!("Null value not supported for topic configs: {}", config.name);
             return Err(Refused::new(KafkaError::InvalidConfig, message));
         };
-        configs.insert(config.name, read_value(config.name, value)?);
+        configs.insert(config.name, read_value(config.name, value).map_err(Refused::invalid_config)?);
     }
     let config =
         |(key, value): (&str, Cow<'_, str>)| ConfigEntry { key: key.to_owned(), value: value.into_owned() };

@@ -17,7 +17,6 @@ use ringmain_wire::kafka::{Api, Elements, ErrorCode as KafkaError, Written};
 
 use super::brokers::Broker;
 use super::brokers::this_broker;
-use super::config_descriptions::{self, DescribedSetting, Kind};
 use super::errors::Refused;
 use super::long_lists::LongList;
 use super::long_lists::respond_with_list;
@@ -30,6 +29,7 @@ use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::is_setting_visible;
 use crate::host::protocol::{Flow, REQUEST_BYTES_MAX};
 use crate::host::requester::Requester;
+use ringmain_metadata::config_descriptions::{self, DescribedSetting, Kind};
 
 /// Kafka's codes for the resource types that have settings.
 pub(super) const TOPIC: i8 = 2;

@@ -68,6 +68,10 @@ pub(super) struct Refused {
 }
 
 impl Refused {
+    pub(super) fn invalid_config(message: String) -> Self {
+        Self::new(KafkaError::InvalidConfig, message)
+    }
+
     pub(super) fn new(code: KafkaError, message: impl Into<String>) -> Self {
         Self { code, message: message.into() }
     }

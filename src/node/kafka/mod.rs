@@ -13,7 +13,6 @@ mod brokers;
 pub(crate) mod chunked_produce;
 mod client_authorizer;
 mod config_changes;
-mod config_descriptions;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;
 mod create_partitions;

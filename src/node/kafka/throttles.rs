@@ -6,8 +6,8 @@ use ringmain_wire::ids::NodeId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::config_changes::{Change, Wanted};
-use super::config_descriptions::{DescribedSetting, Source};
 use super::errors::Refused;
+use ringmain_metadata::config_descriptions::{DescribedSetting, Source};
 
 const KEYS: [(&str, Rate, &str); 3] = [
     (

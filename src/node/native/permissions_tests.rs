@@ -26,6 +26,7 @@ use ringmain_wire::native::messages::{
     TIMESTAMP_END, TopicDescription, TopicSizesResponse,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
     ListTransactionsRequest, ProduceInTransactionRequest,
@@ -281,6 +282,16 @@ fn about_the_cluster() -> Vec<Asked> {
         cluster(
             Api::UndeleteTopic,
             request(Api::UndeleteTopic, &UndeleteTopicRequest::default(), &[]),
+            Operation::Alter,
+        ),
+        cluster(
+            Api::DescribeStorage,
+            request(Api::DescribeStorage, &StorageRequest::Status, &[]),
+            Operation::Describe,
+        ),
+        cluster(
+            Api::AlterStorage,
+            request(Api::AlterStorage, &StorageRequest::BackUp, &[]),
             Operation::Alter,
         ),
         cluster(Api::Recover, request(Api::Recover, &RecoverRequest::default(), &[]), Operation::Alter),

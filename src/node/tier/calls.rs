@@ -35,7 +35,7 @@ pub(crate) fn call(state: &mut ShardState, call: Call, pending: PendingCall) {
     tier.port.call(tier.calls_made, call);
 }
 
-pub(super) fn fail_all(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
+pub(crate) fn fail_all(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
     while let Some((&number, _)) = host.state.tier.as_ref().and_then(|tier| tier.calls.first_key_value()) {
         let message = "the node is stopping; the request may have been carried out".to_owned();
         complete(host, now, number, Err(Refusal { reason: Reason::ShuttingDown, message }), effects);

@@ -1,6 +1,6 @@
 //! Connects a shard to its node's tier service ([`ringmain_tier`]): carries out the service's requests, and calls it for clients.
 
-mod calls;
+pub(crate) mod calls;
 pub(crate) mod reads;
 
 use std::collections::BTreeMap;

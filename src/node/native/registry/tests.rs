@@ -12,6 +12,7 @@ use ringmain_wire::native::messages::{
 };
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject};
+use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, InitTransactionsRequest, ListTransactionsRequest,
     ListTransactionsResponse,
@@ -135,6 +136,17 @@ impl Audited {
         self.expect(Api::AlterQuota, &quota, r#"quotas of user "bob": producer_byte_rate=1000000"#);
     }
 
+    /// The service never runs here, so the request is still open when the shard stops.
+    fn storage(&mut self) {
+        let wakers = vec![Box::new(|| ()) as _, Box::new(|| ()) as _];
+        let (_service, mut ports) = ringmain_tier::ServicePort::new(Default::default(), wakers, 0);
+        crate::tier::attach(self.node.shard_mut(1), ports.remove(1));
+        assert_eq!(self.lines(Api::AlterStorage, &StorageRequest::BackUp), [""; 0]);
+        crate::tier::calls::fail_all(self.node.shard_mut(1), Default::default(), &mut Vec::new());
+        assert!(take_lines().iter().any(|line| line.starts_with("may have changed: backup made")));
+        self.tried.insert(Api::AlterStorage);
+    }
+
     fn layout(&mut self) {
         add_second_node(&mut self.node);
         let nodes = Some(vec![NodeId(2), NodeId(1)]);
@@ -165,6 +177,7 @@ fn every_audited_api_writes_its_line_even_if_the_client_disconnects() {
     audited.groups();
     audited.transactions();
     audited.access();
+    audited.storage();
     audited.layout();
     let enforce = AlterAclsRequest { trial: Some(false), ..Default::default() };
     audited.expect(Api::AlterAcls, &enforce, "permissions: trial off");

@@ -2,13 +2,13 @@
 
 use core::fmt;
 
-use ringmain_metadata::config::TopicSettings;
+use crate::config::TopicSettings;
 use ringmain_wire::batch::TimestampType;
 use ringmain_wire::ids::TimestampMs;
 
 /// How far a producer-assigned timestamp may be from the broker's clock.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct TimestampLimits {
+pub struct TimestampLimits {
     now: TimestampMs,
     after_max_ms: u64,
     before_max_ms: u64,
@@ -16,7 +16,7 @@ pub(super) struct TimestampLimits {
 
 /// A rejected record timestamp.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct WrongTime {
+pub struct WrongTime {
     time: TimestampMs,
     /// How far it is ahead of the broker's clock; negative if it is behind.
     ahead_ms: i64,
@@ -27,7 +27,7 @@ pub(super) struct WrongTime {
 
 impl TimestampLimits {
     /// Returns a topic's limits at `now`, or `None` if the broker assigns the timestamps.
-    pub(super) fn of(settings: &TopicSettings, now: TimestampMs) -> Option<Self> {
+    pub fn of(settings: &TopicSettings, now: TimestampMs) -> Option<Self> {
         let &TopicSettings { timestamp_type, timestamp_after_max_ms, timestamp_before_max_ms, .. } = settings;
         (timestamp_type == TimestampType::CreateTime).then_some(Self {
             now,
@@ -38,7 +38,7 @@ impl TimestampLimits {
 
     /// Returns why a timestamp is rejected, if it is. As in Kafka, a record without a timestamp is accepted.
     #[inline]
-    pub(super) fn refuse(&self, time: TimestampMs) -> Option<WrongTime> {
+    pub fn refuse(&self, time: TimestampMs) -> Option<WrongTime> {
         if time.get() < 0 {
             return None;
         }

@@ -1,17 +1,16 @@
 //! Describes the settings of topics, groups and this broker as Kafka's tools expect: every key with its type, the source of its value, and
 //! the broker setting that provides its default.
 
+#![expect(missing_docs, reason = "variants and fields have the names that Kafka gives them")]
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use ringmain_metadata::config::{self, INTERNAL_SEGMENT_BYTES};
-use ringmain_metadata::coordinator_settings::GroupSettings;
-use ringmain_metadata::group_settings::GroupSetting;
-use ringmain_wire::kafka::ErrorCode as KafkaError;
+use crate::config::{self, INTERNAL_SEGMENT_BYTES};
+use crate::coordinator_settings::GroupSettings;
+use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
 use ringmain_wire::kafka::describe_configs::{DescribeConfigsResourceResult, DescribeConfigsSynonym};
-
-use super::errors::Refused;
 
 /// Maximum length of a value that is quoted in an error message.
 const QUOTED_VALUE_BYTES_MAX: usize = 64;
@@ -19,7 +18,7 @@ const QUOTED_VALUE_BYTES_MAX: usize = 64;
 /// The source of a value, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub(super) enum Source {
+pub enum Source {
     Topic = 1,
     /// Set for this broker at runtime.
     DynamicBroker = 2,
@@ -34,7 +33,7 @@ pub(super) enum Source {
 /// The type of a value, with Kafka's numbering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
-pub(super) enum Kind {
+pub enum Kind {
     Boolean = 1,
     Text = 2,
     Int = 3,
@@ -60,7 +59,7 @@ impl Kind {
     }
 
     /// Returns a value of this type in canonical form.
-    pub(super) fn plain(self, value: &str) -> Cow<'_, str> {
+    pub fn plain(self, value: &str) -> Cow<'_, str> {
         let value = trim(value);
         let number = if matches!(self, Self::Int | Self::Long) { value.parse::<i64>().ok() } else { None };
         number
@@ -72,12 +71,12 @@ impl Kind {
 
 /// A setting with its value.
 #[derive(Clone, Debug)]
-pub(super) struct DescribedSetting<'a> {
-    pub(super) key: Cow<'a, str>,
-    pub(super) value: Cow<'a, str>,
-    pub(super) kind: Kind,
-    pub(super) source: Source,
-    pub(super) read_only: bool,
+pub struct DescribedSetting<'a> {
+    pub key: Cow<'a, str>,
+    pub value: Cow<'a, str>,
+    pub kind: Kind,
+    pub source: Source,
+    pub read_only: bool,
     about: &'static str,
     /// The keys that could provide the value, with their values, highest precedence first.
     synonyms: Vec<(Cow<'a, str>, Cow<'a, str>, Source)>,
@@ -179,29 +178,13 @@ impl SettingDefinition {
 }
 
 /// Returns whether Kafka has a topic setting with this key.
-pub(super) fn is_known(key: &str) -> bool {
+pub fn is_known(key: &str) -> bool {
     TOPIC_SETTINGS.iter().any(|known| known.key == key)
 }
 
 /// Returns the default value of a topic setting.
-pub(super) fn default_of(key: &str) -> &'static str {
+pub fn default_of(key: &str) -> &'static str {
     TOPIC_SETTINGS.iter().find(|known| known.key == key).map_or("", |known| known.default)
-}
-
-/// Normalizes the value of a topic setting for storing and reporting. Kafka accepts surrounding spaces and numbers with a plus sign. A
-/// value of the wrong type is rejected with Kafka's message, which its tools print. The controller does all other validation.
-pub(super) fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, Refused> {
-    let normalized = config::normalized(key, value);
-    let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
-    // Do not quote a long value in an error message.
-    let Some(known) = known.filter(|_| normalized.len() <= QUOTED_VALUE_BYTES_MAX) else {
-        return Ok(normalized);
-    };
-    if let Some(problem) = known.kind.problem(&normalized) {
-        let message = format!("Invalid value {value} for configuration {key}: {problem}");
-        return Err(Refused::new(KafkaError::InvalidConfig, message));
-    }
-    Ok(normalized)
 }
 
 /// Trims what Java considers whitespace.
@@ -210,7 +193,7 @@ fn trim(value: &str) -> &str {
 }
 
 /// Describes all settings of a topic whose overrides are `configs`.
-pub(super) fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
+pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed =
         |known: &&SettingDefinition| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
     let known = TOPIC_SETTINGS
@@ -231,7 +214,7 @@ pub(super) fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<Describe
 }
 
 /// Describes a consumer group setting. Its value is `set` if the group overrides it, and otherwise comes from the broker-wide `settings`.
-pub(super) fn describe_group<'a>(
+pub fn describe_group<'a>(
     setting: &GroupSetting,
     set: Option<&'a str>,
     settings: &GroupSettings,
@@ -260,9 +243,7 @@ pub(super) fn describe_group<'a>(
 }
 
 /// Describes the broker's startup settings that have a Kafka key, and the settings that provide topic defaults.
-pub(super) fn describe_broker<'a>(
-    started_with: Vec<(&'a str, Kind, Cow<'a, str>)>,
-) -> Vec<DescribedSetting<'a>> {
+pub fn describe_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> Vec<DescribedSetting<'a>> {
     let own = started_with.into_iter().map(|(key, kind, value)| DescribedSetting {
         key: key.into(),
         value: value.clone(),
@@ -283,13 +264,13 @@ pub(super) fn describe_broker<'a>(
 
 impl<'a> DescribedSetting<'a> {
     /// Describes a numeric setting that was set at runtime.
-    pub(super) fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
+    pub fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
         let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value.to_string()));
         let synonyms = vec![(key.clone(), value.clone(), source)];
         Self { key, value, kind: Kind::Long, source, read_only: false, about, synonyms }
     }
 
-    pub(super) fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {
+    pub fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {
         let synonym =
             |(name, value, source)| DescribeConfigsSynonym { name, value: Some(value), source: source as i8 };
         let documentation = about.then(|| {
@@ -309,7 +290,7 @@ impl<'a> DescribedSetting<'a> {
         }
     }
 
-    pub(super) fn created(self) -> CreatableTopicConfigs<'static> {
+    pub fn created(self) -> CreatableTopicConfigs<'static> {
         CreatableTopicConfigs {
             name: Cow::Owned(self.key.into_owned()),
             value: Some(Cow::Owned(self.value.into_owned())),
@@ -320,9 +301,25 @@ impl<'a> DescribedSetting<'a> {
     }
 }
 
+/// Normalizes the value of a topic setting for storing and reporting. Kafka accepts surrounding spaces and numbers with a plus sign. A
+/// value of the wrong type is rejected with Kafka's message, which its tools print. The controller does all other validation.
+pub fn read_value<'a>(key: &str, value: &'a str) -> Result<Cow<'a, str>, String> {
+    let normalized = config::normalized(key, value);
+    let known = TOPIC_SETTINGS.iter().find(|known| known.key == key);
+    // Do not quote a long value in an error message.
+    let Some(known) = known.filter(|_| normalized.len() <= QUOTED_VALUE_BYTES_MAX) else {
+        return Ok(normalized);
+    };
+    if let Some(problem) = known.kind.problem(&normalized) {
+        let message = format!("Invalid value {value} for configuration {key}: {problem}");
+        return Err(message);
+    }
+    Ok(normalized)
+}
+
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::config::SettingsInForce;
+    use crate::config::SettingsInForce;
     use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
