@@ -143,7 +143,8 @@ impl Audited {
         crate::tier::attach(self.node.shard_mut(1), ports.remove(1));
         assert_eq!(self.lines(Api::AlterStorage, &StorageRequest::BackUp), [""; 0]);
         crate::tier::calls::fail_all(self.node.shard_mut(1), Default::default(), &mut Vec::new());
-        assert!(take_lines().iter().any(|line| line.starts_with("may have changed: backup made")));
+        let lines = crate::host::audit::testing::take_lines();
+        assert!(lines.iter().any(|line| line.starts_with("may have changed: backup made")));
         self.tried.insert(Api::AlterStorage);
     }
 
