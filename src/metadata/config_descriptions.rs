@@ -337,8 +337,7 @@ mod tests {
 
     #[test]
     fn values_are_taken_as_people_type_them_and_kept_as_they_are_printed() {
-        let read =
-            |key, value| read_value(key, value).map(Cow::into_owned).map_err(|refused| refused.message);
+        let read = |key, value| read_value(key, value).map(Cow::into_owned);
         for (key, typed, kept) in [
             ("retention.ms", " 5000 ", "5000"),
             ("retention.ms", "+5000", "5000"),

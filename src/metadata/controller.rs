@@ -4,10 +4,11 @@
 //! after a crash at any step, a change is either fully applied or not applied at all.
 
 mod settings;
+pub(crate) mod storage;
 
 use std::collections::VecDeque;
 
-use crate::storage::{self, StorageChange};
+use crate::storage::StorageChange;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, ProducerId, ShardId, TimestampMs, TopicId};
@@ -473,7 +474,7 @@ fn delete(
             format!("topic {:?} was deleted and created again; it has another id now", request.name);
         return Err(Refusal { reason: Reason::UnknownTopicOrPartition, message });
     }
-    Ok((Decided::Deleted(topic.id), Some(storage::trash::deletion(catalog, topic, trash_at))))
+    Ok((Decided::Deleted(topic.id), Some(crate::trash::deletion(catalog, topic, trash_at))))
 }
 
 fn known<'a>(catalog: &'a Catalog, name: &str) -> Result<&'a Topic, Refusal> {

@@ -23,5 +23,6 @@ pub mod permissions;
 pub mod quotas;
 pub mod storage;
 pub mod timestamps;
+pub mod trash;
 pub mod users;
 pub mod walk;

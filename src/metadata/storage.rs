@@ -1,13 +1,8 @@
 //! Metadata about records that are not simply on the local disks: hidden topics (deleted, or being restored), the tier, and restores.
 //!
-//! [`Change`] and [`Command`] are public and cannot gain variants, so a [`StorageChange`] travels inside their `Alter` variants.
+//! [`Change`] and [`Command`](crate::controller::Command) are public and cannot gain variants, so a [`StorageChange`] travels inside their `Alter` variants.
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
-
-mod deciding;
-#[cfg(test)]
-mod tier_tests;
-pub mod trash;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +13,10 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
-pub(crate) use self::deciding::{check_tier_settings, decide};
 use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
-use crate::controller::{AlterTopic, Command};
 
 /// The reserved topic id of a [`Change`] that carries a [`StorageChange`].
 pub const STORAGE_CHANGE: TopicId = TopicId([0xfa; 16]);
-/// The topic name of a [`Command`] that carries a [`StorageChange`]. No topic can have it.
-const STORAGE_COMMAND: &str = "/storage";
 
 /// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -189,28 +180,13 @@ impl StorageChange {
         Change::AlterTopic { id: STORAGE_CHANGE, configs: self.wrap() }
     }
 
-    /// Wraps the change as a request to the controller.
-    pub fn into_command(self) -> Command {
-        Command::Alter(AlterTopic {
-            name: STORAGE_COMMAND.to_owned(),
-            set: self.wrap(),
-            ..AlterTopic::default()
-        })
-    }
-
     /// The inverse of [`into_change`](Self::into_change).
     pub fn of_change(change: &Change) -> Option<Self> {
         let Change::AlterTopic { id: STORAGE_CHANGE, configs } = change else { return None };
         frame::decode(&payload(configs)).ok()
     }
 
-    /// The inverse of [`into_command`](Self::into_command).
-    pub fn of_command(command: &Command) -> Option<Self> {
-        let Command::Alter(AlterTopic { name, set, .. }) = command else { return None };
-        (name == STORAGE_COMMAND).then(|| frame::decode(&payload(set)).ok())?
-    }
-
-    fn wrap(&self) -> Vec<ConfigEntry> {
+    pub(crate) fn wrap(&self) -> Vec<ConfigEntry> {
         let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a change is plain data");
         vec![ConfigEntry { key: String::new(), value: BASE64_STANDARD.encode(bytes) }]
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::storage::check_tier_settings;
+use super::storage::check_tier_settings;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;

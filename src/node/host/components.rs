@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
-use ringmain_metadata::storage::trash::Purger;
+use ringmain_metadata::trash::Purger;
 use ringmain_peer::Links;
 use ringmain_scheduling::timers::Timers;
 use ringmain_scheduling::turns::Iterations;

@@ -54,7 +54,7 @@ use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
 use ringmain_metadata::health::full_disk_message;
-use ringmain_metadata::storage::trash::Purger;
+use ringmain_metadata::trash::Purger;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;

@@ -5,7 +5,7 @@ use core::time::Duration;
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::Decision;
 use ringmain_metadata::storage::StorageChange;
-use ringmain_metadata::storage::trash::DiskSpace;
+use ringmain_metadata::trash::DiskSpace;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{ShardId, TimestampMs};

@@ -104,7 +104,7 @@ impl Setup {
             http: None,
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
-            trash: ringmain_metadata::storage::trash::KEEP_DEFAULT,
+            trash: ringmain_metadata::trash::KEEP_DEFAULT,
             driver: None,
             tls: None,
             logins: Demand::Off,

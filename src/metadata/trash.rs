@@ -7,10 +7,10 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 
-use super::deciding::check_free;
-use super::{Hidden, StorageChange};
 use crate::catalog::{Catalog, Change, Topic};
+use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
+use crate::storage::{Hidden, StorageChange};
 
 /// The default of `topics.trash`.
 pub const KEEP_DEFAULT: Duration = Duration::from_secs(24 * 60 * 60);

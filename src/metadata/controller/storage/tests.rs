@@ -4,7 +4,9 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::*;
-use crate::level::Level;
+use crate::storage::*;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
+use ringmain_wire::native::messages::ConfigEntry;
 
 const TOPIC: TopicId = TopicId([1; 16]);
 const PARTITION: PartitionId = PartitionId::new(TOPIC, PartitionIndex(1));
@@ -96,7 +98,7 @@ fn a_topic_is_tiered_once_the_tier_is_claimed_and_old_tokens_are_kept() {
     assert_eq!(request(&mut catalog, set_start(None, 0, 0)), Ok(false));
     assert_eq!([1, 2].map(|token| request(&mut catalog, claim(token))), [Ok(true); 2]);
     assert_eq!(request(&mut catalog, set_start(None, 0, 0)), Ok(true));
-    assert_eq!(catalog.storage().tokens, BTreeSet::from([1, 2]));
+    assert_eq!(catalog.storage().tokens, [1, 2].into());
     assert_eq!(catalog.storage().claim.as_ref().unwrap().0, 2);
 }
 

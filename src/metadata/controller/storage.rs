@@ -5,11 +5,33 @@ use std::collections::BTreeMap;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
 
-use super::{ClusterRestore, StartUpdate, StorageChange, trash};
 use crate::catalog::{Catalog, Change};
 use crate::config::SettingsInForce;
-use crate::controller::{Decided, Refusal, check_name, nodes};
+use crate::controller::{AlterTopic, Command, Decided, Refusal, check_name, nodes};
 use crate::level::Level;
+use crate::storage::{ClusterRestore, StartUpdate, StorageChange, payload};
+use crate::trash;
+use ringmain_wire::native::frame;
+
+/// The topic name of a [`Command`] that carries a [`StorageChange`]. No topic can have it.
+const STORAGE_COMMAND: &str = "/storage";
+
+impl StorageChange {
+    /// Wraps the change as a request to the controller.
+    pub fn into_command(self) -> Command {
+        Command::Alter(AlterTopic {
+            name: STORAGE_COMMAND.to_owned(),
+            set: self.wrap(),
+            ..AlterTopic::default()
+        })
+    }
+
+    /// The inverse of [`into_command`](Self::into_command).
+    pub fn of_command(command: &Command) -> Option<Self> {
+        let Command::Alter(AlterTopic { name, set, .. }) = command else { return None };
+        (name == STORAGE_COMMAND).then(|| frame::decode(&payload(set)).ok())?
+    }
+}
 
 pub(crate) fn decide(
     catalog: &Catalog,
@@ -73,7 +95,7 @@ pub(crate) fn decide(
     Ok((Decided::Valid, change))
 }
 
-pub(super) fn check_free(catalog: &Catalog, name: &str) -> Result<(), Refusal> {
+pub(crate) fn check_free(catalog: &Catalog, name: &str) -> Result<(), Refusal> {
     check_name(name)?;
     if catalog.by_name(name).is_some() {
         let message = format!("topic {name:?} exists; choose another name with --as");
@@ -120,3 +142,6 @@ pub(crate) fn check_tier_settings(
     };
     Err(Refusal { reason: Reason::InvalidConfig, message: message.to_owned() })
 }
+
+#[cfg(test)]
+mod tests;
