@@ -434,8 +434,12 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
         let names = generated.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = names
             .filter(|name| ["ringmain_", "kafka_", "process_"].iter().any(|start| name.starts_with(start)))
-            // This node has no certificates.
-            .filter(|name| !name.starts_with("ringmain_certificate_"));
+            // This node has no certificates and no tier.
+            .filter(|name| {
+                !["ringmain_certificate_", "ringmain_tier_", "ringmain_backup_"]
+                    .iter()
+                    .any(|start| name.starts_with(start))
+            });
         let mut count = 0;
         for name in names {
             assert!(text.contains(&family(name)), "{verb} asks for {name}, which nobody tells");
