@@ -199,12 +199,7 @@ impl CostArguments {
             tier: order.tier,
             savings_disk: total.is_none().then(|| cheapest.disk.clone()),
             months,
-            savings: Outlook::new(
-                bill,
-                &rates,
-                load.map_or(1.0, |load| load.compression),
-                order.tier.is_some(),
-            ),
+            savings: Outlook::new(bill, &rates, load.map_or(1.0, |load| load.compression)),
             bill_per_million_messages: self.bill.and_then(|total| order.per_million_messages(total)),
             operations: operations(&prices.operations),
             load: load.map(LoadDocument::new),
@@ -281,18 +276,17 @@ impl CostDocument<'_> {
     fn savings_text(&self) -> String {
         let Outlook { bill, target, measures, phases, saved, left } = &self.savings;
         let mut table = Table::new(&["SAVED A MONTH", ">ALONE", ">STACKED", ">THIS VERSION"]);
-        let mut row = |name: String, saved: &Saved, is_there: bool| {
-            let now = if is_there { grouped(saved.this_version) } else { "not in this version".to_owned() };
-            table.row(vec![name, grouped(saved.alone), grouped(saved.stacked), now]);
+        let mut row = |name: String, saved: &Saved| {
+            table.row(vec![name, grouped(saved.alone), grouped(saved.stacked), grouped(saved.this_version)]);
         };
         for (number, phase) in (1..).zip(phases) {
-            row(format!("phase {number}"), phase, true);
+            row(format!("phase {number}"), phase);
             for measure in measures.iter().filter(|measure| measure.phase == number) {
-                row(format!("  {}", measure.name), &measure.saved, measure.in_this_version);
+                row(format!("  {}", measure.name), &measure.saved);
             }
         }
-        row("all phases".to_owned(), saved, true);
-        row("left to pay".to_owned(), left, true);
+        row("all phases".to_owned(), saved);
+        row("left to pay".to_owned(), left);
         let million =
             self.bill_per_million_messages.map(|price| format!("; {} a million messages", unit_price(price)));
         format!(

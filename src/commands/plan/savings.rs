@@ -23,7 +23,7 @@ pub(super) struct Saved {
     pub(super) alone: f64,
     /// The savings on what the previous measures have left.
     pub(super) stacked: f64,
-    /// The stacked savings, counting only measures available in this version.
+    /// Equal to `stacked`, since all measures are available. Kept for programs that read it.
     pub(super) this_version: f64,
 }
 
@@ -83,34 +83,32 @@ impl Saved {
 }
 
 impl Outlook {
-    /// Computes the savings on a bill for records that are already compressed at the ratio `compression`. The savings of this version
-    /// include tiered storage only with `counts_tier`.
-    pub(super) fn new(bill: Bill, rates: &Savings, compression: f64, counts_tier: bool) -> Self {
+    /// Computes the savings on a bill for records that are already compressed at the ratio `compression`.
+    pub(super) fn new(bill: Bill, rates: &Savings, compression: f64) -> Self {
         const STORAGE: usize = 0;
         const COMPUTE: usize = 1;
         let compression_percent = (100.0 - (100.0 - rates.compression_percent) * compression).max(0.0);
         let steps = [
-            ("compression", 1, STORAGE, compression_percent, true),
-            ("tiered storage", 1, STORAGE, rates.cold_percent * rates.tier_percent / 100.0, counts_tier),
-            ("shorter retention", 2, STORAGE, rates.retention_percent, true),
-            ("reserved machines", 2, COMPUTE, rates.reserved_percent, true),
-            ("right-sizing", 3, COMPUTE, rates.right_sizing_percent, true),
+            ("compression", 1, STORAGE, compression_percent),
+            ("tiered storage", 1, STORAGE, rates.cold_percent * rates.tier_percent / 100.0),
+            ("shorter retention", 2, STORAGE, rates.retention_percent),
+            ("reserved machines", 2, COMPUTE, rates.reserved_percent),
+            ("right-sizing", 3, COMPUTE, rates.right_sizing_percent),
         ];
         let before = [bill.storage, bill.compute];
-        let (mut stacked, mut this_version) = (before, before);
+        let mut stacked = before;
         let mut phases = [Saved::default(); 3];
         let mut measures = Vec::new();
-        for (name, phase, part, percent, in_this_version) in steps {
+        for (name, phase, part, percent) in steps {
             let of = |amount: f64| hundredths(amount * percent / 100.0);
             let saved = Saved {
                 alone: of(before[part]),
                 stacked: of(stacked[part]),
-                this_version: if in_this_version { of(this_version[part]) } else { 0.0 },
+                this_version: of(stacked[part]),
             };
             stacked[part] -= saved.stacked;
-            this_version[part] -= saved.this_version;
             phases[phase - 1] = phases[phase - 1].plus(saved);
-            measures.push(Measure { name, phase, in_this_version, saved });
+            measures.push(Measure { name, phase, in_this_version: true, saved });
         }
         let saved = phases.into_iter().fold(Saved::default(), Saved::plus);
         let rest = |saved: f64| hundredths((bill.total - saved).max(0.0));
@@ -130,7 +128,7 @@ mod tests {
 
     fn example(compression: f64) -> Outlook {
         let prices = Prices::built_in();
-        Outlook::new(Bill::divided(Bill::EXAMPLE_TOTAL, &prices.bill), &prices.savings, compression, false)
+        Outlook::new(Bill::divided(Bill::EXAMPLE_TOTAL, &prices.bill), &prices.savings, compression)
     }
 
     #[test]
@@ -147,11 +145,10 @@ mod tests {
     }
 
     #[test]
-    fn no_byte_is_saved_twice_and_none_by_a_tier_that_is_not_there() {
+    fn no_byte_is_saved_twice() {
         let outlook = example(1.0);
         assert_eq!(outlook.phases.map(|phase| phase.stacked), [206_000.0, 73_200.0, 9000.0]);
-        assert_eq!(outlook.phases.map(|phase| phase.this_version), [150_000.0, 90_000.0, 9000.0]);
-        assert_eq!((outlook.left.stacked, outlook.left.this_version), (211_800.0, 251_000.0));
+        assert_eq!((outlook.left.stacked, outlook.left.this_version), (211_800.0, 211_800.0));
     }
 
     #[test]
