@@ -21,6 +21,7 @@ mod peers;
 mod public_api;
 mod ranges;
 mod test_broker;
+mod tier;
 mod tls;
 mod traces;
 mod transactions;
@@ -37,6 +38,8 @@ mod orders;
 #[path = "../../../client/examples/orders_blocking.rs"]
 mod orders_blocking;
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -53,6 +56,21 @@ fn start_node(data_dir: &Path, shards: u16) -> Beside {
 
 fn client_of(node: &Beside) -> Client {
     Client::connect(&node.native().to_string(), ClientConfig::default()).unwrap()
+}
+
+/// Sends a request to the Kafka port, and returns the response without its size.
+fn kafka_request<'a>(
+    node: &Beside,
+    version: i16,
+    request: &impl ringmain_wire::kafka::Request<'a>,
+) -> Vec<u8> {
+    let mut connection = TcpStream::connect(node.kafka().unwrap()).unwrap();
+    connection.write_all(&request.encode(1, "test", version).into_bytes()).unwrap();
+    let mut size = [0; 4];
+    connection.read_exact(&mut size).unwrap();
+    let mut response = vec![0; u32::from_be_bytes(size) as usize];
+    connection.read_exact(&mut response).unwrap();
+    response
 }
 
 fn directory() -> tempfile::TempDir {
