@@ -6,6 +6,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use futures_channel::oneshot;
+use ringmain_metadata::storage::ClusterRestore;
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
@@ -142,7 +143,12 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 }
 
 async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> Result<()> {
-    if service.backup.is_blocked.get() {
+    let is_restoring = match service.catalog().storage().restore {
+        ClusterRestore::None => service.source.is_some(),
+        ClusterRestore::Running(_) => true,
+        ClusterRestore::Done => false,
+    };
+    if is_restoring || service.backup.is_blocked.get() {
         return Ok(());
     }
     service.ownership.token()?;
@@ -173,8 +179,11 @@ async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> 
     let is_requested = !service.backup.requests.borrow().is_empty();
     let is_due = interval.is_some() && now >= backups.next_cut;
     if is_requested || is_due {
+        let cut_interval = interval.unwrap_or_default().min(CUT_INTERVAL);
+        // A cut that fails has delayed writes too, so it is not repeated at once.
+        backups.next_cut = now + cut_interval / 4;
         backups.take_cut(service, role, is_requested).await?;
-        backups.next_cut = now + interval.unwrap_or_default().min(CUT_INTERVAL);
+        backups.next_cut = now + cut_interval;
     }
     if let Some(interval) = interval.filter(|_| now >= backups.next_upload && !backups.pending.is_empty()) {
         backups.pending.iter_mut().for_each(|pending| pending.is_urgent = true);

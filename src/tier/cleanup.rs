@@ -11,9 +11,9 @@ use ringmain_wire::ids::{PartitionId, TimestampMs};
 use crate::cut::{self, Cut};
 use crate::leader::{self, BACKUP_LEASE};
 use crate::object::{ObjectName, TOPICS};
-use crate::remote::Result;
+use crate::remote::{Error, Result};
 use crate::service::Service;
-use crate::{fill, ownership};
+use crate::{backup, fill, ownership};
 
 /// The bucket is listed at least this often, for objects that arrived after their topic was deleted.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -35,11 +35,12 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             continue;
         }
         let cleaned = async {
-            let oldest = expire_cuts(service).await?;
+            let keep_from = keep_from(service).await?;
+            let oldest = expire_cuts(service, keep_from).await?;
             drop(service.catalog());
             let state = (service.catalog_version.get(), oldest.as_ref().map(|cut| cut.at));
             if swept.is_none_or(|(at, before)| before != state || service.now() >= at + SWEEP_INTERVAL)
-                && sweep(service, oldest.as_ref()).await?
+                && sweep(service, oldest.as_ref(), keep_from).await?
             {
                 swept = Some((service.now(), state));
             }
@@ -53,28 +54,25 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     }
 }
 
-fn keep_from(service: &Service) -> TimestampMs {
+/// Returns the time from which backups are kept.
+async fn keep_from(service: &Service) -> Result<TimestampMs> {
+    let status = leader::statuses(service, &[PartitionId::METADATA]).await.pop();
+    let now =
+        status.ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))?.trusted_time;
     let keep_ms = i64::try_from(service.settings.backup_keep.as_millis()).unwrap_or(i64::MAX);
-    TimestampMs(service.runtime.now().wall.get().saturating_sub(keep_ms))
+    Ok(TimestampMs(now.get().saturating_sub(keep_ms)))
 }
 
 /// Deletes the cuts that have expired, and returns the oldest that is left.
-async fn expire_cuts(service: &Service) -> Result<Option<Cut>> {
-    let (tier, keep_from) = (service.tier()?, keep_from(service));
+async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Option<Cut>> {
+    let tier = service.tier()?;
     let cuts = cut::list(tier).await?;
-    let (mut own, copies): (Vec<_>, Vec<_>) =
+    let (mut own, foreign): (Vec<_>, Vec<_>) =
         cuts.into_iter().partition(|cut| service.catalog().storage().tokens.contains(&cut.token));
-    let trusts_clock = leader::statuses(service, &[PartitionId::METADATA])
-        .await
-        .iter()
-        .any(|status| !status.distrusts_clock);
     // The last cut before the limit shows the cluster as it was at the limit.
-    let count =
-        if trusts_clock { own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1) } else { 0 };
-    let expired: Vec<_> = own
-        .drain(..count)
-        .chain(copies.into_iter().filter(|cut| trusts_clock && cut.at < keep_from))
-        .collect();
+    let count = own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1);
+    let expired: Vec<_> =
+        own.drain(..count).chain(foreign.into_iter().filter(|cut| cut.at < keep_from)).collect();
     if !expired.is_empty() {
         ownership::confirm(service).await?;
     }
@@ -89,18 +87,27 @@ async fn expire_cuts(service: &Service) -> Result<Option<Cut>> {
 }
 
 /// Deletes the objects that are not needed. Returns false if it has to wait for the first backup.
-async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
+async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) -> Result<bool> {
     let tier = service.tier()?;
-    if oldest.is_none() {
-        // Leaders count on what they have uploaded for a backup until their lease ends.
-        let is_active =
-            service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
-        if is_active || leader::backs_up(service) {
-            return Ok(false);
-        }
-        service.backup.is_blocked.set(true);
+    // Leaders count on what they have uploaded for a backup until their lease ends.
+    let is_active = leader::backs_up(service)
+        || service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
+    if is_active && oldest.is_none() {
+        return Ok(false);
     }
-    let is_needed = |object: &ObjectName| is_needed(object, &service.catalog(), oldest, keep_from(service));
+    service.backup.is_blocked.set(!is_active);
+    let last_key = async || Ok(backup::own_cuts(service).await?.pop().map(|cut| cut.key));
+    // While no backups are made, nothing needs the records after the last one.
+    let last_key_before = if is_active { None } else { last_key().await? };
+    let last = match &last_key_before {
+        Some(_) if oldest.is_none() => return Ok(false),
+        Some(key) => Some(cut::load(tier, key).await?),
+        None => None,
+    };
+    let is_needed = |object: &ObjectName| {
+        let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
+        is_needed(object, &service.catalog(), oldest, keep_from)
+    };
     let (mut after, mut unneeded) = (None, Vec::new());
     loop {
         let mut page = tier.list_page(TOPICS, after.as_deref()).await?;
@@ -111,7 +118,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
         if unneeded.len() >= ROUND_OBJECTS || after.is_none() && !unneeded.is_empty() {
             // The catalog may have been older than the listing. After this it is not.
             ownership::confirm(service).await?;
-            if oldest.is_none() && !crate::backup::own_cuts(service).await?.is_empty() {
+            if !is_active && last_key().await? != last_key_before {
                 return Ok(false);
             }
             let keys: BTreeSet<String> =
@@ -130,6 +137,12 @@ async fn sweep(service: &Service, oldest: Option<&Cut>) -> Result<bool> {
             return Ok(true);
         }
     }
+}
+
+/// Returns whether an object has only records that were written after a cut.
+fn is_after_cut(object: &ObjectName, cut: &Cut) -> bool {
+    object.uploaded.get() > cut.at.get() + CLOCK_SKEW_MS
+        && cut.entry(object.partition).is_none_or(|entry| object.offsets.start >= entry.end)
 }
 
 /// Decides on an object, given the oldest cut that is kept. Starts and chains only advance, so later cuts need nothing that lies before it.

@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use futures_util::future::join;
 use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
 use ringmain_metadata::catalog::Catalog;
-use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource};
+use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::batch::{Batches, Marker, blank, stamp, strip_producer};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TimestampMs};
@@ -111,36 +111,45 @@ pub(crate) async fn progress(service: &Service) -> Vec<Filled> {
 }
 
 pub(crate) async fn run(service: &Service) -> Infallible {
-    let mut logged = String::new();
+    let logged = RefCell::default();
     loop {
         let sources = restoring(service);
         service.sleep(if sources.is_empty() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
         service.fill.backups.borrow_mut().retain(|key, _| sources.values().any(|source| source.cut == *key));
         service.fill.losses.borrow_mut().retain(|id, _| sources.contains_key(id));
-        let filled = async {
-            let mut jobs = Vec::new();
-            for status in leader::statuses(service, &sources.keys().copied().collect::<Vec<_>>()).await {
-                let source = &sources[&status.partition];
-                jobs.push((status, source, backup(service, &source.cut).await?));
+        let mut jobs = Vec::new();
+        for status in leader::statuses(service, &sources.keys().copied().collect::<Vec<_>>()).await {
+            let source = &sources[&status.partition];
+            match backup(service, &source.cut).await {
+                Ok(backup) => jobs.push((status, source, backup)),
+                Err(error) => {
+                    handle_failure(service, status.partition, error, &logged).await;
+                    break;
+                }
             }
-            let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| match backup
-                .entry(source, status.partition)
-            {
-                Some(entry) => fill(service, &backup, entry, status).await,
-                None => Ok(()),
-            };
-            let results: Vec<_> =
-                futures_util::stream::iter(jobs).map(job).buffer_unordered(PARTITIONS_MAX).collect().await;
-            results.into_iter().collect::<Result<()>>()
-        };
-        match filled.await {
-            Err(error @ (Error::Invalid(_) | Error::Damaged(_))) if error.to_string() != logged => {
-                logged = error.to_string();
-                tracing::error!("a restore cannot continue: {logged}");
-            }
-            Err(error) => tracing::debug!("a restore is retried: {error}"),
-            Ok(()) => {}
         }
+        let job = async |(status, source, backup): (Status, &RestoreSource, Rc<Backup>)| {
+            if let Some(entry) = backup.entry(source, status.partition)
+                && let Err(error) = fill(service, &backup, entry, status).await
+            {
+                handle_failure(service, status.partition, error, &logged).await;
+            }
+        };
+        futures_util::stream::iter(jobs).for_each_concurrent(PARTITIONS_MAX, job).await;
+    }
+}
+
+/// Logs why a partition was not filled. If a retry cannot help, a single topic is deleted again; a cluster waits for its operator.
+async fn handle_failure(service: &Service, id: PartitionId, error: Error, logged: &RefCell<String>) {
+    if !matches!(error, Error::Invalid(_) | Error::Damaged(_)) {
+        return tracing::debug!("a restore is retried: {error}");
+    }
+    if logged.replace(error.to_string()) != error.to_string() {
+        tracing::error!("a restore cannot continue: {error}");
+    }
+    let is_single = !matches!(service.catalog().storage().restore, ClusterRestore::Running(_));
+    if is_single && let Err(error) = service.submit(StorageChange::Purge(id.topic)).await {
+        tracing::debug!("the topic of a failed restore is deleted later: {error}");
     }
 }
 

@@ -43,7 +43,7 @@ const CHAIN_SLACK_BYTES: u64 = 4 << 20;
 #[derive(Default)]
 pub(crate) struct State {
     led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
-    /// What the shards were told last.
+    /// The progress that was last sent to the shards.
     published: RefCell<BTreeMap<PartitionId, Progress>>,
     backs_up_until: Cell<Mono>,
     pub(crate) wake: Notify,
@@ -52,8 +52,10 @@ pub(crate) struct State {
 /// Why a partition is uploaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// For the tier, and for backups. With `false`, uploads for the tier are disabled.
-    Tiered(bool),
+    /// For the tier, and for backups.
+    Tiered,
+    /// For backups only: the partition has records in the tier, but `remote.log.copy.disable` is set.
+    ReadOnlyTier,
     /// For backups.
     Plain,
     /// For backups, in chains.
@@ -80,6 +82,8 @@ pub(crate) struct Led {
     pub(crate) uploaded_at: Cell<Mono>,
     pub(crate) trimmed_at: Cell<Option<Mono>>,
     is_busy: Cell<bool>,
+    /// Whether the metadata had a start for the partition at the last refresh.
+    had_start: Cell<bool>,
 }
 
 /// A controller's request to upload a partition up to an offset.
@@ -102,6 +106,12 @@ pub(crate) struct Uploaded {
     pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
+impl Mode {
+    pub(crate) fn has_tier(self) -> bool {
+        matches!(self, Self::Tiered | Self::ReadOnlyTier)
+    }
+}
+
 impl Led {
     pub(crate) fn uploaded_end(&self) -> Option<Offset> {
         self.uploaded.get().map(|(_, end)| end)
@@ -119,8 +129,8 @@ impl Led {
     fn is_awaited(&self) -> bool {
         let (status, (_, urgent)) = (self.status.get(), self.target.get());
         let is_pinned = match self.mode {
-            Mode::Tiered(copies) => copies,
-            Mode::Plain => true,
+            Mode::ReadOnlyTier => false,
+            Mode::Tiered | Mode::Plain => true,
             Mode::Compacted => self.chain.get().is_some(),
         };
         let expired = if is_pinned { status.expired_upto } else { Offset::ZERO };
@@ -135,7 +145,7 @@ impl Led {
         let is_full = match self.mode {
             Mode::Compacted if self.chain.get().is_none() => return self.target.get().0 > Offset::ZERO,
             Mode::Compacted if service.now() >= self.uploaded_at.get() + COMPACTION_WAIT / 2 => true,
-            Mode::Tiered(false) => false,
+            Mode::ReadOnlyTier => false,
             _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
         };
         (is_full || self.is_awaited())
@@ -147,12 +157,10 @@ impl Led {
         let end = uploaded_end.unwrap_or_default();
         let has_waited = self.waiting_since.get().is_some_and(|since| now >= since + RETENTION_WAIT);
         let offset = match self.mode {
-            Mode::Tiered(false) => None,
+            Mode::ReadOnlyTier => None,
             // Clients find the uploaded records only through the start in the metadata.
-            Mode::Tiered(true) if !catalog.storage().starts.contains_key(&status.partition) => {
-                Some(Offset::ZERO)
-            }
-            Mode::Tiered(true) => Some(end),
+            Mode::Tiered if !catalog.storage().starts.contains_key(&status.partition) => Some(Offset::ZERO),
+            Mode::Tiered => Some(end),
             Mode::Compacted if self.chain.get().is_none() => None,
             Mode::Plain | Mode::Compacted => {
                 Some(if has_waited { end.max(status.expired_upto) } else { end })
@@ -176,7 +184,7 @@ fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
     let topic = catalog.topic_of(id);
     match topic.map(|topic| (topic, topic.settings_in_force())) {
         Some((topic, settings)) if catalog.is_tiered(topic) => {
-            Some(Mode::Tiered(!settings.tier.is_copy_disabled))
+            Some(if settings.tier.is_copy_disabled { Mode::ReadOnlyTier } else { Mode::Tiered })
         }
         Some((_, settings)) if settings.is_compacted() => backs_up.then_some(Mode::Compacted),
         _ => (backs_up && (topic.is_some() || id == PartitionId::METADATA)).then_some(Mode::Plain),
@@ -204,14 +212,17 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
     let update = |status: Status| {
         let id = status.partition;
         let mode = mode_of(&catalog, id, backs_up)?;
+        let has_start = catalog.storage().starts.contains_key(&id);
+        // A start disappears if the tier is switched off, even if it is switched on again at once.
         if let Some(led) =
             all.get(&id).filter(|led| (led.mode, led.status.get().epoch) == (mode, status.epoch))
+            && led.had_start.replace(has_start) <= has_start
         {
             led.status.set(status);
             return Some(Rc::clone(led));
         }
         // Objects from before a partition was tiered may be in the middle of being deleted.
-        let is_first = mode == Mode::Tiered(true) && !catalog.storage().starts.contains_key(&id);
+        let is_first = mode == Mode::Tiered && !has_start;
         let led = Rc::new(Led {
             mode,
             status: Cell::new(status),
@@ -224,6 +235,7 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
             uploaded_at: Cell::new(now),
             trimmed_at: Cell::new(None),
             is_busy: Cell::new(false),
+            had_start: Cell::new(has_start),
         });
         all.insert(id, Rc::clone(&led));
         Some(led)

@@ -83,8 +83,8 @@ pub struct Status {
     pub end: Offset,
     /// The approximate size of the local records.
     pub bytes: u64,
-    /// The wall clock has jumped, so that nothing may expire.
-    pub distrusts_clock: bool,
+    /// The time by which things expire. It lags the wall clock for a while after that has jumped ahead.
+    pub trusted_time: TimestampMs,
 }
 
 /// Consecutive batches from a local log. There may be none, if the log changed during the read.

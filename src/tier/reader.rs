@@ -25,12 +25,17 @@ const FOLLOWING_MAX: usize = 4;
 /// Memory limit for decompressing one batch during a search by time.
 const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
+/// The number of concurrent searches by time.
+const SEARCHES_MAX: usize = 8;
+
 type Index = Rc<[Chunk]>;
 
 #[derive(Default)]
 pub(crate) struct State {
     windows: RefCell<VecDeque<Window>>,
     indexes: RefCell<VecDeque<(Rc<ObjectName>, Index)>>,
+    /// A search by time holds one of these, which bounds the memory and the connections of all searches.
+    searches: [futures_util::lock::Mutex<()>; SEARCHES_MAX],
 }
 
 /// The objects for some offsets of a partition. They were all below the log start when they were listed, so no upload changes them.
@@ -155,6 +160,7 @@ pub(crate) async fn find_time(
     time: Option<TimestampMs>,
     log_start: Offset,
 ) -> Result<Option<(Offset, TimestampMs)>> {
+    let _slot = service.reader.searches[service.runtime.random() as usize % SEARCHES_MAX].lock().await;
     let (tier, start) = (service.tier()?, service.catalog().storage().start(partition, log_start));
     confirming(service, partition, start, async || {
         // The last object may be a deposed leader's, or have the time only in records that are deleted.

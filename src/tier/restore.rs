@@ -210,9 +210,10 @@ pub(crate) async fn restore_topic(
         let time = cut::format_time(backup.cut.at);
         Error::Invalid(format!("the backup of {time} has no topic {topic:?}; choose another with --at, see `ringmain backup list`"))
     })?;
-    if name.starts_with("__") {
+    // Internal topics are protected by their names.
+    if let Some(reserved) = [topic, name].into_iter().find(|name| name.starts_with("__")) {
         return Err(Error::Invalid(format!(
-            "names that begin with two underscores are reserved; use another than {name:?}"
+            "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));
     }
     let mut id = TopicId(
@@ -231,7 +232,11 @@ pub(crate) async fn restore_topic(
             report.problems.push(format!("{name:?} was taken; the topic is {:?}", restored.name));
         }
         Some(_) => {}
-        None => return Err(Error::Invalid("the topic was deleted during its restore".to_owned())),
+        None => {
+            return Err(Error::Invalid(
+                "the restore has failed; the log of the new topic's leader says why".to_owned(),
+            ));
+        }
     }
     Ok(report)
 }

@@ -83,11 +83,11 @@ enum Due {
 }
 
 fn due(service: &Service, led: &Led) -> Option<Due> {
-    let Mode::Tiered(copies) = led.mode else { return None };
+    let uploads = led.mode.has_tier().then_some(led.mode == Mode::Tiered)?;
     let (status, now) = (led.status.get(), service.runtime.now());
     let Some(start) = recorded(service, status.partition) else {
         let (from, end) = led.uploaded.get()?;
-        return (copies && from < end).then_some(Due::Set(if end < status.log_start {
+        return (uploads && from < end).then_some(Due::Set(if end < status.log_start {
             status.log_start
         } else {
             from
@@ -101,18 +101,19 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     match led.uploaded_end() {
         // Retention has deleted records that were never uploaded, so all before them have expired too.
         Some(end) if end < status.log_start => return Some(Due::Set(status.log_start)),
-        None if !copies => return Some(Due::List),
+        None if !uploads => return Some(Due::List),
         _ => {}
     }
     let limits = service.catalog().topic_of(status.partition)?.settings_in_force().limits();
-    let age_ms = limits.retention_ms.filter(|_| !status.distrusts_clock);
+    let age_ms = limits.retention_ms;
     let has_rested = |ms: u64| {
         led.trimmed_at
             .get()
             .is_none_or(|at| now.mono >= at + Duration::from_millis(ms).max(TRIM_INTERVAL_MIN))
     };
-    let is_old =
-        age_ms.is_some_and(|ms| is_expired(start.oldest, now.wall, ms) && has_rested(ms / RETENTION_STEPS));
+    let is_old = age_ms.is_some_and(|ms| {
+        is_expired(start.oldest, status.trusted_time, ms) && has_rested(ms / RETENTION_STEPS)
+    });
     // A partition that this leader has not had to look at has not grown.
     let is_large = limits.retention_bytes.is_some_and(|bytes| {
         let exceeds = |remote| remote > bytes + bytes / RETENTION_STEPS;
@@ -158,7 +159,9 @@ async fn trim(
     (age_ms, bytes_max): (Option<u64>, Option<u64>),
 ) -> Result<()> {
     let (status, now) = (led.status.get(), service.runtime.now());
-    let is_old = |object: &ObjectName| age_ms.is_some_and(|ms| is_expired(object.aged_from(), now.wall, ms));
+    let is_old = |object: &ObjectName| {
+        age_ms.is_some_and(|ms| is_expired(object.aged_from(), status.trusted_time, ms))
+    };
     let is_enough = |objects: &[ObjectName]| bytes_max.is_none() && !objects.iter().all(is_old);
     let (mut objects, _) = service.tier()?.objects((status.partition, None), start.offset, is_enough).await?;
     objects.retain(|object| service.catalog().storage().tokens.contains(&object.token));
@@ -209,7 +212,7 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
         }
     }
     let mut attempts = 0;
-    while matches!(led.mode, Mode::Tiered(_))
+    while led.mode.has_tier()
         && let before = recorded(service, id)
         && before.map_or(status.log_start, |start| start.offset) < offset
     {

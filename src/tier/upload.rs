@@ -49,7 +49,8 @@ pub(crate) async fn work_on(service: &Service, led: &Led, bytes_max: usize) -> R
 /// Lists the bucket to learn how far earlier leaders have come.
 pub(crate) async fn find_uploaded(service: &Service, led: &Led) -> Result<()> {
     let Status { partition, epoch, log_start, end, .. } = led.status.get();
-    let (mut objects, _) = service.tier()?.objects((partition, None), log_start, |_| false).await?;
+    let last_removed = Offset((log_start.get() - 1).max(0));
+    let (mut objects, _) = service.tier()?.objects((partition, None), last_removed, |_| false).await?;
     let epochs = service
         .ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
         .await
@@ -61,9 +62,12 @@ pub(crate) async fn find_uploaded(service: &Service, led: &Led) -> Result<()> {
         object.offsets.end <= end
             && epochs.at(Offset(object.offsets.end.get() - 1)) == Some(object.last_epoch)
     };
-    let upto = listing::covered_upto(&listing::resolve(objects), log_start, matches);
+    let (spans, start) = (listing::resolve(objects), catalog.storage().start(partition, log_start));
+    // While uploads are disabled, retention deletes local records whether or not the bucket has them.
+    let has_gap = led.mode == Mode::ReadOnlyTier && listing::find(&spans, last_removed).is_none();
+    let upto = if has_gap { start } else { listing::covered_upto(&spans, log_start, matches) };
     if led.uploaded.get().is_none() {
-        led.uploaded.set(Some((catalog.storage().start(partition, log_start), upto)));
+        led.uploaded.set(Some((start, upto)));
     }
     Ok(())
 }

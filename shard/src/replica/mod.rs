@@ -65,6 +65,7 @@ mod uncommitted_reserve;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use ringmain_wal::state::Vote;
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 use ringmain_wire::peer::Peer;
@@ -250,7 +251,11 @@ impl Replicas {
     pub fn add(&mut self, now: Mono, store: &Store, id: PartitionId, me: ReplicaId, initial: Voters) {
         self.disarm(id);
         let Some(partition) = store.partition(id) else { return };
-        let epoch = epoch_of(partition.vote()).max(partition.epochs().last().unwrap_or_default());
+        let mut epoch = epoch_of(partition.vote()).max(partition.epochs().last().unwrap_or_default());
+        if partition.vote() == Vote::default() && partition.end() > Offset::ZERO {
+            // A single node has led it in an epoch for each start, with or without records. Clients and the tier know those epochs.
+            epoch = epoch.max(partition.leader_epoch());
+        }
         if partition.is_damaged() {
             self.damaged_replicas.insert(id);
         }

@@ -13,7 +13,7 @@ const JUMP_MIN: Duration = Duration::from_secs(60 * 60);
 const DISTRUST_PERIOD: Duration = Duration::from_secs(60 * 60);
 
 /// Tracks whether the wall clock can be trusted.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct AgeClock {
     /// The last trusted reading.
     last_trusted: Option<Now>,

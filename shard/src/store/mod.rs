@@ -60,7 +60,7 @@ pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
 pub use reads::{Found, Read, ReadCompletion, TimestampQuery};
 pub use removal::RESERVE;
-pub use retention::HeldBack;
+pub use retention::{HeldBack, trusted_time};
 pub use sharing::SharingConfig;
 pub use stages::StoreStages;
 pub use upkeep::UpkeepConfig;

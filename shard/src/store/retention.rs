@@ -56,6 +56,11 @@ impl Retention {
     }
 }
 
+/// Returns the time against which anything that expires has to be compared. It lags the wall clock while that is not trusted.
+pub fn trusted_time(store: &Store, now: Now) -> TimestampMs {
+    store.retention.clock.clone().read(now)
+}
+
 impl Store {
     /// Advances log start offsets past expired records, if a check is due.
     pub(super) fn retain(&mut self, now: Now) {

@@ -48,6 +48,9 @@ pub(crate) fn decide(
         {
             return refuse(Reason::UnknownTopicOrPartition, "the topic has been deleted for good");
         }
+        StorageChange::Purge(id) if !storage.hidden.contains_key(&id) => {
+            return refuse(Reason::InvalidRequest, "the topic is in use");
+        }
         StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id }))),
         _ if level < Level::STORAGE => {
             let message =

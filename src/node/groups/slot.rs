@@ -153,8 +153,8 @@ impl ShardHost {
             }
             self.state.delete_stale_offsets(now, &mut slot);
             if let Some(coordinator) = slot.coordinator() {
-                let ahead = self.state.store.held_back().map_or(Duration::ZERO, |held_back| held_back.ahead);
-                coordinator.set_clock_ahead(ahead);
+                let trusted = ringmain_shard::store::trusted_time(&self.state.store, now);
+                coordinator.set_clock_ahead(Duration::from_millis(now.wall.get().abs_diff(trusted.get())));
                 coordinator.handle_time(now);
             }
         }

@@ -8,7 +8,7 @@ use ringmain_metadata::storage::StorageChange;
 use ringmain_metadata::trash::DiskSpace;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::ids::{ShardId, TimestampMs};
+use ringmain_wire::ids::ShardId;
 
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
@@ -48,9 +48,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
     let mut due = purger.evicted(&state.catalog, now.mono, state.identity.node, space);
     let mut reason = "this node's disk is nearly full";
     if due.is_empty() && is_first && state.is_controller() {
-        // A forward jump of the clock does not count until it is trusted.
-        let ahead = state.store.held_back().map_or(0, |held_back| held_back.ahead.as_millis());
-        let time = TimestampMs(now.wall.get().saturating_sub(i64::try_from(ahead).unwrap_or(i64::MAX)));
+        let time = ringmain_shard::store::trusted_time(&state.store, now);
         (due, reason) =
             (purger.expired(&state.catalog, time), "topics.trash has passed, or the trash is full");
     }

@@ -11,7 +11,7 @@ use ringmain_peer::{Kind, Peer, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, Read};
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::port::{CatalogUpdate, LocalRecords, Request, Role, Sender};
 use ringmain_tier::shard::{self, ShardPort};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TopicId};
@@ -82,16 +82,16 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
 }
 
 /// Carries out the service's requests. A stopping shard drops them, and fails the calls that wait for the service.
-pub(crate) fn poll(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
+pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     let Some(tier) = &mut host.state.tier else { return };
-    tier.port.expire_freeze(if host.life.is_serving() { now } else { Mono(u64::MAX) });
+    tier.port.expire_freeze(if host.life.is_serving() { now.mono } else { Mono(u64::MAX) });
     while let Some(request) = host.state.tier_port().and_then(ShardPort::poll_request) {
         if host.life.is_serving() {
             handle_request(host, now, request, effects);
         }
     }
     if !host.life.is_serving() {
-        calls::fail_all(host, now, effects);
+        calls::fail_all(host, now.mono, effects);
     }
 }
 
@@ -100,7 +100,7 @@ fn respond<T>(reply: Sender<T>, response: T) {
     let _ = reply.send(response);
 }
 
-fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &mut Effects<Mail>) {
+fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mut Effects<Mail>) {
     let ShardState { tier: Some(tier), store, catalog, links, .. } = &mut host.state else { return };
     match request {
         Request::Role(reply) => respond(reply, role(&host.state)),
@@ -115,8 +115,8 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
             }
         }
         Request::Status(ids, reply) => {
-            tier.port.cache.expire(now);
-            respond(reply, ids.into_iter().filter_map(|id| shard::status(store, id)).collect());
+            tier.port.cache.expire(now.mono);
+            respond(reply, ids.into_iter().filter_map(|id| shard::status(store, id, now)).collect());
         }
         Request::Epochs(id, epoch, reply) => {
             respond(reply, shard::led(store, id, epoch).map(|led| led.epochs().clone()));
@@ -131,7 +131,7 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
         }
         Request::Fingerprint(reply) => respond(reply, shard::fingerprint(store)),
         Request::Freeze(cut, reply) => {
-            tier.port.freeze(now, cut, store, catalog);
+            tier.port.freeze(now.mono, cut, store, catalog);
             respond(reply, ());
         }
         Request::Thaw(cut, reply) => respond(reply, tier.port.thaw(cut)),
@@ -140,7 +140,7 @@ fn handle_request(host: &mut ShardHost, now: Mono, request: Request, effects: &m
         }
         // The service repeats this until it sees the result.
         Request::MoveLogStart(id, offset) => drop(store.move_log_start(id, offset, None)),
-        Request::Respond(number, result) => calls::complete(host, now, number, result, effects),
+        Request::Respond(number, result) => calls::complete(host, now.mono, number, result, effects),
     }
 }
 

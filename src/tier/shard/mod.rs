@@ -13,8 +13,8 @@ use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{PartitionLimits, ProduceOutcome, Store};
-use ringmain_shard::time::Mono;
+use ringmain_shard::store::{PartitionLimits, ProduceOutcome, Store, trusted_time};
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 
@@ -134,6 +134,8 @@ pub fn limits(
     let pin = port.and_then(|port| port.progress.get(&id)?.pin);
     let has_tier = port.is_some() || catalog.storage().has_starts(topic.id);
     if has_tier && catalog.is_tiered(topic) && !settings.tier.is_copy_disabled {
+        // Until there is a start, a pin is left over from backups, and clients cannot read the uploaded records.
+        let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits {
             pin: Some(pin.unwrap_or_default()),
             ..settings.tier.local_limits(settings.limits())
@@ -149,7 +151,7 @@ pub fn led(store: &Store, id: PartitionId, epoch: LeaderEpoch) -> Option<&Partit
 }
 
 /// See [`Request::Status`].
-pub fn status(store: &Store, id: PartitionId) -> Option<Status> {
+pub fn status(store: &Store, id: PartitionId, now: Now) -> Option<Status> {
     let partition = store.partition(id).filter(|partition| partition.is_led_here())?;
     let (segments, flushed_end, end) = (partition.segments(), partition.flushed_end(), partition.end());
     // The tail also caches flushed records.
@@ -171,7 +173,7 @@ pub fn status(store: &Store, id: PartitionId) -> Option<Status> {
         high_watermark: partition.high_watermark(),
         end,
         bytes: segments.bytes() + unflushed,
-        distrusts_clock: store.held_back().is_some(),
+        trusted_time: trusted_time(store, now),
     })
 }
 
