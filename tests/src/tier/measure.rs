@@ -199,11 +199,16 @@ fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> O
     let beside = latencies_during(&live, || verify(client, "bulk", 0..remote, noise))?;
     let through_broker = rate(remote * NOISE_BYTES, watch);
     verify(client, "bulk", remote..records, noise)?;
+    let (bucket, watch, mut bytes) = (minio.bucket("measure")?, Stopwatch::start(), 0);
+    latencies_during(&live, || objects::verify(&*bucket, topic, noise).map(|total| bytes = total))?;
+    let plain = rate(bytes, watch);
     let watch = Stopwatch::start();
-    let plain = rate(objects::download(&*minio.bucket("measure")?, topic)?, watch);
+    let unchecked = rate(objects::download(&*bucket, topic)?, watch);
     println!(
-        "bulk: read the tier back at {through_broker:.0} MB/s; a plain client, one object at a time, {plain:.0} MB/s; ratio {:.2}",
-        through_broker / plain
+        "bulk: read the tier back at {through_broker:.0} MB/s; a plain client with the same checks and producer {plain:.0} MB/s, ratio {:.2}; \
+         with neither {unchecked:.0} MB/s, ratio {:.2}",
+        through_broker / plain,
+        through_broker / unchecked
     );
     println!(
         "bulk: a producer alone: {alone}; beside the reader: {beside}; p99 ratio {:.2}",

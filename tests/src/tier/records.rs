@@ -1,6 +1,7 @@
 //! Writes and verifies records whose contents follow from their offsets.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use ringmain_client::blocking::{Client, Consumer};
@@ -16,13 +17,13 @@ use crate::crash::clock::Stopwatch;
 pub(super) const NOISE_BYTES: u64 = 8192;
 const FIRST: PartitionIndex = PartitionIndex(0);
 
-/// Returns an incompressible value.
+/// Returns a value that consists of its offset and random bytes. These come from a pool, so that checking costs little beside reading.
 pub(super) fn noise(offset: u64) -> Vec<u8> {
-    let mut value = vec![0; NOISE_BYTES as usize];
-    for (word, bytes) in (offset * NOISE_BYTES..).zip(value.chunks_exact_mut(8)) {
-        bytes.copy_from_slice(&mix(word).to_le_bytes());
-    }
-    value
+    const POOL_BYTES: u64 = 4 << 20;
+    static POOL: LazyLock<Vec<u8>> =
+        LazyLock::new(|| (0..POOL_BYTES / 8).flat_map(|word| mix(word).to_le_bytes()).collect());
+    let start = (mix(offset) % (POOL_BYTES - NOISE_BYTES)) as usize;
+    [&offset.to_le_bytes(), &POOL[start..start + NOISE_BYTES as usize - 8]].concat()
 }
 
 /// Returns an order in JSON, with random identifiers and amounts.
