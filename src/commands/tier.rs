@@ -9,7 +9,7 @@ use crate::common::{BrokerArguments, Format};
 use crate::failure::Failure;
 use crate::output::{Table, write_document, write_text};
 use crate::session::{with_client, with_long_request};
-use crate::time::format_time;
+use crate::time::format_exact_time;
 
 /// The subcommands of `ringmain tier`.
 #[derive(Debug, Subcommand)]
@@ -78,7 +78,7 @@ impl<'a> NodeDocument<'a> {
 fn text(nodes: &[NodeTier]) -> String {
     let mut table = Table::new(&[">NODE", "URL", ">BACKLOG", "BACKED UP"]);
     for node in nodes {
-        let backed_up = node.backed_up_at.map_or_else(|| "-".to_owned(), format_time);
+        let backed_up = node.backed_up_at.map_or_else(|| "-".to_owned(), format_exact_time);
         table.row(vec![node.node.to_string(), node.url.clone(), size(node.backlog_bytes), backed_up]);
     }
     let problems = nodes

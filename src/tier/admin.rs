@@ -26,6 +26,8 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBLEMS_MAX: usize = 1_000;
 /// Part of the problems that are consequences of others.
 pub(crate) const OVERDUE: &str = "overdue";
+pub(crate) const DAMAGED_READS: &str =
+    "objects were missing or corrupt when consumers read them; the log names them";
 
 /// Carries out a client's request, on the controller if it changes something.
 pub(crate) async fn handle(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
@@ -92,9 +94,10 @@ pub(crate) async fn status(service: &Service) -> NodeTier {
         count(
             overdue,
             format!(
-                "uploads of {overdue} partitions are {OVERDUE}; an open transaction stops them, see `ringmain txn list`"
+                "uploads of {overdue} partitions are {OVERDUE}; if the tier works, look for an open transaction with `ringmain txn list`"
             ),
         ),
+        count(stats.damaged_reads.get(), DAMAGED_READS.to_owned()),
         count(
             stats.backup_overdue.get(),
             format!("the next backup is {OVERDUE}; the controller's log says why"),

@@ -5,6 +5,7 @@ use core::convert::Infallible;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::admin::{DAMAGED_READS, OVERDUE};
 use futures_channel::oneshot;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_shard::partition::epochs::EpochTable;
@@ -344,7 +345,9 @@ impl Backups {
         let failing = nodes.into_values().find_map(|node| {
             Some((
                 node.node,
-                node.problems.into_iter().find(|problem| !problem.contains(crate::admin::OVERDUE))?,
+                node.problems
+                    .into_iter()
+                    .find(|problem| !problem.contains(OVERDUE) && problem != DAMAGED_READS)?,
             ))
         });
         match failing {

@@ -118,7 +118,7 @@ async fn visit(
         let batches = match piece {
             Piece::Batches(batches) => batches,
             Piece::Lost(offsets, problem) => {
-                return Err(unusable(describe_loss(&id.to_string(), &offsets, &problem)));
+                return Err(unusable(describe_loss(&Catalog::default().name_of(id), &offsets, &problem)));
             }
         };
         for (_, batch) in Batches::new(&batches).map_while(Result::ok) {

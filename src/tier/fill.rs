@@ -141,7 +141,9 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 
 /// Logs why a partition was not filled. If a retry cannot help, a single topic is deleted again; a cluster waits for its operator.
 async fn handle_failure(service: &Service, id: PartitionId, error: Error, logged: &RefCell<String>) {
-    if !matches!(error, Error::Invalid(_) | Error::Damaged(_)) {
+    let is_restoring =
+        matches!(service.catalog().storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)));
+    if !is_restoring || !matches!(error, Error::Invalid(_) | Error::Damaged(_)) {
         return tracing::debug!("a restore is retried: {error}");
     }
     if logged.replace(error.to_string()) != error.to_string() {

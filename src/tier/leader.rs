@@ -84,6 +84,8 @@ pub(crate) struct Led {
     is_busy: Cell<bool>,
     /// Whether the metadata had a start for the partition at the last refresh.
     had_start: Cell<bool>,
+    /// See [`upload_token`](crate::ownership::upload_token).
+    pub(crate) claims_before: u64,
 }
 
 /// A controller's request to upload a partition up to an offset.
@@ -236,6 +238,7 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
             trimmed_at: Cell::new(None),
             is_busy: Cell::new(false),
             had_start: Cell::new(has_start),
+            claims_before: service.ownership.claims.get(),
         });
         all.insert(id, Rc::clone(&led));
         Some(led)

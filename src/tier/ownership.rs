@@ -3,6 +3,9 @@
 //! The cluster's id does not settle that, because a copied data directory has the same. So each controller commits a random token to the
 //! metadata and then writes it to `owners/`. A node uploads, and a controller deletes, only while that directory has the cluster's latest
 //! token and none that the cluster does not know. Objects carry a token too, and those with an unknown one are ignored.
+//!
+//! A copy knows all tokens from before it was made. So a leader uploads only under a token that its node has committed since its election.
+//! An object whose token both clusters know is then from a leader epoch that began before the copy, and later epochs take precedence.
 
 use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
@@ -33,7 +36,7 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// The token for uploads, while the cluster owns the prefix.
+    /// The latest token, while the cluster owns the prefix.
     token: Cell<Option<u64>>,
     /// Why it does not, and since when.
     problem: RefCell<Option<(String, Mono)>>,
@@ -41,6 +44,12 @@ pub(crate) struct State {
     claimed_at: Cell<Option<Mono>>,
     /// Whether any check in this run has found that the prefix is not another cluster's.
     has_passed: Cell<bool>,
+    /// The number of claims that this node has begun.
+    pub(crate) claims: Cell<u64>,
+    /// The number of its last successful claim, and the token.
+    own: Cell<(u64, u64)>,
+    /// Held while a leader claims, so that one claim serves all partitions.
+    claiming: futures_util::lock::Mutex<()>,
 }
 
 impl State {
@@ -60,6 +69,12 @@ struct Owner {
     /// Whether it names this cluster's id.
     is_ours: bool,
     token: Option<u64>,
+}
+
+impl Owner {
+    fn is_known(&self, service: &Service) -> bool {
+        self.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token))
+    }
 }
 
 fn key_prefix(cluster: [u8; 16]) -> String {
@@ -160,8 +175,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     // A token that is committed during the listing need not be in it.
     let latest = service.catalog().storage().claim.clone();
     let owners = owners(tier, cluster).await?;
-    let is_known =
-        |owner: &Owner| owner.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token));
+    let is_known = |owner: &Owner| owner.is_known(service);
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
     let is_elsewhere = owners.is_empty() && !service.catalog().storage().starts.is_empty();
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
@@ -219,6 +233,8 @@ async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Resu
     if tier.failure().is_some() {
         probe(service, tier).await?;
     }
+    let number = service.ownership.claims.get() + 1;
+    service.ownership.claims.set(number);
     service.submit(StorageChange::Claim { token, url: tier.bucket.url().to_owned() }).await?;
     service.ownership.claimed_at.set(None);
     tier.put(&format!("{}{token}", key_prefix(cluster)), Vec::new()).await?;
@@ -226,8 +242,31 @@ async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Resu
         tier.delete(&owner.key).await?;
     }
     service.ownership.claimed_at.set(Some(service.now()));
+    service.ownership.own.update(|own| own.max((number, token)));
     set_owner(service, token);
     Ok(())
+}
+
+/// Returns the token for the uploads of a leader that was elected when this node had begun `claims_before` claims.
+pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Result<u64> {
+    let state = &service.ownership;
+    let _claiming = state.claiming.lock().await;
+    state.token()?;
+    if state.own.get().0 <= claims_before {
+        let cluster = cluster_id(service).await?;
+        let owners = owners(service.tier()?, cluster).await?;
+        if owners.is_empty() || !owners.iter().all(|owner| owner.is_known(service)) {
+            // Either this node's catalog lags, or the check revokes the ownership.
+            check(service, &service.role().await).await?;
+            return Err(Error::Retry("the owners of the prefix have changed".to_owned()));
+        }
+        claim(service, cluster, &owners).await?;
+    }
+    Ok(state.own.get().1)
+}
+
+async fn cluster_id(service: &Service) -> Result<[u8; 16]> {
+    service.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))
 }
 
 /// Proves that this node's catalog is current and its cluster owns the prefix, by committing a new token.
@@ -246,10 +285,6 @@ pub(crate) async fn confirm(service: &Service) -> Result<()> {
 
 /// Takes the prefix from copies of this cluster. Their objects are ignored, and expire like backups.
 pub(crate) async fn take_over(service: &Service) -> Result<()> {
-    let cluster = service
-        .role()
-        .await
-        .cluster
-        .ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))?;
+    let cluster = cluster_id(service).await?;
     claim(service, cluster, &owners(service.tier()?, cluster).await?).await
 }

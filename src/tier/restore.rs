@@ -54,20 +54,33 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
     };
     let failed = |error| Error::Invalid(format!("cannot restore from {}: {error}", source.bucket.url()));
     let state = || service.catalog().storage().restore.clone();
-    let mut selected = None;
+    let mut selected = Ok(None);
     if state() == ClusterRestore::None {
         if service.catalog().stored_topics().next().is_some() {
             return Err(failed(Error::Invalid(
                 "this node has topics; use empty data directories, or remove --restore".to_owned(),
             )));
         }
-        let cuts = cut::list(source).await.map_err(failed)?;
-        selected = Some(cut::select(source, &cuts, settings.at).map_err(failed)?);
+        selected = cut::list(source)
+            .await
+            .and_then(|cuts| cut::select(source, &cuts, settings.at))
+            .map(Some)
+            .map_err(failed);
+        if let Err(error) = &selected {
+            tracing::warn!("{error}; this node stops unless its cluster has been restored already");
+        }
     }
     while state() != ClusterRestore::Done {
         let role = service.role().await;
+        // A node that replaces a lost one learns only from the controller that there is nothing to restore.
+        let selected = match &selected {
+            Err(error) if role.controller.is_some() && state() == ClusterRestore::None => {
+                return Err(error.clone());
+            }
+            selected => selected.as_ref().ok().and_then(Option::as_deref),
+        };
         if role.is_controller() && role.level >= Level::STORAGE {
-            match drive_cluster_restore(service, source, selected.as_deref()).await {
+            match drive_cluster_restore(service, source, selected).await {
                 Err(error @ (Error::Invalid(_) | Error::Damaged(_))) => return Err(failed(error)),
                 Err(error) => tracing::debug!("the restore is retried: {error}"),
                 Ok(()) => break,
@@ -110,8 +123,8 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
     }
     service.submit(StorageChange::EndRestore).await?;
     let report = cut.report(|id| topics.iter().any(|topic| topic.id == id.topic));
-    let losses = service.restore.losses.take().into_values().flatten();
-    losses.for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
+    let losses: Vec<String> = service.restore.losses.take().into_values().flatten().collect();
+    losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
     report.warnings.iter().for_each(|warning| tracing::warn!("the restored backup has a limit: {warning}"));
     if catalog.auth().demand() > service.catalog().auth().demand() {
         let demand = catalog.auth().demand().name();
@@ -120,7 +133,16 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
         );
     }
     let (topics, partitions, offsets) = (topics.len(), report.partitions, report.offsets);
-    tracing::info!(topics, partitions, offsets, "the cluster is restored as it was at {time}");
+    if losses.is_empty() {
+        tracing::info!(topics, partitions, offsets, "the cluster is restored as it was at {time}");
+    } else {
+        let lost = losses.len();
+        tracing::error!(
+            topics,
+            partitions,
+            "the backup of {time} is restored without {lost} ranges of records; see above"
+        );
+    }
     Ok(())
 }
 

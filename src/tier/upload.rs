@@ -9,7 +9,7 @@ use crate::object::{self, CHUNK_BYTES, Chain, Encoded, ObjectName, Uploader};
 use crate::port::{LocalRecords, Request, Status};
 use crate::remote::{Error, Result};
 use crate::service::{Service, compute};
-use crate::{listing, starts};
+use crate::{listing, ownership, starts};
 
 fn deposed() -> Error {
     Error::Retry("this node no longer leads the partition".to_owned())
@@ -96,10 +96,10 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
         from = log_start;
         led.uploaded.set(Some((from, from)));
     }
+    let token = ownership::upload_token(service, led.claims_before).await?;
     let chunks = read(service, status, end.max(log_start), bytes_max).await?;
     let chain = led.chain.get().map(|(chain, _)| chain);
-    let (now, token, random) =
-        (service.runtime.now().wall, service.ownership.token()?, service.runtime.random() as u32);
+    let (now, random) = (service.runtime.now().wall, service.runtime.random() as u32);
     let Some((name, parts)) =
         object::assemble(Uploader { partition, chain, epoch, now, token, random }, chunks)
     else {

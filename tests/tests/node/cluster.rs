@@ -32,7 +32,8 @@ pub(super) struct Cluster {
     encrypted: Vec<Option<(TlsSettings, PathBuf)>>,
     /// The number of shards per node.
     shards: u16,
-    traces: Option<TraceSettings>,
+    /// Adds the settings that all nodes share.
+    configure: Box<dyn Fn(Setup) -> Setup + Send + Sync>,
     _ports: LoopbackPorts,
 }
 
@@ -52,7 +53,12 @@ impl Cluster {
 
     /// Starts a cluster whose nodes export spans.
     pub(super) fn start_traced(settings: TraceSettings) -> Self {
-        let mut cluster = Self { traces: Some(settings), ..Self::of_three() };
+        Self::start_configured(move |setup| setup.with_traces(settings.clone()))
+    }
+
+    /// Starts a cluster whose nodes have further settings.
+    pub(super) fn start_configured(configure: impl Fn(Setup) -> Setup + Send + Sync + 'static) -> Self {
+        let mut cluster = Self { configure: Box::new(configure), ..Self::of_three() };
         cluster.start_all();
         cluster
     }
@@ -73,10 +79,18 @@ impl Cluster {
         let peers: Vec<PeerAddress> = (1..).zip(ports.addresses()).map(peer).collect();
         let directories: Vec<_> = (0..3).map(|_| directory()).collect();
         let nodes = vec![None, None, None];
-        Self { peers, nodes, directories, encrypted: vec![None; 3], shards: 2, traces: None, _ports: ports }
+        Self {
+            peers,
+            nodes,
+            directories,
+            encrypted: vec![None; 3],
+            shards: 2,
+            configure: Box::new(|setup| setup),
+            _ports: ports,
+        }
     }
 
-    fn start_all(&mut self) {
+    pub(super) fn start_all(&mut self) {
         (0..3).for_each(|node_index| self.start_node(node_index));
         (0..3).for_each(|node_index| self.wait_for(node_index));
     }
@@ -103,7 +117,7 @@ impl Cluster {
             Some((settings, _)) => setup.with_tls(settings.clone()),
             None => setup,
         };
-        let setup = self.traces.iter().cloned().fold(setup, Setup::with_traces);
+        let setup = (self.configure)(setup);
         let rpc = SocketAddr::from(([127, 0, 0, 1], peer.port));
         self.nodes[node_index] = Some(setup.with_peers(rpc, self.peers.clone()).start().unwrap());
     }

@@ -1,5 +1,6 @@
-//! Tests tiered topics and backups on a single node with a `file://` tier.
+//! Tests tiered topics and backups with a `file://` tier.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +23,8 @@ use ringmain_wire::kafka::list_offsets::{
 };
 use ringmain_wire::kafka::{ErrorCode, Response};
 
-use super::cluster::wait;
-use super::{client_of, directory, kafka_request};
+use super::cluster::{self, Cluster, wait};
+use super::{client_of, directory, kafka_request, produce};
 
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
@@ -210,4 +211,28 @@ fn a_copied_node_uploads_only_after_it_has_claimed_the_prefix() {
     assert_eq!(read(&client, "restored"), [0, 1, 2, 3]);
     assert_eq!(client.offset_of("restored", PartitionIndex(0), Start::End).unwrap().get(), 4);
     node.stop().unwrap();
+}
+
+/// A restarted cluster may be a copy, and the original would take objects with an old token for its own.
+#[test]
+fn no_node_uploads_under_a_token_from_before_its_start() {
+    let directory = directory();
+    let tier = directory.path().to_owned();
+    let settings = settings(&tier);
+    let mut cluster = Cluster::start_configured(move |setup| setup.with_tier(settings.clone()));
+    let objects = || BTreeSet::from_iter(files(&tier.join("topics")));
+    let token = |path: &PathBuf, place| path.to_str().unwrap().rsplit('-').nth(place).unwrap().to_owned();
+    cluster::create(&cluster.client(0), "orders", 4, 3);
+    produce(&cluster.client(0), "orders", 0..4);
+    cluster.client(0).back_up().unwrap();
+    (0..3).for_each(|node| cluster.stop_node(node));
+    let (old, owners) = (objects(), files(&tier.join("owners")));
+    let old_tokens: BTreeSet<_> =
+        old.iter().map(|object| token(object, 1)).chain(owners.iter().map(|owner| token(owner, 0))).collect();
+
+    cluster.start_all();
+    produce(&cluster.client(0), "orders", 4..8);
+    cluster.client(0).back_up().unwrap();
+    let new_tokens: BTreeSet<_> = objects().difference(&old).map(|object| token(object, 1)).collect();
+    assert!(!new_tokens.is_empty() && new_tokens.is_disjoint(&old_tokens), "{new_tokens:?} {old_tokens:?}");
 }
