@@ -47,6 +47,9 @@ pub struct Options {
     /// bulk: the topic's local.retention.bytes, in MB.
     #[arg(long, default_value_t = 500)]
     local_megabytes: u64,
+    /// bulk: the rate of the throttled reader, in MB/s.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
+    read_rate: u64,
     /// requests: the size of the load.
     #[arg(long, default_value_t = 1000)]
     request_megabytes: u64,
@@ -195,12 +198,20 @@ fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> O
         pass(Stopwatch::start(), Duration::from_secs(options.seconds));
         Ok(())
     })?;
+    let (watch, per_second) = (Stopwatch::start(), options.read_rate * MB / NOISE_BYTES);
+    let beside_paced = latencies_during(&live, || {
+        verify(client, "bulk", 0..remote.min(per_second * options.seconds), |offset| {
+            pass(watch, Duration::from_millis(offset * 1000 / per_second));
+            noise(offset)
+        })
+    })?;
     let watch = Stopwatch::start();
     let beside = latencies_during(&live, || verify(client, "bulk", 0..remote, noise))?;
     let through_broker = rate(remote * NOISE_BYTES, watch);
     verify(client, "bulk", remote..records, noise)?;
     let (bucket, watch, mut bytes) = (minio.bucket("measure")?, Stopwatch::start(), 0);
-    latencies_during(&live, || objects::verify(&*bucket, topic, noise).map(|total| bytes = total))?;
+    let beside_plain =
+        latencies_during(&live, || objects::verify(&*bucket, topic, noise).map(|total| bytes = total))?;
     let plain = rate(bytes, watch);
     let watch = Stopwatch::start();
     let unchecked = rate(objects::download(&*bucket, topic)?, watch);
@@ -210,10 +221,14 @@ fn bulk(client: &Client, server: &Server, minio: &Minio, options: &Options) -> O
         through_broker / plain,
         through_broker / unchecked
     );
-    println!(
-        "bulk: a producer alone: {alone}; beside the reader: {beside}; p99 ratio {:.2}",
-        ratio(&alone, &beside)
-    );
+    println!("bulk: a producer alone: {alone}");
+    for (reader, latencies) in [
+        (format!("a reader of {} MB/s", options.read_rate), beside_paced),
+        ("the unthrottled reader".to_owned(), beside),
+        ("the plain client, which does not use the broker".to_owned(), beside_plain),
+    ] {
+        println!("bulk: beside {reader}: {latencies}; p99 ratio {:.2}", ratio(&alone, &latencies));
+    }
     println!(
         "bulk: peak RSS {} MiB with --memory {}MiB",
         server.peak_resident_bytes()? >> 20,

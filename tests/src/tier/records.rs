@@ -79,7 +79,7 @@ pub(super) fn verify(
     client: &Client,
     topic: &str,
     offsets: Range<u64>,
-    value: fn(u64) -> Vec<u8>,
+    value: impl Fn(u64) -> Vec<u8>,
 ) -> Outcome {
     let mut next = offsets.start;
     read(client, topic, FIRST, Offset(offsets.start as i64)..Offset(offsets.end as i64), |record| {
