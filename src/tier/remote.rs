@@ -123,10 +123,15 @@ impl Remote {
         }
     }
 
-    /// Reads an object's index.
+    /// Reads an object's index. A corrupt one is read again, because the corruption may have happened on the way.
     pub(crate) async fn index(&self, name: &ObjectName) -> Result<Vec<Chunk>> {
-        let footer = self.get(&name.key(), Some(name.footer())).await?;
-        object::decode_footer(name, &footer).ok_or_else(|| self.damaged(&name.key(), "has a corrupt footer"))
+        for _ in 0..2 {
+            let footer = self.get(&name.key(), Some(name.footer())).await?;
+            if let Some(index) = object::decode_footer(name, &footer) {
+                return Ok(index);
+            }
+        }
+        Err(self.damaged(&name.key(), "has a corrupt footer"))
     }
 
     /// Reads the batches of a chunk.
