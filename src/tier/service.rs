@@ -86,6 +86,7 @@ impl ServicePort {
                 catalog: catalog_sender.take(),
                 stats: Arc::clone(&stats),
                 restores: settings.restore.is_some(),
+                has_tier: settings.tier.is_some(),
                 progress: std::collections::BTreeMap::new(),
                 frozen: None,
                 cache: Cache::new(cache_bytes),

@@ -197,6 +197,11 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
     if service.tier().is_err() {
         return Ok(());
     }
+    let is_enabled = service.catalog().topic_of(id).is_some_and(|it| it.settings_in_force().tier.is_enabled);
+    if is_enabled && service.catalog().storage().claim.is_none() {
+        // The partition may have a start that this node has not applied yet, and that would not move.
+        return Err(Error::Retry("the cluster has not claimed its tier yet".to_owned()));
+    }
     let Some(led) = leader::refresh(service, &[id]).await.pop() else { return Ok(()) };
     let status = led.status.get();
     if leader::backs_up(service) && offset > status.log_start {

@@ -51,7 +51,7 @@ pub fn attach(host: &mut ShardHost, port: ShardPort) {
 }
 
 fn reset_limits(state: &mut ShardState) {
-    let tiered = state.catalog.stored_topics().filter(|topic| state.catalog.is_tiered(topic));
+    let tiered = state.catalog.stored_topics().filter(|topic| topic.settings_in_force().tier.is_enabled);
     tiered
         .map(|topic| topic.id)
         .collect::<Vec<TopicId>>()
@@ -73,11 +73,9 @@ impl ShardState {
 /// Handles a change that the catalog has applied.
 pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
     state.tier_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Apply(change.clone())));
-    match StorageChange::of_change(change) {
-        Some(StorageChange::Claim { .. }) if state.catalog.storage().tokens.len() == 1 => reset_limits(state),
-        // A node that was started without a tier must not delete what the tier lacks.
-        Some(StorageChange::SetStarts(_)) if state.tier.is_none() => reset_limits(state),
-        _ => {}
+    // A node that was started without a tier must not delete what the tier lacks.
+    if state.tier.is_none() && matches!(StorageChange::of_change(change), Some(StorageChange::SetStarts(_))) {
+        reset_limits(state);
     }
 }
 

@@ -37,6 +37,8 @@ pub struct ShardPort {
     pub(crate) stats: Arc<Stats>,
     /// The node was started to restore a cluster.
     pub(crate) restores: bool,
+    /// The node was started with `--tier`.
+    pub(crate) has_tier: bool,
     pub(crate) progress: BTreeMap<PartitionId, Progress>,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
@@ -132,8 +134,9 @@ pub fn limits(
 ) -> PartitionLimits {
     let settings = topic.settings_in_force();
     let pin = port.and_then(|port| port.progress.get(&id)?.pin);
-    let has_tier = port.is_some() || catalog.storage().has_starts(topic.id);
-    if has_tier && catalog.is_tiered(topic) && !settings.tier.is_copy_disabled {
+    // Not `is_tiered`: an earlier leader may have uploaded records after a first claim that this node has not applied yet.
+    let has_tier = port.is_some_and(|port| port.has_tier) || catalog.storage().has_starts(topic.id);
+    if has_tier && settings.tier.is_enabled && !settings.is_compacted() && !settings.tier.is_copy_disabled {
         // Until there is a start, a pin is left over from backups, and clients cannot read the uploaded records.
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits {
