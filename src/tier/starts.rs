@@ -87,7 +87,9 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
     let (status, now) = (led.status.get(), service.runtime.now());
     let Some(start) = recorded(service, status.partition) else {
         let (from, end) = led.uploaded.get()?;
-        return (uploads && from < end).then_some(Due::Set(if end < status.log_start {
+        // Readers below the log start wait for a start, so it is recorded even if there is nothing to upload.
+        let is_due = from < end || status.log_start > Offset::ZERO;
+        return (uploads && is_due).then_some(Due::Set(if end < status.log_start {
             status.log_start
         } else {
             from

@@ -96,6 +96,12 @@ impl ShardState {
         check_epoch(partition, part.leader_epoch)?;
         if part.offset < partition.log_start() {
             return match self.tier {
+                // The client retries, instead of skipping records that the tier has.
+                _ if part.offset >= Offset::ZERO
+                    && ringmain_tier::shard::awaits_start(self.tier_port(), &self.catalog, id) =>
+                {
+                    Err(Reason::NotLeader)
+                }
                 _ if part.offset < self.start_of(partition) => Err(Reason::OffsetOutOfRange),
                 // The records are in a tier that this node was not given.
                 None => Err(Reason::PartitionDamaged),

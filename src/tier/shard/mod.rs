@@ -125,6 +125,20 @@ pub fn is_restoring(port: Option<&ShardPort>, catalog: &Catalog) -> bool {
     }
 }
 
+/// Returns whether a topic's records stay on this node until they are in the tier.
+fn keeps_records(port: Option<&ShardPort>, catalog: &Catalog, topic: &Topic) -> bool {
+    let settings = topic.settings_in_force();
+    // Not `is_tiered`: an earlier leader may have uploaded records after a first claim that this node has not applied yet.
+    let has_tier = port.is_some_and(|port| port.has_tier) || catalog.storage().has_starts(topic.id);
+    has_tier && settings.tier.is_enabled && !settings.is_compacted() && !settings.tier.is_copy_disabled
+}
+
+/// Returns whether the records below a partition's log start may be in the tier under a start that this node has not applied yet.
+pub fn awaits_start(port: Option<&ShardPort>, catalog: &Catalog, id: PartitionId) -> bool {
+    !catalog.storage().starts.contains_key(&id)
+        && catalog.topic_of(id).is_some_and(|topic| keeps_records(port, catalog, topic))
+}
+
 /// Returns the limits for a partition's local records. A tiered partition keeps them all until the service says otherwise.
 pub fn limits(
     port: Option<&ShardPort>,
@@ -134,9 +148,7 @@ pub fn limits(
 ) -> PartitionLimits {
     let settings = topic.settings_in_force();
     let pin = port.and_then(|port| port.progress.get(&id)?.pin);
-    // Not `is_tiered`: an earlier leader may have uploaded records after a first claim that this node has not applied yet.
-    let has_tier = port.is_some_and(|port| port.has_tier) || catalog.storage().has_starts(topic.id);
-    if has_tier && settings.tier.is_enabled && !settings.is_compacted() && !settings.tier.is_copy_disabled {
+    if keeps_records(port, catalog, topic) {
         // Until there is a start, a pin is left over from backups, and clients cannot read the uploaded records.
         let pin = pin.filter(|_| catalog.storage().starts.contains_key(&id));
         PartitionLimits {
