@@ -48,7 +48,7 @@ pub enum Request {
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
     /// Appends restored batches that begin at the partition's end, as far as there is capacity. Responds with the bytes taken.
     Append { partition: PartitionId, batches: Bytes, reply: Sender<Result<usize, Reason>> },
-    /// Deletes a restored partition's local records below an offset.
+    /// Deletes a partition's local records below an offset.
     MoveLogStart(PartitionId, Offset),
     /// The response to the [`Call`] with this number.
     Respond(u64, Result<Response, Refusal>),

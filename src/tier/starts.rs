@@ -12,7 +12,7 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use crate::leader::{self, Led, Mode, RETENTION_WAIT};
 use crate::listing;
 use crate::object::ObjectName;
-use crate::port::Status;
+use crate::port::{Request, Status};
 use crate::remote::{Error, Result};
 use crate::service::{Notify, Service};
 use crate::upload;
@@ -138,7 +138,13 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
     let before = recorded(service, status.partition);
     match (due(service, led), before) {
         (Some(Due::Set(offset)), _) => {
-            if before.is_some_and(|before| before.offset > offset) {
+            if let Some(before) = before.filter(|before| before.offset > offset) {
+                if has_same_records(service, status, before).await? {
+                    // Another replica may have deleted them already, so the start must not move back.
+                    let id = status.partition;
+                    service.send(service.owner(id), Request::MoveLogStart(id, before.offset));
+                    return Ok(());
+                }
                 // The objects below the old start may be in the middle of being deleted.
                 led.uploaded.set(Some((offset, offset)));
             }
@@ -151,6 +157,16 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
         }
         _ => Ok(()),
     }
+}
+
+/// Returns whether the records below `start` are those that were there when it was set, rather than later ones at the same offsets.
+async fn has_same_records(service: &Service, status: Status, start: TierStart) -> Result<bool> {
+    let Status { partition, epoch, end, .. } = status;
+    let epochs =
+        service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await;
+    let epochs = epochs.ok_or_else(|| Error::Retry("this node no longer leads the partition".to_owned()))?;
+    Ok(start.offset <= end
+        && epochs.at(Offset(start.offset.get() - 1)).is_some_and(|last| last <= start.epoch))
 }
 
 /// Moves the start past the objects that have expired, but not past the local log start.
