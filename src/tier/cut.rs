@@ -15,7 +15,7 @@ use ringmain_wire::native::frame;
 use ringmain_wire::native::storage::BackupReport;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::object::Chain;
+use crate::object::{Chain, ObjectName};
 use crate::remote::{Error, Remote, Result};
 use crate::rpc;
 
@@ -106,6 +106,12 @@ impl Cut {
             .binary_search_by_key(&partition, |entry| entry.partition)
             .ok()
             .map(|index| &self.entries[index])
+    }
+
+    /// Returns whether the records of `entry` may be read from `object`, which is of the same partition.
+    pub fn selects(&self, entry: &Entry, object: &ObjectName) -> bool {
+        entry.location.is_some_and(|it| it.chain == object.chain && object.leader_epoch <= it.leader_epoch)
+            && self.tokens.binary_search(&object.token).is_ok()
     }
 
     pub(crate) fn encode(&self) -> Bytes {

@@ -37,13 +37,9 @@ impl<'a> CutReader<'a> {
     pub(crate) async fn open(remote: &'a Remote, cut: &Cut, entry: &Entry, from: Offset) -> Result<Self> {
         let left = from.max(entry.start)..entry.end;
         let mut spans = Vec::new();
-        if let Some(Location { chain, leader_epoch }) = entry.location.filter(|_| !left.is_empty()) {
+        if let Some(Location { chain, .. }) = entry.location.filter(|_| !left.is_empty()) {
             let (mut objects, _) = remote.objects((entry.partition, chain), left.start, |_| false).await?;
-            objects.retain(|object| {
-                object.offsets.start < left.end
-                    && object.leader_epoch <= leader_epoch
-                    && cut.tokens.binary_search(&object.token).is_ok()
-            });
+            objects.retain(|object| object.offsets.start < left.end && cut.selects(entry, object));
             spans = listing::resolve(objects);
         }
         Ok(Self { remote, spans, left, index: None })
