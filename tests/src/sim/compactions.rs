@@ -9,9 +9,9 @@ use super::checker::Violation;
 use super::world::{Step, World};
 
 /// The token of compaction steps. Neither the shard logic nor inspections use it.
-const TOKEN: FileToken = FileToken(14 << 60 | 2);
+pub(super) const TOKEN: FileToken = FileToken(14 << 60 | 2);
 /// The file ids of compactions. Neither the shard logic nor inspections use them.
-const FILES: [FileId; 2] = [FileId(7 << 28 | 2), FileId(7 << 28 | 3)];
+pub(super) const FILES: [FileId; 2] = [FileId(7 << 28 | 2), FileId(7 << 28 | 3)];
 
 /// Returns whether a file operation belongs to a compaction.
 pub(super) fn is_its(token: FileToken) -> bool {

@@ -24,6 +24,8 @@ pub(super) struct Agreement {
     leaving: BTreeSet<TopicId>,
     /// Another topic whose records may be deleted.
     apart: Option<TopicId>,
+    /// The topics whose batches compaction rewrites.
+    pub(super) compacted: BTreeSet<TopicId>,
     voters: VoterChanges,
 }
 
@@ -184,7 +186,7 @@ impl Agreement {
             for batch in batches.take_while(|batch| batch.next_offset <= marks.high_watermark) {
                 let seen = (batch.next_offset, crc32c::crc32c(&batch.bytes));
                 let there = *log.batches.entry(batch.base_offset).or_insert(seen);
-                if there != seen {
+                if there != seen && !self.compacted.contains(&replica.id().topic) {
                     return broken("I4", format!("commits another batch at {}", batch.base_offset));
                 }
             }

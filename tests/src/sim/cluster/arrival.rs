@@ -1,6 +1,7 @@
 //! The events that are delivered to a shard in its next loop iteration.
 
 use bytes::{Bytes, BytesMut};
+use ringmain_shard::compaction::Compacted;
 use ringmain_shard::computation::{ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{DialToken, FileToken};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, FileError, FileOutcome, Listener};
@@ -16,6 +17,7 @@ pub(super) enum Arrival {
     Closed { connection: ConnectionId },
     File { token: FileToken, result: Result<FileOutcome, FileError> },
     Computed { token: ComputationToken, result: Result<Outcome, ComputationError> },
+    Compacted { compacted: Compacted },
     Shutdown,
 }
 
@@ -31,6 +33,7 @@ impl Arrival {
             | Self::Closed { .. }
             | Self::File { .. }
             | Self::Computed { .. }
+            | Self::Compacted { .. }
             | Self::Shutdown => None,
         }
     }

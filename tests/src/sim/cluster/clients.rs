@@ -10,7 +10,7 @@ use ringmain_client::core::{
     Endpoint, Event, Fetched, ProduceRecord, ProducerConfig, ProducerKey, RecordTag, Request, RequestId,
 };
 use ringmain_shard::effect::DialToken;
-use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::{ConfigEntry, CreateTopicRequest, TIMESTAMP_END};
 
@@ -117,24 +117,17 @@ impl Client {
 impl World {
     /// Has a client start a new action. The very first action creates the topic.
     pub(super) fn wish(&mut self, index: usize) -> Step {
-        let now = Duration::from_nanos(self.now);
         let client = &mut self.clients[index];
         let is_known = matches!(client.core.topic(TOPIC), Ok(Some(_)));
         if !is_known && index == 0 && client.creation.is_none() {
             let entry = |key: &str, value: u64| ConfigEntry { key: key.to_owned(), value: value.to_string() };
-            let key = if self.tier.is_some() { "local.retention.bytes" } else { "retention.bytes" };
-            let retention = self.plan.retention_bytes.map(|bytes| entry(key, bytes));
-            let tiered = self
-                .tier
-                .as_ref()
-                .map(|_| ConfigEntry { key: "remote.storage.enable".to_owned(), value: "true".to_owned() });
             let in_sync_min = Some(self.plan.in_sync_min).filter(|&copies| copies > 1);
             let in_sync_min = in_sync_min.map(|copies| entry("min.insync.replicas", copies));
             let request = CreateTopicRequest {
-                configs: retention.into_iter().chain(in_sync_min).chain(tiered).collect(),
+                configs: self.retention_configs().into_iter().chain(in_sync_min).collect(),
                 ..CreateTopicRequest::new(TOPIC, self.plan.partitions)
             };
-            client.creation = Some(client.core.ask(now, Request::CreateTopic(request), 4 * ANSWERED_WITHIN));
+            self.clients[index].creation = Some(self.ask(index, Request::CreateTopic(request)));
         } else if !is_known {
             client.core.refresh_topic(TOPIC);
         } else if index == OPERATOR {
@@ -234,11 +227,14 @@ impl World {
     }
 
     fn start_of(&self, partition: Partition) -> i64 {
-        if self.tier.is_some() { 0 } else { self.log_start_of(partition) }
+        if self.tier.is_none() {
+            return self.agreement.start_of(PartitionIndex(partition)).get();
+        }
+        self.main_partition(partition).map_or(0, |id| self.readable_from(id).get())
     }
 
-    fn log_start_of(&self, partition: Partition) -> i64 {
-        self.agreement.start_of(PartitionIndex(partition)).get()
+    fn main_partition(&self, partition: Partition) -> Option<PartitionId> {
+        self.tier_catalog()?.by_name(TOPIC)?.partition_ids().nth(partition as usize)
     }
 
     /// Returns whether the reader is still tailing.
@@ -403,8 +399,8 @@ impl World {
                     let value = found.map_or(Value(u64::MAX), |(tag, _)| Value(tag.0));
                     let reader = self.clients[READER].reader;
                     self.history.handle_read(reader, partition, record.offset.get(), value);
-                    if self.tier.is_some() && record.offset.get() < self.log_start_of(partition) {
-                        *self.met.entry(super::tier::TIER_READ).or_default() += 1;
+                    if self.main_partition(partition).is_some_and(|id| self.is_in_tier(id, record.offset)) {
+                        self.count(super::tier::TIER_READ);
                     }
                 }
             }

@@ -80,7 +80,8 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
     } else if arguments.identity {
         identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.tier {
-        tier::WANTED.into_iter().filter(|what| number >= 20 && !total.met.contains_key(what)).collect()
+        let due = tier::WANTED.into_iter().filter(|&(_, within)| within <= number).map(|(what, _)| what);
+        due.filter(|what| !total.met.contains_key(what)).collect()
     } else if arguments.transacts {
         transactions::WANTED
             .into_iter()

@@ -36,7 +36,11 @@ impl World {
 
     /// Returns whether faults are active and no earlier fault needs a quiet period to be checked.
     pub(super) fn may_inject_fault_now(&self) -> bool {
-        self.is_active() && !self.is_in_outage() && !self.has_undetected_rollback() && !self.awaits_refusal()
+        self.is_active()
+            && !self.spares_tier()
+            && !self.is_in_outage()
+            && !self.has_undetected_rollback()
+            && !self.awaits_refusal()
     }
 
     /// Injects a fault into `node`, or between `node` and `other`, for `time`.

@@ -154,6 +154,9 @@ impl World {
             Kind::Other(FileOperation::RemoveDirectory { path }) => disk.remove_directory(&path).map(done),
             Kind::Other(_) => Ok(FileOutcome::Done),
         };
+        if crate::sim::compactions::is_its(token) {
+            return self.continue_compaction(node, shard, Some(result));
+        }
         self.arrived(node, shard, Arrival::File { token, result });
         Ok(())
     }

@@ -1,12 +1,12 @@
 //! Compares the replicas of all topics once the cluster is quiescent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::replica::position::Position;
 use ringmain_wire::batch::BatchHeader;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
 
 use super::clients::TOPIC;
 use super::node::Node;
@@ -14,12 +14,16 @@ use super::{Step, stuck};
 use crate::sim::checker::Violation;
 use crate::sim::stored;
 
-/// Checks that all replicas hold the same batches and epochs, from the highest of their log starts on.
-pub(super) fn compare(nodes: &[Node]) -> Step {
+/// Checks that all replicas hold the same batches and epochs, from the highest of their log starts on. Each replica of a `compacted`
+/// topic has batches of its own.
+pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
     let Some(all) = partitions_of_all(nodes) else { return Err(stuck("there is no topic".to_owned())) };
     for id in all {
         let copies: Vec<(usize, &Partition)> = copies_of(nodes, id).collect();
         compare_epochs(id, &copies)?;
+        if compacted.contains(&id.topic) {
+            continue;
+        }
         let start = copies.iter().map(|(_, copy)| copy.log_start()).max().unwrap_or_default();
         let mut first: Option<(usize, BTreeMap<Offset, Bytes>)> = None;
         for (node, copy) in copies {

@@ -15,6 +15,7 @@ mod agreement;
 mod arrival;
 mod clients;
 pub mod command;
+mod compactions;
 mod deleted_topics;
 mod encryption;
 mod faults;
@@ -148,6 +149,8 @@ enum SimEvent {
     Recover { scene: usize },
     /// A timer of the `tier` is due.
     Tier,
+    /// The next action of the `tier` workload.
+    TierAction,
     /// All faults end.
     Heal,
     /// Checks whether the cluster has converged.
@@ -387,7 +390,7 @@ impl World {
         while self.phase != Phase::Done {
             self.go_on()?;
         }
-        Ok(())
+        self.check_restore()
     }
 
     fn begin(&mut self) {
@@ -447,6 +450,11 @@ impl World {
         *self.met.entry(what).or_default() += 1;
     }
 
+    /// Counts an event that is too frequent for the trace of notable events.
+    fn count(&mut self, what: &'static str) {
+        *self.met.entry(what).or_default() += 1;
+    }
+
     fn happen(&mut self, happening: SimEvent) -> Step {
         match happening {
             SimEvent::Boot { node } => return self.boot(node),
@@ -472,6 +480,7 @@ impl World {
             SimEvent::Outage => return self.follow_outage(),
             SimEvent::Replacement => return self.follow_replacement(),
             SimEvent::Tier => {}
+            SimEvent::TierAction => self.act_on_tier(),
             SimEvent::Heal => self.heal(),
             SimEvent::Look => return self.look(),
         }
@@ -499,7 +508,7 @@ impl World {
             }
             Some(_) => self.after(100 * MILLISECOND, SimEvent::Look),
             None if matches!(self.phase, Phase::Healing { .. }) => {
-                judge::compare(&self.nodes)?;
+                judge::compare(&self.nodes, &self.agreement.compacted)?;
                 self.compare_transactions()?;
                 self.tell("all is equal", [0; 3]);
                 self.phase = Phase::Reading { until: self.now + HEALED_WITHIN };

@@ -5,16 +5,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ringmain::host::ShardHost;
 use ringmain::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_server::boot::{BootOptions, Claim, Entropy, boot, record_start};
-use ringmain_shard::compaction::{Compacted, CompactionError, CompactionEvent};
+use ringmain_shard::compaction::{Compacted, Compaction, CompactionError, CompactionEvent};
 use ringmain_shard::effect::{Effect, Effects, FileId, StopReason};
 use ringmain_shard::event::{ConnectionId, Event, Listener, Received};
 use ringmain_shard::host::Host;
 use ringmain_shard::inspection::{Inspected, Unsound};
 use ringmain_shard::partition::Partition;
-
 use ringmain_shard::time::{Mono, Now};
 use ringmain_shard::tls::TlsHost;
-
 use ringmain_wal::group::LogSalt;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 
@@ -90,6 +88,7 @@ pub(super) struct Shard {
     accepts: bool,
     has_stopped: bool,
     pub(super) files: BTreeMap<FileId, Inode>,
+    pub(super) compaction: Option<Compaction>,
     /// The wire and wire end of each connection.
     connections: BTreeMap<ConnectionId, (u64, usize)>,
     named: u32,
@@ -108,6 +107,7 @@ impl Shard {
             accepts: true,
             has_stopped: false,
             files: BTreeMap::new(),
+            compaction: None,
             connections: BTreeMap::new(),
             named: 0,
             turn: None,
@@ -408,6 +408,7 @@ impl World {
         turning.host.poll_awaited(now, &mut effects);
         turning.host.finish_turn(now, &mut effects);
         self.note("turn", [node as u64 + 1, u64::from(shard), effects.len() as u64]);
+        self.watch_tier(node, shard_index)?;
         self.watch(node, shard_index)?;
         self.watch_transactions(node, shard_index)?;
         for effect in effects.drain(..) {
@@ -511,6 +512,7 @@ impl World {
             }
             Arrival::File { token, result } => Event::File { token, result },
             Arrival::Computed { token, result } => Event::Computed { token, result },
+            Arrival::Compacted { compacted } => Event::Compacted { compacted },
             Arrival::Shutdown => Event::Shutdown,
         };
         self.nodes[node].shards[shard_index].host.handle(now, event, effects);
@@ -559,6 +561,9 @@ impl World {
                 receiver.mail[shard_index].push_back(mail);
                 self.wake_shard(node, to.get());
             }
+            Effect::Compact { request } if self.plan.compacts => {
+                self.start_compaction(node, shard, *request)?;
+            }
             Effect::Compact { request } => {
                 let news = CompactionEvent::Ended(Err(CompactionError::Unavailable));
                 let compacted = Compacted { partition: request.partition, news };
@@ -573,7 +578,8 @@ impl World {
             }
             Effect::Stop { reason } => self.shard_stops(node, shard_index, reason)?,
             Effect::StopAccepting => self.nodes[node].shards[shard_index].accepts = false,
-            Effect::CancelInspection { .. } | Effect::CancelCompaction => {}
+            Effect::CancelCompaction => self.cancel_compaction(node, shard),
+            Effect::CancelInspection { .. } => {}
         }
         Ok(())
     }

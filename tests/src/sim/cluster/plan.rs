@@ -184,6 +184,8 @@ pub(super) struct Plan {
     pub(super) has_transient_topics: bool,
     /// Whether deleted topics go to the trash, from which the operator takes some back.
     pub(super) has_trash: bool,
+    /// Whether compactions run. Otherwise they are reported as unavailable.
+    pub(super) compacts: bool,
     /// How nodes and replicas are added and removed, if they are.
     pub(super) growth: Option<Growth>,
     /// The only node that throttles hot partitions; the others just report them. Without one, all have the default settings.
@@ -232,6 +234,7 @@ impl Plan {
             in_sync_min: *topics.pick(&[1, 1, 2]),
             has_transient_topics: topics.chance(300),
             has_trash: false,
+            compacts: false,
             growth: None,
             throttling: None,
             without_auth: None,
@@ -253,6 +256,9 @@ impl Plan {
     pub(super) fn upkeep(&self) -> UpkeepConfig {
         let retention_every =
             Duration::from_millis(if self.retention_bytes.is_some() { 200 } else { 30_000 });
-        UpkeepConfig { retention_every, ..UpkeepConfig::default() }
+        let usual = UpkeepConfig::default();
+        let compaction_every =
+            if self.compacts { Duration::from_millis(100) } else { usual.compaction_every };
+        UpkeepConfig { retention_every, compaction_every, ..usual }
     }
 }

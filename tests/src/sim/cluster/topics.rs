@@ -24,7 +24,7 @@ pub(super) const OPERATOR: usize = CLIENTS;
 /// The first history partition number for these topics, which have one partition each.
 const FIRST: Partition = 1_000;
 /// The prefix of these topics' names.
-const PREFIX: &str = "passing-";
+pub(super) const PREFIX: &str = "passing-";
 /// Maximum number of such topics in a run.
 const TOPICS_MAX: usize = 20;
 /// Operator actions per thousand that change topics rather than write records.

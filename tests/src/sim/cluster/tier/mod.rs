@@ -1,7 +1,13 @@
-//! Runs each node's tier service on a simulated bucket. The main topic keeps little on its disks and never expires, so the final reader
-//! must get every acknowledged record, the older ones from the bucket. Backups are taken and deleted meanwhile, but not checked.
+//! Runs each node's tier service on a simulated `bucket`, with transactions or with replicas that move, and with a `workload` of its own.
+//!
+//! The tiered topics keep little on their disks, so the usual readers get most records from the bucket. `logs` records what the cluster
+//! commits, and `checks` compares the bucket with that. At the end, `restore` checks a backup in a second cluster.
 
 mod bucket;
+mod checks;
+mod logs;
+mod restore;
+mod workload;
 
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::task::{Context, Poll, Waker};
@@ -13,43 +19,92 @@ use std::task::Wake;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
+use ringmain::metadata::catalog::Catalog;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::time::{Mono, Now};
+use ringmain_tier::cut::CUTS;
+use ringmain_tier::object::TOPICS;
 use ringmain_tier::settings::Settings;
 use ringmain_tier::shard::ShardPort;
 use ringmain_tier::{Runtime, ServicePort};
-use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use tokio::sync::oneshot;
 
-use self::bucket::SimBucket;
+use self::bucket::{Change, SimBucket};
+use self::checks::Checks;
+use self::restore::Backup;
+use self::workload::Workload;
 use super::faults::Ending;
 use super::node::WALL_BEGINS;
+use super::plan::Fault;
 use super::wires::nanoseconds;
 use super::{ClusterOutcome, SimEvent, Step, World, finish, stuck};
+use crate::sim::checker::Violation;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
 pub(super) const TIER_READ: &str = "record read below a log start";
-/// The situations that a batch of seeds must cover.
-pub(super) const WANTED: [&str; 4] = [TIER_READ, "cut stored", "cut deleted", "failed request carried out"];
+pub(super) const ABORTED_PASSED: &str = "aborted records passed over in the tier";
+const OBJECT_DELETED: &str = "object deleted";
+const TIERED_DELETED: &str = "object of a tiered partition deleted";
+const CUT_DELETED: &str = "cut deleted";
+/// The situations that runs must cover, each with the number of seeds within which it must occur.
+pub(super) const WANTED: [(&str, u64); 18] = [
+    (TIER_READ, 10),
+    (ABORTED_PASSED, 10),
+    (checks::OBJECT_CHECKED, 10),
+    (checks::CUT_CHECKED, 10),
+    (OBJECT_DELETED, 10),
+    (TIERED_DELETED, 10),
+    (CUT_DELETED, 10),
+    (bucket::LATE, 10),
+    (bucket::SHORT, 10),
+    (restore::RESTORED, 10),
+    (restore::KEY_STAYS_DELETED, 10),
+    (checks::COMPACTED_OBJECT, 100),
+    (checks::TOMBSTONE_REMOVED, 100),
+    (restore::COMPLETED, 100),
+    (restore::DROPPED, 100),
+    (workload::OUTAGE, 100),
+    (workload::DISPUTED, 100),
+    ("copy has left its node", 100),
+];
 
-/// Runs one seed on a cluster with a tier.
+/// Runs one seed on a cluster with a tier. Every third moves replicas, and the others have transactions.
 pub(super) fn run(seed: u64) -> ClusterOutcome {
-    let mut world = World::new(seed, None);
     let mut random = Random::new(seed, 0x71e4_000b);
-    world.plan.active += 6 * SECOND;
-    world.plan.retention_bytes = Some(*random.pick(&[1, 4 << 10]));
-    let failures = *random.pick(&[0, 50, 300]);
+    let mut world = World::of_kind(seed, None, seed.is_multiple_of(3));
+    if world.plan.growth.is_none() {
+        world.plan.enable_transactional_workload(&mut random, false);
+    }
+    // Backups and their cleanup need seconds with a stable controller, and a cut needs a round trip below 80 ms.
+    world.plan.active += 7 * SECOND;
+    world.plan.fault_gap_max = *random.pick(&[SECOND, 3 * SECOND, 6 * SECOND]);
+    world.plan.delay_max = world.plan.delay_max.min(*random.pick(&[2, 5, 20]) * MILLISECOND);
+    world.plan.action_gap_max = world.plan.action_gap_max.max(60 * MILLISECOND);
+    world.plan.retention_bytes = Some(*random.pick(&[1, 1 << 10]));
+    (world.plan.compacts, world.plan.encrypts) = (true, false);
+    world.plan.value_bytes_max = world.plan.value_bytes_max.min(1_000);
+    let has_exact_clocks = !world.plan.faults.contains(&Fault::WallClockJump) && random.chance(800);
+    if has_exact_clocks {
+        world.nodes.iter_mut().for_each(|node| node.wall_offset = 0);
+    }
     let settings = Settings {
-        backup_interval: Some(Duration::from_secs(2)),
-        backup_keep: Duration::from_secs(3),
-        cleanup_interval: Duration::from_secs(2),
+        // Without backups, no cut keeps the objects that the tier needs.
+        backup_interval: random
+            .pick(&[None, Some(1), Some(1), Some(1), Some(1), Some(2)])
+            .map(Duration::from_secs),
+        backup_keep: Duration::from_secs(*random.pick(&[1, 3])),
+        cleanup_interval: Duration::from_secs(1),
         object_bytes: *random.pick(&[2 << 10, 64 << 10]),
         ..Settings::default()
     };
-    let bucket = SimBucket::new(random);
-    bucket.state().failures = failures;
-    world.tier = Some(Tier { bucket, settings, services: BTreeMap::new(), wake_at: 0 });
+    let (workload, failures) = (Workload::draw(&mut random), *random.pick(&[0, 20, 50, 200]));
+    let mut tier =
+        Tier { workload, ..Tier::new(SimBucket::new(random, workload.faults_from, failures), settings) };
+    tier.checks.has_exact_clocks = has_exact_clocks;
+    world.tier = Some(tier);
+    world.after(2 * SECOND, SimEvent::TierAction);
     finish(world)
 }
 
@@ -61,6 +116,43 @@ pub(super) struct Tier {
     services: BTreeMap<usize, Service>,
     /// When the event for the next timer is due.
     wake_at: u64,
+    workload: Workload,
+    checks: Checks,
+    backup: Option<Backup>,
+}
+
+impl Tier {
+    fn new(bucket: SimBucket, settings: Settings) -> Self {
+        let (services, workload, checks) = Default::default();
+        Self { bucket, settings, services, wake_at: 0, workload, checks, backup: None }
+    }
+
+    /// Checks a change of the bucket. Returns the situation to count.
+    fn check_change(&mut self, change: Change, draw: u64) -> Result<Option<&'static str>, Violation> {
+        match change {
+            Change::Stored(key, bytes) => {
+                let checked = self.checks.handle_stored(&key, &bytes)?;
+                self.consider_backup(&key, draw);
+                Ok(checked)
+            }
+            Change::Deleted(key, bytes) => {
+                self.checks.handle_deleted(&key)?;
+                if let Some(backup) = self.backup.as_mut().filter(|backup| backup.key == key) {
+                    let mut objects = self.bucket.state().objects.clone();
+                    objects.insert(key.clone(), bytes);
+                    backup.objects.get_or_insert(objects);
+                }
+                let is_tiered = |id: &PartitionId| key.starts_with(&format!("{TOPICS}{}/", id.topic));
+                Ok(if self.checks.starts.keys().any(is_tiered) {
+                    Some(TIERED_DELETED)
+                } else if key.starts_with(TOPICS) {
+                    Some(OBJECT_DELETED)
+                } else {
+                    key.starts_with(CUTS).then_some(CUT_DELETED)
+                })
+            }
+        }
+    }
 }
 
 struct Service {
@@ -131,13 +223,50 @@ impl World {
         let Some(tier) = &mut self.tier else { return Vec::new() };
         let shards_woken: Vec<Arc<Flag>> = (0..shards).map(|_| Arc::default()).collect();
         let wakers = shards_woken.iter().cloned().map(|flag| Box::new(move || flag.wake_by_ref()) as _);
-        let settings = Settings { tier: Some(Arc::new(tier.bucket.clone())), ..tier.settings.clone() };
+        // A cluster that restores only reads the bucket.
+        let own = tier.settings.restore.is_none().then(|| Arc::new(tier.bucket.for_node(node)) as _);
+        let settings = Settings { tier: own, ..tier.settings.clone() };
         let (port, ports) = ServicePort::new(settings, wakers.collect(), 8 << 20);
         let runtime = SimRuntime { bucket: tier.bucket.clone(), wall_offset: self.nodes[node].wall_offset };
         let future = ringmain_tier::run(port, Rc::new(runtime), || ()).boxed_local();
         let woken = Arc::new(Flag(AtomicBool::new(true)));
         tier.services.insert(node, Service { start: self.nodes[node].start, future, woken, shards_woken });
         ports
+    }
+
+    /// Returns the committed metadata, if the run has a tier.
+    pub(super) fn tier_catalog(&self) -> Option<&Catalog> {
+        self.tier.as_ref().map(|tier| &tier.checks.logs.catalog)
+    }
+
+    /// Returns the offset from which every replica of a partition must serve records.
+    pub(super) fn readable_from(&self, id: PartitionId) -> Offset {
+        match &self.tier {
+            Some(tier) => tier.checks.starts.get(&id).copied().unwrap_or_default(),
+            None => self.agreement.start_of_id(id),
+        }
+    }
+
+    /// Returns whether all replicas have deleted an offset, so that readers get it from the tier.
+    pub(super) fn is_in_tier(&self, id: PartitionId, offset: Offset) -> bool {
+        self.tier.is_some()
+            && super::judge::copies_of(&self.nodes, id).all(|(_, copy)| offset < copy.log_start())
+    }
+
+    /// Checks a shard's replicas after its iteration.
+    pub(super) fn watch_tier(&mut self, node: usize, shard_index: usize) -> Step {
+        let Some(Tier { checks, settings, .. }) = &mut self.tier else { return Ok(()) };
+        let mut has_changed = false;
+        for replica in self.nodes[node].shards[shard_index].host.inner().store().partitions() {
+            has_changed |= !replica.is_damaged() && checks.logs.watch(self.now, replica);
+        }
+        if has_changed && settings.restore.is_none() {
+            checks.check_replicas()?;
+            let compacted =
+                checks.logs.catalog.topics().filter(|topic| topic.settings_in_force().is_compacted());
+            self.agreement.compacted.extend(compacted.map(|topic| topic.id));
+        }
+        Ok(())
     }
 
     /// Fires the timers that are due, and polls the services that were woken.
@@ -148,13 +277,20 @@ impl World {
         let mut state = tier.bucket.state();
         state.now = now;
         if !is_active {
-            state.failures = 0;
+            state.heal();
         }
         while let Some(timer) = state.timers.first_entry().filter(|timer| timer.key().0 <= now) {
             timer.remove()(&mut state);
         }
-        let met = core::mem::take(&mut state.met);
+        let (mut met, changes) = (core::mem::take(&mut state.met), core::mem::take(&mut state.changes));
+        if let Some(key) = &state.wrongly_deleted {
+            let what = format!("{key} is deleted although a copy of the cluster has claimed the prefix");
+            return Err(Violation { invariant: checks::DELETION, what });
+        }
         drop(state);
+        for change in changes {
+            met.extend(tier.check_change(change, self.random.number())?);
+        }
         let (mut woken, mut refused) = (Vec::new(), Vec::new());
         for (&node, service) in &mut tier.services {
             while self.nodes[node].paused_until <= now && service.woken.take() {
@@ -185,7 +321,7 @@ impl World {
         }
         for what in met {
             self.note(what, [0; 3]);
-            *self.met.entry(what).or_default() += 1;
+            self.count(what);
         }
         Ok(())
     }

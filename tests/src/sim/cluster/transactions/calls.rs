@@ -8,6 +8,7 @@ use ringmain::transactions::{self, TRANSACTIONS_TOPIC};
 use ringmain_client::core::ConnectionId;
 use ringmain_shard::effect::DialToken;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId};
+use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::transactions::{AbortTarget, Incarnation};
 
 use super::super::node::CLIENT_PORT;
@@ -49,7 +50,9 @@ pub(super) struct Holder {
 /// A request, independent of the protocol.
 #[derive(Clone, Debug)]
 pub(super) enum Ask {
-    CreateTopic,
+    CreateTopic(Vec<ConfigEntry>),
+    /// An encoded request whose response is ignored.
+    Encoded(Vec<Bytes>),
     Init {
         id: usize,
         timeout_ms: u32,
@@ -189,6 +192,14 @@ impl World {
         self.after(delay, SimEvent::Transact(Happening::Leave { call: number }));
     }
 
+    /// Sends an encoded request, in the protocol of the port, and ignores the response.
+    pub(in super::super) fn send_and_forget(&mut self, to: (usize, u16), request: Vec<Bytes>) {
+        self.call(
+            0,
+            Call { at: Some(to), ..Call::new(Caller::Nobody, Dialect::Native, Ask::Encoded(request)) },
+        );
+    }
+
     pub(super) fn let_leave(&mut self, number: u64) {
         let Some((mut call, reply)) = self.transactions.calls.open.remove(&number) else { return };
         if let Caller::Producer { index, round } = call.caller
@@ -201,7 +212,7 @@ impl World {
         }
         let to = call.at.unwrap_or_else(|| self.choose_call_target(&call));
         let request = match call.dialect {
-            Dialect::Native => native::request(&call.ask, &self.transactions, self.plan.retention_bytes),
+            Dialect::Native => native::request(&call.ask, &self.transactions),
             dialect => vec![kafka::request(&call.ask, dialect)],
         };
         self.note("question", [number, to.0 as u64 + 1, u64::from(to.1)]);
@@ -246,7 +257,9 @@ impl World {
             | Ask::End { by: Holder { id, .. }, .. } => {
                 keeping(TRANSACTIONS_TOPIC, id_name(id), transactions::partition_of)
             }
-            Ask::CreateTopic | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Open => None,
+            Ask::CreateTopic(_) | Ask::Encoded(_) | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Open => {
+                None
+            }
         }
     }
 
@@ -308,6 +321,7 @@ impl World {
         let number = link.call.take().expect("nodes answer only what they are asked");
         let Some((call, reply)) = open.get_mut(&number) else { return };
         *reply = match call.dialect {
+            _ if matches!(call.ask, Ask::Encoded(_)) => Reply::Done,
             Dialect::Native => native::reply(&call.ask, &answer),
             dialect => kafka::reply(&call.ask, dialect, &answer),
         };

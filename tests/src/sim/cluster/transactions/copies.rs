@@ -98,7 +98,9 @@ impl World {
                 let open: Vec<_> = replica.transactions().open().collect();
                 let aborted: Vec<_> = replica.transactions().aborted_within(start..replica.end()).collect();
                 let expected = expected.get_or_insert_with(|| aborted.clone());
-                if !open.is_empty() || aborted != *expected {
+                // Compaction removes aborted records, on each replica at its own time.
+                let differs = aborted != *expected && !self.agreement.compacted.contains(&id.topic);
+                if !open.is_empty() || differs {
                     let node = node + 1;
                     return Err(broken(format!(
                         "from {start} on, {id} on node {node} has {open:?} open and {aborted:?} aborted, not {expected:?}"

@@ -33,7 +33,12 @@ fn version_of(ask: &Ask, dialect: Dialect) -> i16 {
         Ask::Produce { .. } => 11 + newer,
         Ask::Offsets { .. } | Ask::End { .. } => 4 + newer,
         Ask::Fetch { .. } => 12,
-        Ask::CreateTopic | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Committed { .. } | Ask::Open => {
+        Ask::CreateTopic(_)
+        | Ask::Encoded(_)
+        | Ask::Describe { .. }
+        | Ask::Abort { .. }
+        | Ask::Committed { .. }
+        | Ask::Open => {
             unreachable!("native clients ask that")
         }
     }
@@ -138,7 +143,12 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
             };
             framed(&request, version)
         }
-        Ask::CreateTopic | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Committed { .. } | Ask::Open => {
+        Ask::CreateTopic(_)
+        | Ask::Encoded(_)
+        | Ask::Describe { .. }
+        | Ask::Abort { .. }
+        | Ask::Committed { .. }
+        | Ask::Open => {
             unreachable!("it has no version")
         }
     }
@@ -204,7 +214,12 @@ pub(super) fn reply(ask: &Ask, dialect: Dialect, response: &[u8]) -> Reply {
                 aborted.map(|it| (ProducerId(it.producer_id), Offset(it.first_offset))).collect(),
             )
         }
-        Ask::CreateTopic | Ask::Describe { .. } | Ask::Abort { .. } | Ask::Committed { .. } | Ask::Open => {
+        Ask::CreateTopic(_)
+        | Ask::Encoded(_)
+        | Ask::Describe { .. }
+        | Ask::Abort { .. }
+        | Ask::Committed { .. }
+        | Ask::Open => {
             unreachable!("it has no version")
         }
     }

@@ -146,7 +146,7 @@ impl World {
     /// Requests the missing topics. Once all exist, starts the producers and readers.
     fn prepare_transactions(&mut self) {
         let needs = [
-            (TOPIC, Ask::CreateTopic),
+            (TOPIC, Ask::CreateTopic(self.retention_configs())),
             (TRANSACTIONS_TOPIC, Ask::Init { id: 0, timeout_ms: 1_000, held: None }),
             (OFFSETS_TOPIC, Ask::Offsets { by: Holder::default(), transaction: 0 }),
         ];
@@ -206,11 +206,6 @@ impl World {
         let unknown = self.transactions.ledger.check_whole_partition()?;
         (0..unknown).for_each(|_| self.count("transaction committed without its producer's knowledge"));
         Ok(())
-    }
-
-    /// Counts an event that is too frequent for the trace of notable events.
-    fn count(&mut self, what: &'static str) {
-        *self.met.entry(what).or_default() += 1;
     }
 }
 

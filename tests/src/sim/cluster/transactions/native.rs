@@ -9,7 +9,7 @@ use ringmain_wire::native::groups::{
     GroupPartition, GroupResults,
 };
 use ringmain_wire::native::messages::{
-    ConfigEntry, CreateTopicRequest, ErrorBody, FetchPart, FetchRequest, FetchResponse, HelloRequest,
+    CreateTopicRequest, ErrorBody, FetchPart, FetchRequest, FetchResponse, HelloRequest,
 };
 use ringmain_wire::native::transactions::{
     AbortTarget, AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest,
@@ -31,14 +31,14 @@ pub(super) fn hello() -> Bytes {
     framed(Api::Hello, &HelloRequest { version_min, version_max, ..HelloRequest::default() })
 }
 
-pub(super) fn request(ask: &Ask, all: &Transactions, retention_bytes: Option<u64>) -> Vec<Bytes> {
+pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
     vec![match *ask {
-        Ask::CreateTopic => {
-            let entry =
-                |bytes: u64| ConfigEntry { key: "retention.bytes".to_owned(), value: bytes.to_string() };
-            let configs = retention_bytes.map(entry).into_iter().collect();
-            let request =
-                CreateTopicRequest { configs, ..CreateTopicRequest::new(TOPIC, all.habits.partitions) };
+        Ask::Encoded(ref request) => return request.clone(),
+        Ask::CreateTopic(ref configs) => {
+            let request = CreateTopicRequest {
+                configs: configs.clone(),
+                ..CreateTopicRequest::new(TOPIC, all.habits.partitions)
+            };
             framed(Api::CreateTopic, &request)
         }
         Ask::Describe { id } => framed(
@@ -131,7 +131,7 @@ pub(super) fn reply(ask: &Ask, response: &[u8]) -> Reply {
         return if is_passing { Reply::Again } else { Reply::Refused(body::<ErrorBody>(&frame).message) };
     }
     match ask {
-        Ask::CreateTopic | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
+        Ask::CreateTopic(_) | Ask::Encoded(_) | Ask::Enrol { .. } | Ask::EnrolGroup { .. } => Reply::Done,
         Ask::Describe { .. } => {
             let ListTransactionsResponse { transactions, .. } = body(&frame);
             transactions.first().and_then(AbortTarget::of).map_or(Reply::Done, Reply::Ongoing)

@@ -40,7 +40,7 @@ impl World {
     /// Fetches from a partition, usually at the current position. Sometimes it seeks back, into the middle of transactions and into
     /// segments.
     fn fetch_next(&mut self, partition: u32) {
-        let start = self.agreement.start_of_id(self.transactions.partition(partition));
+        let start = self.readable_from(self.transactions.partition(partition));
         let next = self.transactions.readers.next[partition as usize].max(start);
         let back = if self.random.chance(250) {
             self.random.between(0, (next.get() - start.get()) as u64)
@@ -72,7 +72,7 @@ impl World {
         let groups = (1..=self.transactions.ids).map(|id| Ask::Committed { id });
         calls.extend(groups.map(|ask| Call::new(Caller::Auditor, Dialect::Native, ask)));
         for partition in 0..self.transactions.habits.partitions {
-            let offset = self.agreement.start_of_id(self.transactions.partition(partition));
+            let offset = self.readable_from(self.transactions.partition(partition));
             let ask = Ask::Fetch { partition, offset, bytes_max: 64 << 10 };
             for node in (0..self.nodes.len()).filter(|&node| !self.nodes[node].is_given_up) {
                 let at = Some((node, CLIENT_PORT));
@@ -104,7 +104,7 @@ impl World {
             (ask, reply) => return Err(broken(format!("{ask:?} is answered with {reply:?}"))),
         }
         if let Ask::Fetch { partition, offset, .. } = &mut call.ask {
-            *offset = self.agreement.start_of_id(self.transactions.partition(*partition)).max(*offset);
+            *offset = self.readable_from(self.transactions.partition(*partition)).max(*offset);
             is_complete = *offset >= self.transactions.ledger.end_of(*partition);
         }
         let readers = &mut self.transactions.readers;
@@ -151,6 +151,9 @@ impl World {
         }
         if self.transactions.ledger.handle_read(partition, from..next, &shown)? {
             self.count("aborted records passed over");
+            if self.is_in_tier(self.transactions.partition(partition), Offset(next.get() - 1)) {
+                self.count(super::super::tier::ABORTED_PASSED);
+            }
         }
         if !shown.is_empty() {
             self.count("committed records read");
