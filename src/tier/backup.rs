@@ -300,6 +300,13 @@ impl Backups {
             self.pending.front().filter(|pending| pending.cut.entries.iter().all(Entry::is_uploaded))
         {
             let mut cut = pending.cut.clone();
+            // The cleanup relies on starts that only advance, but a replica may have lagged behind a deletion.
+            for entry in &mut cut.entries {
+                let before = self.previous.as_ref().and_then(|previous| previous.entry(entry.partition));
+                if let Some(before) = before.filter(|before| before.end <= entry.end) {
+                    entry.start = entry.start.max(before.start);
+                }
+            }
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
             cut.entries.extend(earlier.cloned());
             cut.entries.sort_by_key(|entry| entry.partition);

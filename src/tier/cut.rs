@@ -240,7 +240,11 @@ pub(crate) fn combine(
         };
         match longest {
             _ if !has_majority => unknown.push(id),
-            Some(longest) => entries.push(longest.entry.clone()),
+            // That replica may not have applied the partition's first start in the tier.
+            Some(longest) => entries.push(Entry {
+                start: catalog.storage().start(id, longest.entry.start),
+                ..longest.entry.clone()
+            }),
             None => {}
         }
     }
