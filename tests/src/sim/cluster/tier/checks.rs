@@ -35,6 +35,8 @@ pub(super) struct Checks {
     pub(super) logs: Logs,
     /// The cuts in the bucket, by key.
     pub(super) cuts: BTreeMap<String, Cut>,
+    /// The time of the latest cut that was deleted.
+    expired_at: Option<ringmain_wire::ids::TimestampMs>,
     /// The objects in the bucket, by key. Those of one chain are in the order of their ends.
     objects: BTreeMap<PartitionId, BTreeMap<String, ObjectName>>,
     /// The committed records that compaction had removed from each object of a chain, by key.
@@ -120,6 +122,10 @@ impl Checks {
             return Ok(None);
         }
         let cut = Cut::decode(bytes).expect("a cut is stored whole");
+        // A failed request was carried out after its cut had expired, which takes only seconds here. The next cleanup deletes it again.
+        if Some(cut.at) <= self.expired_at {
+            return Ok(None);
+        }
         let checked = self
             .check_complete(&cut, None)
             .and_then(|()| self.check_instant(&cut))
@@ -132,7 +138,7 @@ impl Checks {
 
     /// Checks that nothing has needed a deleted object.
     pub(super) fn handle_deleted(&mut self, key: &str) -> Step {
-        self.cuts.remove(key);
+        self.expired_at = self.expired_at.max(self.cuts.remove(key).map(|cut| cut.at));
         let Some(ObjectName { partition, .. }) = ObjectName::parse(key) else { return Ok(()) };
         self.objects.entry(partition).or_default().remove(key);
         let broken = |what| Violation { invariant: DELETION, what: format!("{key} is deleted: {what}") };
