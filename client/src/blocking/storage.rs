@@ -2,6 +2,7 @@
 
 use super::Client;
 use crate::{BackupReport, ClientError, NodeTier, PartitionTier, TimestampMs};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 
 impl Client {
     /// See [`driver::Client::tier_status`](crate::Client::tier_status).
@@ -67,5 +68,14 @@ impl Client {
         at: Option<TimestampMs>,
     ) -> Result<BackupReport, ClientError> {
         self.carrier.wait(self.client.restore_topic(topic, name, at))
+    }
+
+    /// Sends a request about mirrors. May change with any release.
+    ///
+    /// # Errors
+    /// Fails in the same cases as the async method.
+    #[doc(hidden)]
+    pub fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
+        self.carrier.wait(self.client.mirror(request))
     }
 }

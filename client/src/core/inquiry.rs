@@ -83,9 +83,10 @@ impl Inquiry {
         matches!(self, Self::Storage(request) if request.alters() || matches!(request, StorageRequest::VerifyBackup { .. }))
     }
 
-    /// Returns whether the request waits for an object store, and so needs its own connection: responses come in request order.
+    /// Returns whether the request waits for an object store or other nodes, and so needs its own connection: responses come in request order.
     const fn is_dedicated(&self) -> bool {
-        self.is_long() || matches!(self, Self::Storage(StorageRequest::ListBackups))
+        self.is_long()
+            || matches!(self, Self::Storage(StorageRequest::ListBackups | StorageRequest::Mirror(_)))
     }
 
     const fn changes(&self) -> bool {

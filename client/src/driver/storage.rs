@@ -1,6 +1,7 @@
 //! Requests about tiered storage and backups.
 
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
 use super::Client;
@@ -152,6 +153,18 @@ impl Client {
             at,
         })
         .await
+    }
+
+    /// Sends a request about mirrors, for the command line. May change with any release.
+    ///
+    /// # Errors
+    /// Fails if the mirror does not exist, its source cannot be used, or the caller lacks the permission.
+    #[doc(hidden)]
+    pub async fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
+        match self.inquire(Inquiry::Storage(StorageRequest::Mirror(request))).await? {
+            StorageResponse::Mirrors(mirrors) => Ok(mirrors),
+            _ => Err(UNEXPECTED),
+        }
     }
 
     async fn storage_nodes(&self, request: StorageRequest) -> Result<Vec<NodeTier>, ClientError> {

@@ -13,6 +13,7 @@ pub mod latency;
 pub mod layout;
 pub mod leaders;
 pub mod messages;
+pub mod mirror;
 pub mod permissions;
 pub mod quotas;
 pub mod storage;

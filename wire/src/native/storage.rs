@@ -1,10 +1,11 @@
-//! Messages for the tier and backups. The APIs `DescribeStorage` and `AlterStorage` share them, and differ in the permission they need.
+//! Messages for the tier, backups and mirrors. The APIs `DescribeStorage` and `AlterStorage` share them, and need different permissions.
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::messages::bodies;
+use super::mirror::{MirrorRequest, MirrorStatus};
 use crate::ids::{NodeId, Offset, PartitionIndex, TimestampMs};
 
 /// An administrative request. Any node takes it, and responds once it is complete, which may take long.
@@ -36,12 +37,17 @@ pub enum StorageRequest {
     },
     /// Makes this cluster the only owner of its prefix, after a copy of it has claimed that too. Returns [`StorageResponse::Nodes`].
     Claim,
+    /// Returns [`StorageResponse::Mirrors`].
+    Mirror(MirrorRequest),
 }
 
 impl StorageRequest {
     /// Returns whether the request must be sent as `AlterStorage`.
     pub const fn alters(&self) -> bool {
-        matches!(self, Self::BackUp | Self::RestoreTopic { .. } | Self::Claim)
+        match self {
+            Self::Mirror(request) => !matches!(request, MirrorRequest::Status(_)),
+            _ => matches!(self, Self::BackUp | Self::RestoreTopic { .. } | Self::Claim),
+        }
     }
 }
 
@@ -56,6 +62,8 @@ pub enum StorageResponse {
     Backups(Vec<TimestampMs>),
     /// The contents of one backup.
     Report(BackupReport),
+    /// The state of mirrors.
+    Mirrors(Vec<MirrorStatus>),
 }
 
 bodies! {

@@ -1,0 +1,179 @@
+//! Messages for mirrors. They travel in [`StorageRequest::Mirror`](super::storage::StorageRequest::Mirror), and the controller serves them.
+
+#![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
+
+use core::fmt;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::messages::bodies;
+use crate::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
+
+/// A request about mirrors. The response is the status of each mirror that it concerns.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum MirrorRequest {
+    /// Describes one mirror, or all.
+    Status(Option<String>),
+    /// Creates a mirror, or replaces the options of one that has the same source cluster.
+    Create {
+        /// The mirror.
+        spec: MirrorSpec,
+        /// Only connects to the source, and reports what would be copied and what would not.
+        is_dry_run: bool,
+        /// Existing topics to continue. Each must be read-only, and a prefix of the source's topic of the same name.
+        adopt: Vec<TopicId>,
+    },
+    /// Creates a mirror for a drill. It has the source and topics of another, and copies no ACLs or quotas.
+    CreateScratch {
+        /// The other mirror.
+        of: String,
+        /// The name of the new one.
+        name: String,
+        /// How it differs.
+        scratch: Scratch,
+    },
+    /// Makes one attempt to promote topics, which takes some seconds. Unless forced, it makes them read-only at the source if that is
+    /// possible, and succeeds only if nothing is lost. Otherwise [`MirrorStatus::waiting_for`] says why not, and the request can be repeated.
+    Promote {
+        /// The mirror.
+        name: String,
+        /// A pattern for the topics. With `None`, all are promoted and the mirror copies nothing more.
+        topics: Option<String>,
+        /// Promotes the records that are here, without the source.
+        is_forced: bool,
+    },
+    /// Deletes a mirror. Its topics stay, and accept producers.
+    Delete(String),
+}
+
+/// Text that is left out of debug output.
+#[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Secret(pub String);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("(secret)")
+    }
+}
+
+/// The state of a mirrored topic.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum TopicState {
+    /// It follows the source, and refuses producers.
+    #[default]
+    Mirroring,
+    /// It no longer follows the source, and its ends are being determined.
+    Promoting,
+    /// It accepts producers.
+    Promoted,
+}
+
+bodies! {
+    /// The options of a mirror.
+    pub struct MirrorSpec {
+        /// Its name.
+        pub name: String,
+        /// How to reach the source.
+        pub source: Source,
+        /// The topics to copy: regular expressions, separated by commas, in which a bare `*` matches anything.
+        pub topics: String,
+        /// The limit on the bytes per second that each node copies.
+        pub throttle: Option<u64>,
+        /// Whether ACLs and quotas are copied.
+        pub copies_access: bool,
+    }
+
+    /// The Kafka listeners of a source cluster.
+    pub struct Source {
+        /// The brokers to ask first, as `HOST:PORT`.
+        pub brokers: Vec<String>,
+        /// Set if connections use TLS.
+        pub tls: Option<SourceTls>,
+        /// Set if connections use SASL.
+        pub login: Option<SourceLogin>,
+    }
+
+    /// TLS settings for a source.
+    pub struct SourceTls {
+        /// The trusted CAs in PEM. With `None`, each node trusts those of its host.
+        pub ca: Option<String>,
+        /// A client certificate and its key, in PEM.
+        pub identity: Option<(String, Secret)>,
+    }
+
+    /// SASL credentials for a source.
+    pub struct SourceLogin {
+        /// `PLAIN`, `SCRAM-SHA-256` or `SCRAM-SHA-512`.
+        pub mechanism: String,
+        /// The user.
+        pub user: String,
+        /// The password.
+        pub password: Secret,
+    }
+
+    /// What sets a drill's mirror apart. It never changes its source.
+    pub struct Scratch {
+        /// Precedes the names of its topics and groups.
+        pub prefix: String,
+        /// Its partitions begin with the source's first batch at or after this time.
+        pub since: TimestampMs,
+    }
+
+    /// The state of a mirror.
+    pub struct MirrorStatus {
+        /// Its name.
+        pub name: String,
+        /// See [`Source::brokers`].
+        pub brokers: Vec<String>,
+        /// See [`MirrorSpec::topics`].
+        pub pattern: String,
+        /// See [`MirrorSpec::throttle`].
+        pub throttle: Option<u64>,
+        /// See [`MirrorSpec::copies_access`].
+        pub copies_access: bool,
+        /// It has been promoted as a whole.
+        pub is_promoted: bool,
+        /// Its topics, by name.
+        pub topics: Vec<TopicStatus>,
+        /// The groups whose offsets it has copied, by their local names, as far as the current controller knows.
+        pub groups: Vec<String>,
+        /// How long ago the source had the offsets that these groups have here, if the current controller has copied any.
+        pub groups_lag_ms: Option<u64>,
+        /// What is wrong, apart from the problems of single partitions.
+        pub problems: Vec<String>,
+        /// What does not carry over from the source.
+        pub notes: Vec<String>,
+        /// After a promotion: why it has not happened yet. Empty if it has.
+        pub waiting_for: Vec<String>,
+    }
+
+    /// The state of a mirrored topic.
+    pub struct TopicStatus {
+        /// Its local name.
+        pub name: String,
+        /// Its local id; zero in a dry run.
+        pub id: TopicId,
+        /// Whether it follows the source.
+        pub state: TopicState,
+        /// All its partitions, in order.
+        pub partitions: Vec<PartitionStatus>,
+    }
+
+    /// The state of a mirrored partition.
+    pub struct PartitionStatus {
+        /// The partition.
+        pub index: PartitionIndex,
+        /// The first offset of the source, as last seen.
+        pub source_start: Offset,
+        /// The offset after the last copied record; `None` without a leader. It does not change after a promotion.
+        pub end: Option<Offset>,
+        /// The source's high watermark, as last seen. It does not change after a promotion.
+        pub source_end: Option<Offset>,
+        /// How long ago the source had no more than is here; for a promoted partition, at its promotion.
+        pub lag_ms: Option<u64>,
+        /// Why nothing is copied.
+        pub problem: Option<String>,
+        /// The problem is permanent: the source no longer continues this partition.
+        pub is_stopped: bool,
+    }
+}
