@@ -310,6 +310,7 @@ impl Catalog {
                         self.names.remove(&topic.name);
                     }
                     self.storage.drop_starts(*id);
+                    self.storage.mirrors.topics.remove(id);
                     changes.removed = topic.partition_ids().collect();
                     self.drop_moves(*id);
                     self.deleted.extend(Some(*id).filter(|_| self.level >= Level::TRANSACTIONS));

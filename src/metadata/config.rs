@@ -51,6 +51,9 @@ pub struct SettingsInForce {
     /// The settings for the tier.
     #[doc(hidden)]
     pub tier: TierSettings,
+    /// `read.only`: producers are refused.
+    #[doc(hidden)]
+    pub is_read_only: bool,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -95,6 +98,9 @@ pub const IN_SYNC_MIN: &str = "min.insync.replicas";
 /// A key that Kafka accepts, but lists only for topics that have set it.
 #[doc(hidden)]
 pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
+/// The key of the setting that refuses producers. Kafka has none.
+#[doc(hidden)]
+pub const READ_ONLY: &str = "read.only";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// Kafka's keys for the minimum and maximum age at which records are compacted.
@@ -133,6 +139,7 @@ impl Default for SettingsInForce {
             compaction: CompactionLimits::default(),
             keeps_everything: false,
             tier: TierSettings::default(),
+            is_read_only: false,
         }
     }
 }
@@ -214,7 +221,8 @@ impl SettingsInForce {
 
     /// Returns every setting that has an effect, by Kafka's key, with its effective value.
     pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
-        SETTINGS.iter().map(|setting| (setting.key, (setting.show)(self)))
+        let listed = SETTINGS.iter().filter(|setting| setting.key != READ_ONLY || self.is_read_only);
+        listed.map(|setting| (setting.key, (setting.show)(self)))
     }
 }
 

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::config::{self, INTERNAL_SEGMENT_BYTES};
+use crate::config::{self, INTERNAL_SEGMENT_BYTES, READ_ONLY};
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
@@ -139,6 +139,7 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known("message.timestamp.before.max.ms", Kind::Long, "9223372036854775807", Some("log.message.timestamp.before.max.ms"), "How far behind the broker's clock records may be."),
     known("segment.ms", Kind::Long, "604800000", None, "Age at which a segment is closed."),
     known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Maximum size of an index."),
+    known(READ_ONLY, Kind::Boolean, "false", None, "Whether producers are refused."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
@@ -194,8 +195,9 @@ fn trim(value: &str) -> &str {
 
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
-    let is_listed =
-        |known: &&SettingDefinition| known.key != INTERNAL_SEGMENT_BYTES || configs.contains_key(known.key);
+    let is_listed = |known: &&SettingDefinition| {
+        ![INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key) || configs.contains_key(known.key)
+    };
     let known = TOPIC_SETTINGS
         .iter()
         .filter(is_listed)

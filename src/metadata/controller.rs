@@ -449,6 +449,13 @@ fn mix(state: u64) -> u64 {
 fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided, Option<Change>), Refusal> {
     let topic = known(catalog, &request.name)?;
     check_partitions(request.partitions)?;
+    if let Some(mirrored) = catalog.mirrors().unpromoted(topic.id) {
+        let message = format!(
+            "topic {:?} belongs to mirror {:?}; add partitions at its source",
+            topic.name, mirrored.mirror
+        );
+        return Err(Refusal { reason: Reason::InvalidPartitions, message });
+    }
     if request.partitions <= topic.partitions {
         let message = format!(
             "topic {:?} has {}; {} number can only be raised, not set to {}",
@@ -516,7 +523,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal { reason: Reason::InvalidTopicName, message })
 }
 
-fn check_partitions(partitions: u32) -> Result<(), Refusal> {
+pub(crate) fn check_partitions(partitions: u32) -> Result<(), Refusal> {
     if (1..=PARTITIONS_MAX).contains(&partitions) {
         return Ok(());
     }

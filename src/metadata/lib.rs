@@ -18,6 +18,7 @@ pub mod coordinator_settings;
 mod decision;
 pub mod group_settings;
 pub mod health;
+pub mod mirror;
 pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::mirror::{MirrorChange, Mirrors};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
@@ -68,6 +69,8 @@ pub enum StorageChange {
         /// When it was moved to the trash.
         at: TimestampMs,
     },
+    /// Changes a mirror.
+    Mirror(Box<MirrorChange>),
 }
 
 /// Where a tiered partition begins. The records from here up to the local log start are in the bucket.
@@ -152,6 +155,8 @@ pub struct Storage {
     pub starts: BTreeMap<PartitionId, TierStart>,
     /// Whether the cluster comes from a backup.
     pub restore: ClusterRestore,
+    /// The mirrors of other clusters.
+    pub mirrors: Mirrors,
 }
 
 impl Storage {
@@ -227,7 +232,11 @@ impl Catalog {
 
     pub(crate) fn apply_storage(&mut self, change: StorageChange) -> PartitionChanges {
         match change {
-            StorageChange::Trash { id, at } => self.hide(id, Hidden::Trashed(at)),
+            StorageChange::Mirror(change) => return self.apply_mirror(*change),
+            StorageChange::Trash { id, at } => {
+                self.storage.mirrors.topics.remove(&id);
+                self.hide(id, Hidden::Trashed(at));
+            }
             StorageChange::Reveal { id, name } => {
                 if let Some(topic) =
                     self.topics.get_mut(&id).filter(|_| self.storage.hidden.remove(&id).is_some())

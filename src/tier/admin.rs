@@ -29,12 +29,15 @@ pub(crate) const OVERDUE: &str = "overdue";
 pub(crate) const DAMAGED_READS: &str =
     "objects were missing or corrupt when consumers read them; the log names them";
 
-/// Carries out a client's request, on the controller if it changes something.
+/// Carries out a client's request, on the controller if it changes something or concerns mirrors.
 pub(crate) async fn handle(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
-    service.tier()?;
+    let is_for_mirror = matches!(request, StorageRequest::Mirror(_));
+    if !is_for_mirror {
+        service.tier()?;
+    }
     let role = service.role().await;
     match role.controller {
-        _ if !request.alters() || role.is_controller() => carry_out(service, request).await,
+        _ if !request.alters() && !is_for_mirror || role.is_controller() => carry_out(service, request).await,
         Some(node) => rpc::call_long::<Result<_, String>>(service, &role, node, &Rpc::Admin(request))
             .await?
             .map_err(Error::Invalid),
@@ -49,6 +52,9 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
         )
     };
     Ok(match request {
+        StorageRequest::Mirror(request) => {
+            StorageResponse::Mirrors(service.mirrors().handle(request).await.map_err(Error::Invalid)?)
+        }
         StorageRequest::Status => nodes().await,
         StorageRequest::DescribeTopic(name) => {
             let tiered = service

@@ -5,7 +5,6 @@
 
 use core::cell::RefCell;
 use core::convert::Infallible;
-use core::ops::Range;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -17,8 +16,8 @@ use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
 use ringmain_shard::reason::Reason;
-use ringmain_wire::batch::{Batches, Marker, blank, stamp, strip_producer};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, TimestampMs};
+use ringmain_wire::batch::{Batches, Marker, blanks, stamp, strip_producer};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::{self, Cut, Entry};
@@ -225,13 +224,6 @@ async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offs
     Ok(())
 }
 
-/// Returns empty batches that cover `offsets`.
-fn blanks(offsets: Range<Offset>) -> Vec<u8> {
-    const OFFSETS_MAX: u32 = i32::MAX as u32;
-    let bases = (offsets.start.get()..offsets.end.get()).step_by(OFFSETS_MAX as usize).map(Offset);
-    bases.flat_map(|base| blank(base, base.plus(OFFSETS_MAX).min(offsets.end), LeaderEpoch(0))).collect()
-}
-
 /// If `batches` end at `log_end` with an empty batch, turns the last offset into a marker of no transaction. Empty batches are hidden from
 /// consumers, whose position would otherwise never reach the end of the partition.
 fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -> Vec<u8> {
@@ -239,16 +231,7 @@ fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -
     let Some(last) = last.filter(|last| last.records == 0 && last.next_offset() == log_end) else {
         return batches;
     };
-    let marker = Marker {
-        // Never allocated.
-        producer: ProducerId(i64::MAX),
-        epoch: ProducerEpoch(0),
-        commits: true,
-        coordinator_epoch: LeaderEpoch(0),
-        decided_at: None,
-        first: None,
-    };
-    let (mut marker, offset) = (marker.encode(time).to_vec(), Offset(log_end.get() - 1));
+    let (mut marker, offset) = (Marker::OF_NO_TRANSACTION.encode(time).to_vec(), Offset(log_end.get() - 1));
     stamp(&mut marker, offset, LeaderEpoch(0));
     batches.truncate(batches.len() - last.length as usize);
     [batches, blanks(last.base_offset..offset), marker].concat()

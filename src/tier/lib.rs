@@ -10,7 +10,8 @@
 //! 3. Only the controller deletes objects, and only while the cluster owns the prefix.
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
-//! `reader`, `ownership`, then `cut`, `backup`, `restore` and `cleanup`.
+//! `reader`, `ownership`, then `cut`, `backup`, `restore` and `cleanup`. Every node runs the service, also without a tier, because
+//! `mirrors` uses the same connections.
 
 pub mod bucket;
 pub mod cut;
@@ -28,6 +29,7 @@ mod fill;
 mod freeze;
 mod leader;
 mod listing;
+mod mirrors;
 mod ownership;
 mod reader;
 mod remote;

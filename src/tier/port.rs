@@ -6,6 +6,7 @@ use core::ops::Range;
 
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
+use ringmain_coordinators::groups::{Answer, CommitOffsets};
 use ringmain_metadata::catalog::{Catalog, Change};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
@@ -46,10 +47,12 @@ pub enum Request {
     Freeze(u64, Sender<()>),
     /// Resumes writing. The response is the snapshot, unless the shard has resumed on its own.
     Thaw(u64, Sender<Option<Vec<Snapshot>>>),
-    /// Appends restored batches that begin at the partition's end, as far as there is capacity. Responds with the bytes taken.
+    /// Appends restored or mirrored batches that begin at the partition's end, as far as there is capacity. Responds with the bytes taken.
     Append { partition: PartitionId, batches: Bytes, reply: Sender<Result<usize, Reason>> },
     /// Deletes a partition's local records below an offset.
     MoveLogStart(PartitionId, Offset),
+    /// To shard 0: commits a group's offsets, if this node is its coordinator.
+    Commit(CommitOffsets, Sender<Answer>),
     /// The response to the [`Call`] with this number.
     Respond(u64, Result<Response, Refusal>),
 }
@@ -118,6 +121,8 @@ pub enum Event {
     Call(ShardId, u64, Call),
     /// A message from the service of another node.
     Peer(NodeId, Bytes),
+    /// Shard 0 has sent a [`CatalogUpdate`].
+    CatalogChanged,
 }
 
 /// Something that a shard's client waits for.

@@ -238,11 +238,7 @@ pub(crate) async fn restore_topic(
             "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));
     }
-    let mut id = TopicId(
-        (u128::from(service.runtime.random()) << 64 | u128::from(service.runtime.random())).to_be_bytes(),
-    );
-    // A UUID of version 4.
-    (id.0[6], id.0[8]) = (id.0[6] & 0x0f | 0x40, id.0[8] & 0x3f | 0x80);
+    let id = TopicId::from_random([service.runtime.random(), service.runtime.random()]);
     service.submit(restored_topic(source, id, name, &key)).await?;
     while matches!(service.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
         service.sleep(POLL_INTERVAL / 5).await;

@@ -45,6 +45,10 @@ pub(crate) enum Rpc {
     Admin(StorageRequest),
     /// `bool`: whether the caller's request with this number is still being worked on.
     IsRunning(u64),
+    /// `Vec<Progress>`, for the mirrored partitions that the node leads.
+    MirrorProgress,
+    /// `Vec<(String, Committed)>`, for the groups that the node coordinates.
+    Commit(Vec<ringmain_mirror::host::GroupOffsets>),
 }
 
 #[derive(Archive, Serialize, Deserialize)]
@@ -127,7 +131,7 @@ pub(crate) async fn call_long<T: Body>(service: &Service, role: &Role, node: Nod
         }
         if !is_running {
             return Err(Error::Retry(format!(
-                "the controller, node {node}, has stopped responding or has no tier; the request may have been carried out"
+                "the controller, node {node}, has stopped responding or runs an older release; the request may have been carried out"
             )));
         }
         is_running =
@@ -178,6 +182,8 @@ async fn serve(service: &Service, from: NodeId, rpc: Rpc) -> Vec<u8> {
         Rpc::Admin(request) => {
             encode(&admin::carry_out(service, request).await.map_err(|error| error.to_string()))
         }
+        Rpc::MirrorProgress => encode(&service.mirrors().progress().await),
+        Rpc::Commit(groups) => encode(&crate::mirrors::commit_here(service, groups).await),
         Rpc::IsRunning(number) => encode(&service.rpc.running.borrow().contains(&(from, number))),
     }
 }

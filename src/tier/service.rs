@@ -17,10 +17,12 @@ use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::{Decided, Refusal};
 use ringmain_metadata::placement;
 use ringmain_metadata::storage::StorageChange;
+use ringmain_mirror::host::Stream;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::mirror::SourceTls;
 
 use crate::bucket::Bucket;
 use crate::port::{Call, CatalogUpdate, Event, Request, Response, Role};
@@ -33,7 +35,7 @@ use crate::{admin, backup, cleanup, fill, leader, ownership, reader, restore, rp
 /// The time limit of a search by timestamp. It is below that of clients, because a connection's later responses wait for it.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Time, randomness and threads for the service.
+/// Time, randomness, threads and connections for the service.
 pub trait Runtime {
     /// Reads the clocks.
     fn now(&self) -> Now;
@@ -44,8 +46,14 @@ pub trait Runtime {
     /// Runs CPU-bound work on another thread.
     fn compute(&self, computation: Computation) -> LocalBoxFuture<'static, Outcome>;
 
-    /// Returns a random number.
+    /// Returns an unpredictable number.
     fn random(&self) -> u64;
+    /// Connects to a broker of a mirror's source.
+    fn connect<'a>(
+        &self,
+        address: &'a str,
+        tls: Option<&'a SourceTls>,
+    ) -> LocalBoxFuture<'a, ringmain_mirror::Result<Box<dyn Stream>>>;
 }
 
 /// Runs `work` off the service's thread, which has to respond quickly while shards are frozen.
@@ -107,6 +115,7 @@ pub(crate) struct Service {
     catalog_updates: mpsc::Receiver<CatalogUpdate>,
     /// Counts the changes of the catalog.
     pub(crate) catalog_version: Cell<u64>,
+    pub(crate) catalog_changed: Notify,
     tier: Option<Remote>,
     /// The prefix that a whole cluster is restored from.
     pub(crate) source: Option<Remote>,
@@ -118,6 +127,7 @@ pub(crate) struct Service {
     pub(crate) backup: backup::State,
     pub(crate) fill: fill::State,
     pub(crate) restore: restore::State,
+    pub(crate) mirrors: ringmain_mirror::State,
 }
 
 /// Wakes a task early. A notification is remembered until the task waits.
@@ -171,10 +181,14 @@ pub async fn run(port: ServicePort, runtime: Rc<dyn Runtime>, ready: impl FnOnce
         backup: backup::State::default(),
         fill: fill::State::default(),
         restore: restore::State::default(),
+        mirrors: ringmain_mirror::State::default(),
+        catalog_changed: Notify::default(),
     };
     let start = async {
         // Shard 0 has sent the catalog by the time it responds.
-        service.role().await;
+        if service.tier.is_some() || service.source.is_some() {
+            service.role().await;
+        }
         if service.tier.is_some() {
             ownership::check_at_start(service).await?;
         }
@@ -183,7 +197,10 @@ pub async fn run(port: ServicePort, runtime: Rc<dyn Runtime>, ready: impl FnOnce
             ready();
             pending().await
         };
-        let mut tasks = vec![restored.boxed_local(), never(fill::run(service)), never(restore::run(service))];
+        let mut tasks = vec![restored.boxed_local(), never(service.mirrors().run())];
+        if service.tier.is_some() || service.source.is_some() {
+            tasks.extend([never(fill::run(service)), never(restore::run(service))]);
+        }
         if service.tier.is_some() {
             tasks.push(ownership::run(service).boxed_local());
             tasks.extend([never(leader::run(service)), never(starts::run(service))]);
@@ -207,6 +224,11 @@ impl Service {
     async fn handle(&self, event: Event) {
         let (shard, number, call) = match event {
             Event::Peer(node, message) => return rpc::handle(self, node, &message).await,
+            Event::CatalogChanged => {
+                // Applies the update, so that none pile up.
+                drop(self.catalog());
+                return self.catalog_changed.notify();
+            }
             Event::Call(shard, number, call) => (shard, number, call),
         };
         let result = match call {
@@ -229,7 +251,7 @@ impl Service {
             let reason = match error {
                 Error::Damaged(_) => Reason::PartitionDamaged,
                 Error::Store(_) | Error::Retry(_) => Reason::TimedOut,
-                Error::Invalid(_) if self.tier.is_none() => Reason::Unsupported,
+                Error::Invalid(ref message) if message == crate::NO_TIER => Reason::Unsupported,
                 Error::Invalid(_) => Reason::InvalidRequest,
             };
             Refusal { reason, message: error.to_string() }

@@ -165,6 +165,17 @@ impl fmt::Display for PartitionId {
     }
 }
 
+impl TopicId {
+    /// Returns a UUID of version 4 from random bits.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_random([high, low]: [u64; 2]) -> Self {
+        let mut id = (u128::from(high) << 64 | u128::from(low)).to_be_bytes();
+        (id[6], id[8]) = (id[6] & 0x0f | 0x40, id[8] & 0x3f | 0x80);
+        Self(id)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

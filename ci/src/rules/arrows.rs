@@ -21,7 +21,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("src/peer/", &["tls", "shard", "wire"]),
     ("src/hot/", &["shard", "wire"]),
     ("src/scheduling/", &["coordinators", "shard", "wire"]),
-    ("src/tier/", &["coordinators", "metadata", "shard", "wire"]),
+    ("src/mirror/", &["metadata", "access", "client", "shard", "wire"]),
+    ("src/tier/", &["mirror", "coordinators", "metadata", "shard", "wire"]),
     ("src/buckets/", &["tier"]),
     ("src/traces/", &["shard", "wire"]),
     (
@@ -49,6 +50,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         &[
             "node",
             "gateway",
+            "mirror",
             "tier",
             "buckets",
             "peer",

@@ -22,6 +22,7 @@ const LOGIC: &[&str] = &[
     "src/peer/",
     "src/hot/",
     "src/scheduling/",
+    "src/mirror/",
     "src/tier/",
     "src/traces/",
     "src/node/",

@@ -138,6 +138,11 @@ pub(super) const SETTINGS: &[Setting] = &[
         show: |settings| settings.min_insync_replicas.to_string(),
     },
     Setting {
+        key: super::READ_ONLY,
+        read: |settings, value| put(&mut settings.is_read_only, flag(value)),
+        show: |settings| settings.is_read_only.to_string(),
+    },
+    Setting {
         key: "remote.log.copy.disable",
         read: |settings, value| put(&mut settings.tier.is_copy_disabled, flag(value)),
         show: |settings| settings.tier.is_copy_disabled.to_string(),

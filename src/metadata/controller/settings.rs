@@ -114,6 +114,12 @@ pub(super) fn normalized(entry: &ConfigEntry) -> ConfigEntry {
 
 /// Converts settings to a form that means the same to a member that reads only `level`. Returns an error if there is no such form.
 pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<Vec<ConfigEntry>, Refusal> {
+    if level < Level::STORAGE && configs.iter().any(|entry| entry.key == config::READ_ONLY) {
+        return Err(refuse_config(format!(
+            "{} can be set once every node of the cluster runs this release",
+            config::READ_ONLY
+        )));
+    }
     if level >= Level::SAFEGUARDS {
         return Ok(configs);
     }

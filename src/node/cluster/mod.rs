@@ -255,7 +255,7 @@ impl ShardHost {
             Kind::Tier => {
                 let event =
                     || ringmain_tier::port::Event::Peer(from.node, Bytes::copy_from_slice(frame.payload));
-                self.state.tier_port().inspect(|port| port.send(event()));
+                self.state.service_port().inspect(|port| port.send(event()));
             }
             Kind::Alive
             | Kind::Hello

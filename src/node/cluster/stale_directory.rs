@@ -60,7 +60,9 @@ impl ShardHost {
             self.state.store.step_down(id);
         }
         self.state.catalog = Catalog::default();
-        self.state.tier_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Replace(Box::default())));
+        self.state
+            .service_port()
+            .inspect(|port| port.update_catalog(|| CatalogUpdate::Replace(Box::default())));
         self.state.timers.wake(Task::Unmute);
         self.groups.note_moved();
         self.transactions.note_moved();

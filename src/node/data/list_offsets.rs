@@ -383,7 +383,7 @@ fn begin_time_search(host: &mut ShardHost, search: TimeSearch, effects: &mut Eff
     let log_start = partition.map_or(Offset::ZERO, Partition::log_start);
     if partition.is_none_or(|partition| host.state.start_of(partition) == log_start) {
         handle_tier_time(host, search, log_start, Ok(None), effects);
-    } else if host.state.tier.is_some() {
+    } else if host.state.tier_port().is_some() {
         let call = Call::FindTime {
             partition: search.partition,
             time: (!search.is_latest).then_some(search.timestamp),

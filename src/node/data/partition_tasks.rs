@@ -119,7 +119,7 @@ fn delete_local(
 ) -> Result<Option<TaskDone>, Reason> {
     let partition = state.store.partition(id).ok_or(Reason::UnknownTopicOrPartition)?;
     let (start, log_start) = (state.start_of(partition), partition.log_start());
-    if !partition.is_led_here() && state.tier.is_some() {
+    if !partition.is_led_here() && state.tier_port().is_some() {
         return Err(Reason::NotLeader);
     }
     // Without this, the tier would be left with a gap, or with records that are reported as deleted.
@@ -244,7 +244,7 @@ impl ShardHost {
             PartitionTask::DeleteBefore(offset) => {
                 let offset = offset.unwrap_or(partition.high_watermark());
                 let deletion = Deletion { number, index, id, offset };
-                if self.state.tier.is_none()
+                if self.state.tier_port().is_none()
                     || offset <= self.state.start_of(partition)
                     || offset > partition.high_watermark()
                 {

@@ -410,6 +410,15 @@ impl ShardHost {
             }
             Err(code) => return refused(code.into()),
         }
+        if let Some(refusal) = self.state.catalog.refuse_writes(topic)
+            && let Some(error) = self.state.error_unless_stored(
+                partition,
+                &header,
+                PartError::because(refusal.reason, refusal.message),
+            )
+        {
+            return refused(error);
+        }
         if acks == Acks::All
             && let Some(error) = self.state.reject_if_replica_disks_full(partition)
             && let Some(error) = self.state.error_unless_stored(partition, &header, error)

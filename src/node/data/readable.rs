@@ -95,7 +95,7 @@ impl ShardState {
         }
         check_epoch(partition, part.leader_epoch)?;
         if part.offset < partition.log_start() {
-            return match self.tier {
+            return match self.tier_port() {
                 // The client retries, instead of skipping records that the tier has.
                 _ if part.offset >= Offset::ZERO
                     && ringmain_tier::shard::awaits_start(self.tier_port(), &self.catalog, id) =>

@@ -17,6 +17,7 @@ mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use self::routing::commit_for_mirror;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;

@@ -2,11 +2,13 @@
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::CommitOffsets;
 use ringmain_coordinators::groups::{
     Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, native, partition_of,
 };
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
+use ringmain_tier::port::Sender;
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::frame::NativeHeader;
@@ -39,6 +41,8 @@ pub(crate) enum GroupGather {
     MultiGroup(MultiGroupGather),
     /// A list, from all coordinators.
     List(GroupList),
+    /// The response to a mirror's commit.
+    Mirror(Sender<Answer>),
 }
 
 /// A native request as the client sent it.
@@ -283,6 +287,12 @@ impl ShardHost {
                 list.handle_part(place, part);
                 self.advance_group_gather(number);
             }
+            (Some(Waiting::Groups(GroupGather::Mirror(_))), response) => {
+                if let Some(Waiting::Groups(GroupGather::Mirror(reply))) = self.requests.remove(number) {
+                    // The service may have stopped waiting.
+                    let _ = reply.send(response);
+                }
+            }
             (_, response) => unreachable!("{response:?} answers no question"),
         }
     }
@@ -307,4 +317,16 @@ impl ShardHost {
             _ => None,
         }
     }
+}
+
+/// Commits offsets that a mirror has copied. The request is not forwarded to other nodes.
+pub(crate) fn commit_for_mirror(
+    host: &mut ShardHost,
+    now: Now,
+    commit: CommitOffsets,
+    reply: Sender<Answer>,
+    effects: &mut Effects<Mail>,
+) {
+    let number = host.requests.insert(Waiting::Groups(GroupGather::Mirror(reply)));
+    host.route_request(now, number, 0, Request::Commit(commit), effects);
 }

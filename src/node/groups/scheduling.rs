@@ -163,7 +163,7 @@ impl ShardHost {
     pub(super) fn advance_group_gather(&mut self, number: RequestNumber) {
         let Some(Waiting::Groups(gather)) = self.requests.get_mut(number) else { return };
         let (is_over, needs_queueing) = match gather {
-            GroupGather::One { .. } => return,
+            GroupGather::One { .. } | GroupGather::Mirror(_) => return,
             GroupGather::MultiGroup(several) => (several.is_over(), several.try_mark_queued()),
             GroupGather::List(list) => (list.is_over(), list.try_mark_queued()),
         };

@@ -1,4 +1,4 @@
-//! The native APIs for the tier and backups, which the tier service carries out.
+//! The native APIs for the tier, backups and mirrors, which the tier service carries out.
 
 use ringmain_access::audit::Description;
 use ringmain_metadata::controller::Refusal;
@@ -34,6 +34,7 @@ pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Fra
                 format!("topic {topic:?} restored as {name:?}")
             }
             StorageRequest::Claim => "tier claimed".to_owned(),
+            StorageRequest::Mirror(request) => request.describe()?,
             _ => return None,
         }))
     });

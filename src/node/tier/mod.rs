@@ -60,21 +60,28 @@ fn reset_limits(state: &mut ShardState) {
 }
 
 impl ShardState {
-    pub(crate) fn tier_port(&self) -> Option<&ShardPort> {
+    pub(crate) fn service_port(&self) -> Option<&ShardPort> {
         self.tier.as_ref().map(|tier| &tier.port)
+    }
+
+    /// Returns the connection to the service, if the node has a bucket.
+    pub(crate) fn tier_port(&self) -> Option<&ShardPort> {
+        self.service_port().filter(|port| port.has_bucket())
     }
 
     /// Returns until when the shard starts no write, because a backup takes a cut.
     pub(crate) fn frozen_until(&self) -> Option<Mono> {
-        self.tier_port()?.frozen_until()
+        self.service_port()?.frozen_until()
     }
 }
 
 /// Handles a change that the catalog has applied.
 pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
-    state.tier_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Apply(change.clone())));
+    state.service_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Apply(change.clone())));
     // A node that was started without a tier must not delete what the tier lacks.
-    if state.tier.is_none() && matches!(StorageChange::of_change(change), Some(StorageChange::SetStarts(_))) {
+    if state.tier_port().is_none()
+        && matches!(StorageChange::of_change(change), Some(StorageChange::SetStarts(_)))
+    {
         reset_limits(state);
     }
 }
@@ -83,7 +90,7 @@ pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
 pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) {
     let Some(tier) = &mut host.state.tier else { return };
     tier.port.expire_freeze(if host.life.is_serving() { now.mono } else { Mono(u64::MAX) });
-    while let Some(request) = host.state.tier_port().and_then(ShardPort::poll_request) {
+    while let Some(request) = host.state.service_port().and_then(ShardPort::poll_request) {
         if host.life.is_serving() {
             handle_request(host, now, request, effects);
         }
@@ -138,6 +145,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
         }
         // The service repeats this until it sees the result.
         Request::MoveLogStart(id, offset) => drop(store.move_log_start(id, offset, None)),
+        Request::Commit(commit, reply) => crate::groups::commit_for_mirror(host, now, commit, reply, effects),
         Request::Respond(number, result) => calls::complete(host, now.mono, number, result, effects),
     }
 }

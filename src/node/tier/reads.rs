@@ -17,7 +17,7 @@ use crate::host::requests::LocalFetch;
 
 /// Returns the log start, if the part may be read and lies below that.
 fn local_start(state: &ShardState, part: &FetchPart) -> Option<Offset> {
-    state.tier.as_ref()?;
+    state.tier_port()?;
     Some(state.readable(part).ok()?.log_start()).filter(|&log_start| part.offset < log_start)
 }
 

@@ -40,6 +40,10 @@ impl ShardHost {
 
     /// Ends a transaction in a partition that this shard leads.
     pub(super) fn write_marker(&mut self, now: Now, origin: Origin, partition: PartitionId, marker: Marker) {
+        if self.state.catalog.mirrors().unpromoted(partition.topic).is_some() {
+            // The transaction has no records here, and a marker would take an offset of the source.
+            return self.transactions.answer(origin, Answer::Marked);
+        }
         let number = self.requests.next_number();
         match self.state.store.mark(partition, &marker, now.wall, ticket(number, 0)) {
             Ok(Marked::Waiting) => drop(

@@ -15,6 +15,7 @@ mod joining;
 mod logins;
 mod loopback;
 mod membership;
+mod mirror;
 mod ports;
 mod reserve;
 mod setup;
@@ -207,7 +208,7 @@ struct Node {
     tls: Option<Arc<Tls>>,
     /// Exports spans until it is dropped.
     exporter: Option<Exporter>,
-    tier: Option<tier::Tier>,
+    tier: tier::Tier,
     /// Unlocked when the node is dropped.
     directory: DataDirectory,
 }
@@ -313,13 +314,10 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         .map(|_| Doorbell::create())
         .collect::<Result<_, _>>()
         .map_err(ServeError::Runtime)?;
-    let tier = setup
-        .tier
-        .as_ref()
-        .zip(tier_memory)
-        .map(|(settings, memory)| tier::Tier::start(settings, &memory, &doorbells));
-    let (tier, tier_ports) = tier.transpose().map_err(ServeError::Runtime)?.unzip();
-    let mut tier_ports = tier_ports.into_iter().flatten();
+    let settings = setup.tier.clone().unwrap_or_default();
+    let (tier, tier_ports) = tier::Tier::start(settings, &tier_memory.unwrap_or_default(), &doorbells)
+        .map_err(ServeError::Runtime)?;
+    let mut tier_ports = tier_ports.into_iter();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
         (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
@@ -416,7 +414,7 @@ impl Node {
         let (mut silent, mut is_tier_ready) = (self.shards.count(), false);
         while silent > 0 || !is_tier_ready {
             tokio::select! {
-                ready = tier::ready(&mut self.tier), if !is_tier_ready => is_tier_ready = ready.map(|()| true)?,
+                ready = self.tier.ready(), if !is_tier_ready => is_tier_ready = ready.map(|()| true)?,
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
                     ShardEvent::Ended(shard) => {
@@ -512,7 +510,7 @@ impl Node {
                 () = Self::wait_for_http_exit(&mut self.http) => if deadline.is_some() {
                     self.shards.request_shutdown();
                 },
-                error = tier::failed(&mut self.tier) => return Err(error),
+                error = self.tier.failed() => return Err(error),
                 () = too_late => return Err(ServeError::StopTookTooLong),
                 never = &mut wall_clock => match never {},
                 _ = disk_check.tick() => {

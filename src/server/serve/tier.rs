@@ -1,4 +1,4 @@
-//! Runs the tier service on a thread of its own.
+//! Runs the tier service, and with it the mirrors, on a thread of its own.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,12 +7,14 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::ClusterRestore;
+use ringmain_mirror::host::Stream;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::ring::Doorbell;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::settings::Settings;
 use ringmain_tier::shard::ShardPort;
 use ringmain_tier::{Runtime, ServicePort};
+use ringmain_wire::native::mirror::SourceTls;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -34,6 +36,7 @@ pub(super) struct Tier {
 }
 
 /// The part of each shard's memory that the tier takes.
+#[derive(Default)]
 pub(super) struct TierMemory {
     cache_bytes: usize,
     object_bytes: usize,
@@ -79,15 +82,16 @@ fn error(problem: String) -> ServeError {
 
 impl Tier {
     pub(super) fn start(
-        settings: &Settings,
+        settings: Settings,
         memory: &TierMemory,
         doorbells: &[Doorbell],
     ) -> std::io::Result<(Self, Vec<ShardPort>)> {
         let wakers =
             doorbells.iter().cloned().map(|doorbell| Box::new(move || doorbell.ring()) as _).collect();
-        let settings = Settings { object_bytes: memory.object_bytes, ..settings.clone() };
+        let settings = Settings { object_bytes: memory.object_bytes, ..settings };
         let (port, shards) = ServicePort::new(settings, wakers, memory.cache_bytes);
         let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_io()
             .enable_time()
             .max_blocking_threads(COMPUTE_THREADS)
             .thread_name("tier-compute")
@@ -107,27 +111,23 @@ impl Tier {
         std::thread::Builder::new().name("tier".to_owned()).spawn(move || runtime.block_on(serve()))?;
         Ok((Self { ready, failed, _stop: stop }, shards))
     }
-}
 
-/// Waits until the node may serve. Returns an error if it must not.
-pub(super) async fn ready(tier: &mut Option<Tier>) -> Result<(), ServeError> {
-    match tier.as_mut().map(|tier| &mut tier.ready) {
-        Some(ready) => match ready.await {
+    /// Waits until the node may serve. Returns an error if it must not.
+    pub(super) async fn ready(&mut self) -> Result<(), ServeError> {
+        match (&mut self.ready).await {
             Ok(()) => Ok(()),
-            Err(_) => Err(failed(tier).await),
-        },
-        None => Ok(()),
+            Err(_) => Err(self.failed().await),
+        }
     }
-}
 
-/// Waits until the service says that the node must stop. Never completes if there is none.
-pub(super) async fn failed(tier: &mut Option<Tier>) -> ServeError {
-    let Some(tier) = tier else { return std::future::pending().await };
-    error(
-        (&mut tier.failed)
-            .await
-            .unwrap_or_else(|_| "the tier service has panicked, which is a bug".to_owned()),
-    )
+    /// Waits until the service says that the node must stop.
+    pub(super) async fn failed(&mut self) -> ServeError {
+        error(
+            (&mut self.failed)
+                .await
+                .unwrap_or_else(|_| "the tier service has panicked, which is a bug".to_owned()),
+        )
+    }
 }
 
 struct Tokio {
@@ -148,6 +148,14 @@ impl Runtime for Tokio {
         computed
             .map(|computed| computed.ok().and_then(Result::ok).expect("a computation does not panic"))
             .boxed_local()
+    }
+
+    fn connect<'a>(
+        &self,
+        address: &'a str,
+        tls: Option<&'a SourceTls>,
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
+        super::mirror::connect(address, tls).boxed_local()
     }
 
     fn random(&self) -> u64 {

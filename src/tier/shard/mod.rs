@@ -21,7 +21,7 @@ use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 pub use self::cache::{Cache, Cached};
 use crate::cut::Snapshot;
 use crate::port::{Call, CatalogUpdate, Event, LocalRecords, Progress, Request, Status};
-use crate::stats::Stats;
+use crate::stats::{Metric, Stats};
 
 /// A shard resumes writing after this time even if the controller does not tell it to, which voids the cut.
 const FREEZE_MAX: Duration = Duration::from_millis(100);
@@ -72,12 +72,21 @@ impl ShardPort {
     pub fn update_catalog(&self, update: impl FnOnce() -> CatalogUpdate) {
         if let Some(catalog) = &self.catalog {
             let _ = catalog.send(update());
+            self.send(Event::CatalogChanged);
         }
     }
 
-    /// Returns the counters of the service.
-    pub fn stats(&self) -> &Stats {
-        &self.stats
+    /// Returns whether the node was started with a tier, or to restore a backup.
+    pub fn has_bucket(&self) -> bool {
+        self.has_tier || self.restores
+    }
+
+    /// Returns the counters of those parts of the service that are in use.
+    pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let mirrors =
+            ringmain_mirror::host::COUNTERS.into_iter().zip(self.stats.mirrors.iter().map(Metric::get));
+        let tier = self.stats.values().into_iter().filter(|_| self.has_bucket());
+        tier.chain(mirrors.filter(|_| self.stats.has_mirrors.get() > 0))
     }
 
     /// Records how far a partition is uploaded. Its [`limits`] have to be set again.

@@ -14,6 +14,7 @@ mod hot;
 mod http_logins;
 mod identity;
 mod members;
+mod mirror;
 mod openapi;
 mod outages;
 mod partners;

@@ -89,7 +89,7 @@ fn list_offset(node: &Beside, timestamp: i64) -> i64 {
     response.topics[0].partitions[0].offset
 }
 
-fn delete_records(node: &Beside, offset: i64) {
+pub(super) fn delete_records(node: &Beside, offset: i64) {
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: "orders", partitions }];
     let response = kafka_request(node, 2, &DeleteRecordsRequest { topics, timeout_ms: 30_000 });

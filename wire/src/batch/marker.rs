@@ -45,6 +45,17 @@ pub struct Marker {
 }
 
 impl Marker {
+    /// A marker that only takes up an offset. Its producer id is never allocated.
+    #[doc(hidden)]
+    pub const OF_NO_TRANSACTION: Self = Self {
+        producer: ProducerId(i64::MAX),
+        epoch: ProducerEpoch(0),
+        commits: true,
+        coordinator_epoch: LeaderEpoch(0),
+        decided_at: None,
+        first: None,
+    };
+
     /// Returns the coordinator's log position of the outcome, if a coordinator decided it.
     pub fn position(&self) -> Option<CoordinatorPosition> {
         self.decided_at.map(|offset| CoordinatorPosition { epoch: self.coordinator_epoch, offset })

@@ -48,7 +48,7 @@ pub use header::{
 pub use marker::{CoordinatorPosition, Marker};
 pub use record_check::{RecordCheck, RecordFacts};
 pub use records::{Headers, Record, RecordReader, Records};
-pub use retain::{blank, edit_values, emptied, retain};
+pub use retain::{blank, blanks, edit_values, emptied, retain};
 pub use stamp::{stamp, stamp_append_time, stamp_max_timestamp, stamp_producer, strip_producer};
 pub use validate::{ProduceLimits, check, check_produced};
 

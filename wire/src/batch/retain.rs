@@ -156,6 +156,14 @@ pub fn edit_values(
     Ok(batch)
 }
 
+/// Returns as many [`blank`] batches as it takes to span `offsets`; none if there are none.
+#[must_use]
+pub fn blanks(offsets: core::ops::Range<Offset>) -> Vec<u8> {
+    const OFFSETS_MAX: u32 = i32::MAX as u32;
+    let bases = (offsets.start.get()..offsets.end.get()).step_by(OFFSETS_MAX as usize).map(Offset);
+    bases.flat_map(|base| blank(base, base.plus(OFFSETS_MAX).min(offsets.end), LeaderEpoch(0))).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -46,6 +46,26 @@ pub enum MirrorRequest {
     Delete(String),
 }
 
+impl MirrorRequest {
+    /// Returns the request's line in the audit log, if it changes something.
+    pub fn describe(&self) -> Option<String> {
+        match self {
+            Self::Status(_) | Self::Create { is_dry_run: true, .. } => None,
+            Self::Create { spec, .. } => {
+                Some(format!("mirror {:?} of {:?} created", spec.name, spec.source.brokers))
+            }
+            Self::CreateScratch { of, name, .. } => {
+                Some(format!("mirror {name:?} created for a drill of {of:?}"))
+            }
+            Self::Promote { name, is_forced: true, .. } => {
+                Some(format!("forced promotion of mirror {name:?} requested"))
+            }
+            Self::Promote { name, .. } => Some(format!("promotion of mirror {name:?} requested")),
+            Self::Delete(name) => Some(format!("mirror {name:?} deleted")),
+        }
+    }
+}
+
 /// Text that is left out of debug output.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Secret(pub String);

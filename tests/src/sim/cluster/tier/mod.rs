@@ -20,6 +20,7 @@ use std::task::Wake;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use ringmain::metadata::catalog::Catalog;
+use ringmain_mirror::host::Stream;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::cut::CUTS;
@@ -28,6 +29,7 @@ use ringmain_tier::settings::Settings;
 use ringmain_tier::shard::ShardPort;
 use ringmain_tier::{Runtime, ServicePort};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
+use ringmain_wire::native::mirror::SourceTls;
 use tokio::sync::oneshot;
 
 use self::bucket::{Change, SimBucket};
@@ -191,6 +193,14 @@ struct SimRuntime {
 }
 
 impl Runtime for SimRuntime {
+    fn connect<'a>(
+        &self,
+        address: &'a str,
+        _: Option<&'a SourceTls>,
+    ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
+        unreachable!("this run has no mirror, but connects to {address}")
+    }
+
     fn now(&self) -> Now {
         let now = self.bucket.state().now;
         Now {

@@ -1,0 +1,230 @@
+//! Serves requests about mirrors, on the controller.
+
+use core::fmt::Display;
+use std::collections::BTreeMap;
+
+use ringmain_client::scram::Mechanism;
+use ringmain_metadata::controller::check_name;
+use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
+use ringmain_wire::native::mirror::{
+    MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, TopicState, TopicStatus,
+};
+
+use crate::host::{Committed, Progress};
+use crate::source::{Client, Metadata, Position};
+use crate::{Result, Service, pattern};
+
+/// The number of items that a message names.
+const NAMED_MAX: usize = 10;
+/// The limit on a mirror's options, most of which are certificates.
+const SPEC_BYTES_MAX: usize = 512 << 10;
+/// A mirror moves the cluster's producer ids to a random one of this many ranges. All stay exact as JSON numbers.
+const PRODUCER_RANGES: u64 = 4095;
+const PRODUCER_RANGE_BITS: u32 = 40;
+
+/// Lists the first few of `items`.
+pub(crate) fn some_of(items: &[impl Display]) -> String {
+    let named: Vec<String> = items.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let more = items.len() - named.len();
+    if more > 0 { format!("{} and {more} more", named.join(", ")) } else { named.join(", ") }
+}
+
+pub(crate) fn access_problem(error: &str) -> String {
+    format!("ACLs and quotas are not copied: {error}; --no-access leaves them out")
+}
+
+fn check_spec(spec: &MirrorSpec) -> Result<()> {
+    check_name(&spec.name).map_err(|refusal| refusal.message.replacen("topic", "mirror", 1))?;
+    if !rkyv::to_bytes::<rkyv::rancor::Error>(spec).is_ok_and(|bytes| bytes.len() <= SPEC_BYTES_MAX) {
+        return Err(format!("a mirror's options and certificates may have {SPEC_BYTES_MAX} bytes at most"));
+    }
+    match spec.source.login.as_ref().map(|login| &login.mechanism) {
+        Some(name) if name != "PLAIN" && Mechanism::named(name).is_none() => {
+            Err(format!("{name:?} is not supported; use SCRAM-SHA-256, SCRAM-SHA-512 or PLAIN"))
+        }
+        _ => pattern::compile(&spec.topics).map(drop),
+    }
+}
+
+fn outline(mirror: &Mirror) -> MirrorStatus {
+    let MirrorSpec { name, source, topics, throttle, copies_access } = &mirror.spec;
+    MirrorStatus {
+        name: name.clone(),
+        brokers: source.brokers.clone(),
+        pattern: topics.clone(),
+        throttle: *throttle,
+        copies_access: *copies_access,
+        is_promoted: mirror.is_promoted,
+        ..MirrorStatus::default()
+    }
+}
+
+impl Service<'_> {
+    /// Carries out a request.
+    ///
+    /// # Errors
+    /// Fails if the request is invalid, the source cannot be used, or the metadata cannot be changed.
+    pub async fn handle(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>> {
+        let status = match request {
+            MirrorRequest::Status(name) => {
+                let names = name.map_or_else(
+                    || self.host.catalog().mirrors().by_name.keys().cloned().collect(),
+                    |name| vec![name],
+                );
+                let progress = self.cluster_progress().await;
+                return names.iter().map(|name| self.status(name, &progress)).collect();
+            }
+            MirrorRequest::Create { spec, is_dry_run, adopt } => {
+                self.create(spec, None, is_dry_run, &adopt).await?
+            }
+            MirrorRequest::CreateScratch { of, name, scratch } => {
+                let spec = MirrorSpec { name, copies_access: false, ..self.mirror(&of)?.spec };
+                if scratch.prefix.starts_with('_') || check_name(&scratch.prefix).is_err() {
+                    return Err(format!("{:?} cannot precede the names of topics", scratch.prefix));
+                }
+                self.create(spec, Some(scratch), false, &[]).await?
+            }
+            MirrorRequest::Promote { name, topics, is_forced } => {
+                self.promote(&name, topics.as_deref(), is_forced).await?
+            }
+            MirrorRequest::Delete(name) => {
+                let status = self.status(&name, &self.cluster_progress().await)?;
+                self.host.submit(MirrorChange::Delete(name).into_command()).await?;
+                status
+            }
+        };
+        Ok(vec![status])
+    }
+
+    async fn create(
+        &self,
+        spec: MirrorSpec,
+        scratch: Option<Scratch>,
+        is_dry_run: bool,
+        adopt: &[TopicId],
+    ) -> Result<MirrorStatus> {
+        check_spec(&spec)?;
+        let mut client = Client::new(spec.source.clone());
+        let metadata = client.metadata(self.host, None).await?;
+        let mirror = Mirror { spec, cluster: metadata.cluster.clone(), scratch, ..Mirror::default() };
+        if is_dry_run {
+            return self.dry_run(&mut client, &mirror, &metadata).await;
+        }
+        let follow = |&id: &TopicId| {
+            let name = self
+                .host
+                .catalog()
+                .visible(id)
+                .map(|topic| topic.name.clone())
+                .ok_or(format!("there is no topic {id}"))?;
+            let source = metadata.topics.get(&*name).ok_or(format!("the source has no topic {name:?}"))?.id;
+            Ok(MirrorChange::Follow {
+                mirror: mirror.spec.name.clone(),
+                id,
+                source,
+                at: self.host.now().wall,
+                new: None,
+            })
+        };
+        let adopted = adopt.iter().map(follow).collect::<Result<Vec<_>>>()?;
+        let range = if mirror.scratch.is_some() { 0 } else { 1 + self.host.random() % PRODUCER_RANGES };
+        let Mirror { spec, cluster, scratch, .. } = mirror.clone();
+        let set = MirrorChange::Set {
+            spec,
+            cluster,
+            scratch,
+            producers_from: ProducerId((range << PRODUCER_RANGE_BITS).cast_signed()),
+        };
+        for change in [set].into_iter().chain(adopted) {
+            self.host.submit(change.into_command()).await?;
+        }
+        // The mirror exists by now, so a failure is reported as one of its problems.
+        let session = self.session(&mirror);
+        drop(self.survey(&session, &mut *session.copier.lock().await, &mirror).await);
+        self.status(&mirror.spec.name, &self.cluster_progress().await)
+    }
+
+    async fn dry_run(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+    ) -> Result<MirrorStatus> {
+        let (plan, mut status) = (self.plan_topics(client, mirror, metadata).await?, outline(mirror));
+        status.notes.extend(plan.notes());
+        status.problems.extend(
+            plan.problems.iter().map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
+        );
+        if mirror.spec.copies_access {
+            let planned = self.plan_access(client, &mirror.spec.name, metadata, &mut status.notes).await;
+            status.problems.extend(planned.err().map(|error| access_problem(&error)));
+        }
+        let partitions = |topic: &std::rc::Rc<str>| {
+            (0..metadata.topics[topic].leaders.len() as i32)
+                .map(|index| (topic.clone(), index))
+                .collect::<Vec<_>>()
+        };
+        let names = plan.topics.iter().flat_map(partitions);
+        let leaders: Vec<_> =
+            names.filter_map(|name| Some((name.clone(), metadata.leader(&name).ok()?.clone()))).collect();
+        let starts = client.offsets(self.host, &leaders, Position::Start).await;
+        let ends = client.offsets(self.host, &leaders, Position::HighWatermark).await;
+        for topic in &plan.topics {
+            let describe = |name| PartitionStatus {
+                source_start: starts.get(&name).and_then(|start| start.clone().ok()).unwrap_or_default(),
+                source_end: ends.get(&name).and_then(|end| end.clone().ok()),
+                problem: metadata.leader(&name).err().or_else(|| ends[&name].clone().err()),
+                index: PartitionIndex(name.1.cast_unsigned()),
+                ..PartitionStatus::default()
+            };
+            let partitions = partitions(topic).into_iter().map(describe).collect();
+            status.topics.push(TopicStatus { name: topic.to_string(), partitions, ..TopicStatus::default() });
+        }
+        Ok(status)
+    }
+
+    pub(crate) fn status(
+        &self,
+        name: &str,
+        progress: &BTreeMap<PartitionId, Progress>,
+    ) -> Result<MirrorStatus> {
+        let mirror = self.mirror(name)?;
+        let (session, catalog, mut status) = (self.session(&mirror), self.host.catalog(), outline(&mirror));
+        for (topic, mirrored) in catalog.topics_of_mirror(name) {
+            let describe = |id: PartitionId| {
+                let mut status =
+                    progress.get(&id).map(|progress| progress.status.clone()).unwrap_or_default();
+                let stopped = mirrored.stopped.get(&id.index).cloned();
+                (status.index, status.is_stopped) = (id.index, stopped.is_some());
+                PartitionStatus { problem: stopped.or(status.problem), ..status }
+            };
+            let partitions = match mirrored.state {
+                TopicState::Promoted => mirrored.promoted.clone(),
+                _ => topic.partition_ids().map(describe).collect(),
+            };
+            status.topics.push(TopicStatus {
+                name: topic.name.clone(),
+                id: topic.id,
+                state: mirrored.state,
+                partitions,
+            });
+        }
+        status.topics.sort_by(|one, other| one.name.cmp(&other.name));
+        let report = session.report.borrow();
+        let groups = |result: Committed| {
+            report.groups.iter().filter(move |(_, it)| **it == result).map(|(group, _)| group.clone())
+        };
+        let in_use: Vec<String> = groups(Committed::InUse).collect();
+        let in_use = (!in_use.is_empty())
+            .then(|| format!("groups with members here keep their own offsets ({})", some_of(&in_use)));
+        status.notes = report.notes.iter().cloned().chain(in_use).collect();
+        status.groups = groups(Committed::Done).collect();
+        if !mirror.is_promoted {
+            status.problems = session.problems();
+            status.groups_lag_ms =
+                report.groups_at.map(|at| self.host.now().mono.since(at).as_millis() as u64);
+        }
+        Ok(status)
+    }
+}

@@ -1,0 +1,331 @@
+//! Copies the records of the partitions that this node leads: one loop for each mirror and source broker.
+
+use core::cell::RefCell;
+use core::time::Duration;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use bytes::{Buf, Bytes};
+use futures_util::StreamExt;
+use futures_util::future::join;
+use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_shard::reason::Reason;
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchHeader, Batches};
+use ringmain_wire::ids::{Offset, PartitionId, TopicId};
+use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
+use ringmain_wire::native::mirror::TopicState;
+
+use crate::connection::{Reply, check};
+use crate::follower::{Compaction, Cursor, FETCH_WAIT, Failure, Follower};
+use crate::host::Log;
+use crate::source::{Client, Position, by_topic};
+use crate::{Result, Service};
+
+/// The size limits of a response, and of one partition in it.
+const FETCH_BYTES_MAX: u64 = 8 << 20;
+const PARTITION_BYTES_MAX: i32 = 4 << 20;
+/// From this version on, a fetch names topics by id.
+const FETCH_BY_ID: i16 = 13;
+/// How long a partition without capacity may hold up the others.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_PAUSE: Duration = Duration::from_millis(2);
+const CONCURRENT_PARTITIONS: usize = 32;
+/// A compacted topic may always be behind for this long, so that a tiny `delete.retention.ms` does not stop its first copy.
+const COMPACTED_LAG_MIN: Duration = Duration::from_secs(10 * 60);
+
+pub(crate) type Shared = Rc<RefCell<Follower>>;
+
+/// Returns how long a compacted topic may be behind.
+pub(crate) fn compacted_lag_max_ms(topic: &ringmain_metadata::catalog::Topic) -> Option<u64> {
+    let compaction = topic.settings_in_force().limits().compaction?;
+    Some(compaction.delete_retention_ms.max(COMPACTED_LAG_MIN.as_millis() as u64))
+}
+
+impl Service<'_> {
+    /// Returns whether records are to be appended to a partition.
+    pub(crate) fn is_copied(&self, id: PartitionId) -> bool {
+        let catalog = self.host.catalog();
+        let topic = catalog.mirrors().topics.get(&id.topic);
+        topic.is_some_and(|topic| {
+            topic.state == TopicState::Mirroring && !topic.stopped.contains_key(&id.index)
+        })
+    }
+
+    /// Returns the partitions of a mirror that are copied from `address`, or with `None` from nowhere.
+    fn followers_at(&self, mirror: &str, address: Option<&Rc<str>>) -> Vec<Shared> {
+        let is_there = |follower: &&Shared| {
+            let follower = follower.borrow();
+            follower.mirror == mirror
+                && follower.leader.as_ref().map(|leader| &leader.address) == address
+                && self.is_copied(follower.log.partition)
+        };
+        self.state.followers.borrow().values().filter(is_there).cloned().collect()
+    }
+
+    async fn fail(&self, follower: &Shared, failure: Failure) {
+        let (Failure::Retry(message) | Failure::Stop(message)) = &failure;
+        let id = follower.borrow().log.partition;
+        tracing::debug!("mirroring {} starts over: {message}", self.host.catalog().name_of(id));
+        follower.borrow_mut().handle_error(self.host.now().mono, message.clone());
+        // If this fails, the next attempt finds the same reason.
+        if let Failure::Stop(reason) = failure
+            && self.host.submit(MirrorChange::Stop(id, reason.clone()).into_command()).await.is_ok()
+        {
+            tracing::error!("the mirror has stopped {}: {reason}", self.host.catalog().name_of(id));
+        }
+    }
+
+    /// Finds the source's leaders for the partitions that have none.
+    pub(crate) async fn route(&self, mirror: &Mirror) {
+        let (name, mut client) = (&mirror.spec.name, Client::new(mirror.spec.source.clone()));
+        let mut pause = Duration::from_millis(100);
+        while self.is_current(mirror) && !self.followers_at(name, None).is_empty() {
+            let metadata = client.metadata(self.host, Some(&mirror.cluster)).await;
+            for follower in self.followers_at(name, None) {
+                let leader =
+                    metadata.as_ref().map_err(|error| Failure::Retry(error.clone())).and_then(|metadata| {
+                        let Follower { name, source_id, .. } = &*follower.borrow();
+                        let ids =
+                            [*source_id, metadata.topics.get(&name.0).map_or(*source_id, |topic| topic.id)];
+                        if ids[0] != ids[1] && !ids.contains(&TopicId::default()) {
+                            return Err(Failure::Stop(
+                                "the source's topic was deleted and created again".to_owned(),
+                            ));
+                        }
+                        Ok(metadata.leader(name)?.clone())
+                    });
+                match leader {
+                    Ok(leader) => follower.borrow_mut().leader = Some(leader),
+                    Err(failure) => self.fail(&follower, failure).await,
+                }
+            }
+            self.host.sleep(pause).await;
+            pause = (2 * pause).min(Duration::from_secs(2));
+        }
+    }
+
+    /// Copies from one broker until it leads none of the mirror's partitions.
+    pub(crate) async fn fetch_from(&self, mirror: &Mirror, address: &Rc<str>) {
+        let mut client = Client::new(mirror.spec.source.clone());
+        let mut appending: Vec<(Shared, Bytes, Mono)> = Vec::new();
+        for round in 0.. {
+            let mut followers = self.followers_at(&mirror.spec.name, Some(address));
+            if followers.is_empty() || !self.is_current(mirror) {
+                break;
+            }
+            // The source fills a response in the order of the request.
+            let first = round % followers.len();
+            followers.rotate_left(first);
+            let fetch = async {
+                self.place_cursors(&mut client, mirror, &followers).await;
+                self.throttle(mirror).await;
+                followers.retain(|follower| follower.borrow().cursor.is_some());
+                if followers.is_empty() {
+                    self.host.sleep(25 * RETRY_PAUSE).await;
+                    return Err(String::new());
+                }
+                self.fetch(&mut client, mirror, address, &followers).await
+            };
+            // The next fetch does not wait for the appends. If one fails, its partition has no cursor, and its response is dropped.
+            let (reply, ()) = join(fetch, self.append_all(core::mem::take(&mut appending))).await;
+            // Another loop may have taken such a partition over, at an earlier offset.
+            followers
+                .retain(|it| it.borrow().leader.as_ref().is_some_and(|leader| leader.address == *address));
+            for (follower, result) in self.handle_response(mirror, followers, reply) {
+                match result {
+                    Ok(batches) => appending.push((follower, batches.into(), self.host.now().mono)),
+                    Err(failure) => self.fail(&follower, failure).await,
+                }
+            }
+        }
+        self.append_all(appending).await;
+    }
+
+    /// Compares both logs of the partitions that have no cursor.
+    async fn place_cursors(&self, client: &mut Client, mirror: &Mirror, followers: &[Shared]) {
+        let unplaced = followers.iter().filter(|follower| follower.borrow().cursor.is_none());
+        let unplaced: BTreeMap<PartitionId, &Shared> =
+            unplaced.map(|it| (it.borrow().log.partition, it)).collect();
+        if unplaced.is_empty() {
+            return;
+        }
+        let mut logs = self.host.logs(&unplaced.keys().copied().collect::<Vec<_>>()).await;
+        logs.retain(|log| {
+            log.high_watermark == log.end && log.epoch == unplaced[&log.partition].borrow().log.epoch
+        });
+        let named = |log: &Log| {
+            let follower = unplaced[&log.partition].borrow();
+            Some((follower.name.clone(), follower.leader.clone()?))
+        };
+        let partitions: Vec<_> = logs.iter().filter_map(named).collect();
+        let starts = client.offsets(self.host, &partitions, Position::Start).await;
+        let firsts = match &mirror.scratch {
+            Some(scratch) => {
+                let mut firsts = client.offsets(self.host, &partitions, Position::StableEnd).await;
+                let since =
+                    client.offsets(self.host, &partitions, Position::Time(scratch.since.get().max(0))).await;
+                firsts.extend(since.into_iter().filter(|(_, offset)| *offset != Ok(Offset(-1))));
+                firsts
+            }
+            None => starts.clone(),
+        };
+        let ends = client.offsets(self.host, &partitions, Position::LogEnd).await;
+        let place = async |log: Log| {
+            let (follower, Some((name, _))) = (unplaced[&log.partition], named(&log)) else { return };
+            let placed = self.last_batch(log).await.map_err(Failure::Retry).and_then(|last| {
+                let source = starts[&name].clone()?..ends[&name].clone()?;
+                Cursor::new(log.end, last, source, firsts[&name].clone()?)
+            });
+            match placed {
+                Ok(cursor) => {
+                    let mut follower = follower.borrow_mut();
+                    follower.source_start =
+                        if log.end == Offset::ZERO { cursor.fetch_at } else { follower.source_start };
+                    follower.cursor = Some(cursor);
+                }
+                Err(failure) => self.fail(follower, failure).await,
+            }
+        };
+        futures_util::stream::iter(logs).for_each_concurrent(CONCURRENT_PARTITIONS, place).await;
+    }
+
+    /// Returns the last local batch, in the form in which a mirror would have stored it.
+    async fn last_batch(&self, log: Log) -> Result<Option<BatchHeader>> {
+        if log.local_start >= log.end {
+            return Ok(None);
+        }
+        let unreadable = |reason: Reason| format!("the last local batch cannot be read: {reason}");
+        let pieces = self.host.read(log, Offset(log.end.get() - 1)).await.map_err(unreadable)?;
+        let batches = pieces.iter().flat_map(|piece| Batches::new(piece).map_while(core::result::Result::ok));
+        let (header, batch) = batches.last().ok_or_else(|| unreadable(Reason::TimedOut))?;
+        // An adopted topic's batches still have their producers.
+        let converted = crate::batches::convert(batch, Vec::new(), log.end);
+        Ok(converted.ok().and_then(|converted| converted.overlap).or(Some(header)))
+    }
+
+    /// Waits until the bytes that were fetched are within the mirror's rate.
+    async fn throttle(&self, mirror: &Mirror) {
+        let until = self.state.throttled_until.borrow().get(&mirror.spec.name).copied().unwrap_or_default();
+        while self.host.now().mono < until && mirror.spec.throttle.is_some() && self.is_current(mirror) {
+            self.host.sleep(until.since(self.host.now().mono).min(FETCH_WAIT)).await;
+        }
+    }
+
+    async fn fetch(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        address: &Rc<str>,
+        followers: &[Shared],
+    ) -> Result<Reply> {
+        let wanted = |follower: &Shared| {
+            let Follower { name: (topic, partition), source_id, leader, cursor, .. } = &*follower.borrow();
+            let partition = FetchPartition {
+                partition: *partition,
+                current_leader_epoch: leader.as_ref()?.epoch,
+                fetch_offset: cursor.as_ref()?.fetch_at.get(),
+                partition_max_bytes: PARTITION_BYTES_MAX,
+                ..Default::default()
+            };
+            Some((Rc::clone(topic), (*source_id, partition)))
+        };
+        let (names, partitions): (Vec<_>, Vec<_>) = followers.iter().filter_map(wanted).unzip();
+        let topics =
+            by_topic(names.iter().map(|name| &**name).zip(partitions)).map(|(topic, all)| FetchTopic {
+                topic,
+                topic_id: all[0].0,
+                partitions: all.into_iter().map(|(_, partition)| partition).collect(),
+            });
+        let request = FetchRequest {
+            max_wait_ms: FETCH_WAIT.as_millis() as i32,
+            min_bytes: 1,
+            max_bytes: mirror
+                .spec
+                .throttle
+                .map_or(FETCH_BYTES_MAX, |rate| (rate / 4).clamp(1, FETCH_BYTES_MAX))
+                as i32,
+            isolation_level: 1,
+            topics: topics.collect(),
+            ..Default::default()
+        };
+        client.send(self.host, address, &request).await
+    }
+
+    /// Returns the batches for each partition that is in a response, or why there are none.
+    fn handle_response(
+        &self,
+        mirror: &Mirror,
+        followers: Vec<Shared>,
+        reply: Result<Reply>,
+    ) -> Vec<(Shared, core::result::Result<Vec<u8>, Failure>)> {
+        let followers = followers.into_iter().filter(|follower| follower.borrow().cursor.is_some());
+        let decoded = reply.as_ref().map_err(Clone::clone).and_then(|reply| {
+            let response: FetchResponse<'_> = reply.decode()?;
+            check(response.error_code, "a fetch").map(|()| (response.responses, reply.version >= FETCH_BY_ID))
+        });
+        let (topics, is_by_id) = match decoded {
+            Ok(decoded) => decoded,
+            Err(error) => return followers.map(|follower| (follower, Err(error.clone().into()))).collect(),
+        };
+        let key = |name: &Rc<str>, id: TopicId, index: i32| {
+            (is_by_id.then_some(id).ok_or_else(|| Rc::clone(name)), index)
+        };
+        let key_of = |follower: &Follower| key(&follower.name.0, follower.source_id, follower.name.1);
+        let mut followers: BTreeMap<_, Shared> =
+            followers.map(|it| (key_of(&it.borrow()), Rc::clone(&it))).collect();
+        let (now, catalog, mut results) = (self.host.now(), self.host.catalog(), Vec::new());
+        for topic in topics {
+            let name: Rc<str> = topic.topic.into();
+            for data in topic.partitions {
+                let Some(follower) = followers.remove(&key(&name, topic.topic_id, data.partition_index))
+                else {
+                    continue;
+                };
+                let id = follower.borrow().log.partition.topic;
+                let compaction =
+                    catalog.by_id(id).and_then(compacted_lag_max_ms).zip(catalog.mirrors().topics.get(&id));
+                let compaction = compaction.map(|(lag_max_ms, topic)| Compaction {
+                    is_overdue: now.wall.get() > topic.current_at.get().saturating_add_unsigned(lag_max_ms),
+                });
+                let result = follower.borrow_mut().handle_fetched(data, compaction);
+                results.push((follower, result));
+            }
+        }
+        if let Some(rate) = mirror.spec.throttle {
+            let bytes: usize = results.iter().flat_map(|(_, batches)| batches).map(Vec::len).sum();
+            let mut throttled_until = self.state.throttled_until.borrow_mut();
+            let until = throttled_until.entry(mirror.spec.name.clone()).or_default();
+            *until = now.mono.max(*until) + Duration::from_secs_f64(bytes as f64 / rate.max(1) as f64);
+        }
+        results
+    }
+
+    async fn append_all(&self, all: Vec<(Shared, Bytes, Mono)>) {
+        let until = self.host.now().mono + APPEND_TIMEOUT;
+        let append = async |(follower, mut batches, seen): (Shared, Bytes, Mono)| {
+            let id = follower.borrow().log.partition;
+            // Checked before each append, so that none follows a leader's final report for a promotion.
+            while !batches.is_empty() && self.is_copied(id) {
+                match self.host.append(id, batches.clone()).await {
+                    Ok(taken) => {
+                        batches.advance(taken);
+                        self.state.copied_bytes.update(|bytes| bytes + taken as u64);
+                    }
+                    Err(Reason::OverBudget) if self.host.now().mono < until => {
+                        self.host.sleep(RETRY_PAUSE).await
+                    }
+                    Err(reason) => {
+                        return self
+                            .fail(&follower, format!("records cannot be appended: {reason}").into())
+                            .await;
+                    }
+                }
+            }
+            if batches.is_empty() {
+                follower.borrow_mut().handle_appended(seen);
+            }
+        };
+        futures_util::stream::iter(all).for_each_concurrent(CONCURRENT_PARTITIONS, append).await;
+    }
+}

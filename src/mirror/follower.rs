@@ -1,0 +1,226 @@
+//! The state of a mirrored partition on its leader.
+
+use core::time::Duration;
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchHeader, blanks};
+use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::kafka::Records;
+use ringmain_wire::kafka::fetch::PartitionData;
+use ringmain_wire::native::mirror::PartitionStatus;
+
+use crate::batches::{self, Converted};
+use crate::connection::check;
+use crate::host::Log;
+use crate::source::{Leader, Name};
+
+/// How long the source may hold a fetch that finds no records.
+pub(crate) const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// An error is reported once it has lasted this long, which an election does not.
+const REPORT_AFTER: Duration = Duration::from_secs(3);
+
+/// A partition during one epoch of this node's leadership.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    pub(crate) mirror: String,
+    pub(crate) name: Name,
+    pub(crate) source_id: TopicId,
+    pub(crate) log: Log,
+    /// `None` until the source's metadata has named one.
+    pub(crate) leader: Option<Leader>,
+    /// `None` until both logs have been looked at.
+    pub(crate) cursor: Option<Cursor>,
+    /// Records below this offset are to be deleted.
+    pub(crate) source_start: Offset,
+    source_end: Option<Offset>,
+    /// When the source last had no more than is here.
+    current_at: Mono,
+    pub(crate) has_caught_up: bool,
+    /// A high watermark that has not been reached yet, and when it was seen.
+    next_goal: Option<(Offset, Mono)>,
+    /// The last error, and since when nothing has succeeded.
+    error: Option<(String, Mono)>,
+}
+
+/// Where a partition continues.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Cursor {
+    /// The local end, once the batches that are being appended are there.
+    pub(crate) end: Offset,
+    pub(crate) fetch_at: Offset,
+    /// The last local batch, until it has been compared.
+    last: Option<BatchHeader>,
+}
+
+/// Why a partition does not continue.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Retry(String),
+    Stop(String),
+}
+
+impl From<String> for Failure {
+    fn from(message: String) -> Self {
+        Self::Retry(message)
+    }
+}
+
+/// How compaction affects a topic.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Compaction {
+    /// The topic has been behind for so long that the source may have dropped tombstones.
+    pub(crate) is_overdue: bool,
+}
+
+impl Cursor {
+    /// Decides where to continue a local log, whose last batch is `last`, from a source with the offsets `source`. An empty log begins at
+    /// `first`.
+    pub(crate) fn new(
+        end: Offset,
+        last: Option<BatchHeader>,
+        source: core::ops::Range<Offset>,
+        first: Offset,
+    ) -> Result<Self, Failure> {
+        if end == Offset::ZERO {
+            Ok(Self { end, fetch_at: first, last: None })
+        } else if source.end < end {
+            Err(Failure::Stop(format!(
+                "the source was truncated: it ends at offset {}, and the mirror at {end}",
+                source.end
+            )))
+        } else if source.start > end {
+            Err(Failure::Stop(format!(
+                "the source has deleted offsets {end} to {} before they were copied",
+                source.start.get() - 1
+            )))
+        } else {
+            let last = last.filter(|_| source.start < end);
+            Ok(Self { end, fetch_at: if last.is_some() { Offset(end.get() - 1) } else { end }, last })
+        }
+    }
+}
+
+impl Follower {
+    pub(crate) fn new(now: Mono, mirror: String, name: Name, source_id: TopicId, log: Log) -> Self {
+        let (leader, cursor, source_start, source_end, next_goal, error) = Default::default();
+        Self {
+            mirror,
+            name,
+            source_id,
+            log,
+            leader,
+            cursor,
+            source_start,
+            source_end,
+            current_at: now,
+            has_caught_up: false,
+            next_goal,
+            error,
+        }
+    }
+
+    /// Starts over, by looking for the source's leader.
+    pub(crate) fn handle_error(&mut self, now: Mono, message: String) {
+        (self.leader, self.cursor) = (None, None);
+        self.error = Some((message, self.error.take().map_or(now, |(_, since)| since)));
+    }
+
+    /// Handles the response to a fetch at the cursor. Returns the batches to append, and moves the cursor past them.
+    pub(crate) fn handle_fetched(
+        &mut self,
+        data: PartitionData<'_>,
+        compaction: Option<Compaction>,
+    ) -> Result<Vec<u8>, Failure> {
+        check(data.error_code, "a fetch")?;
+        let (Some(cursor), Records::Within(fetched)) = (self.cursor, data.records) else {
+            return Ok(Vec::new());
+        };
+        let diverged = || {
+            Failure::Stop(format!(
+                "the source has other records than the mirror before offset {}",
+                cursor.end
+            ))
+        };
+        let Converted { mut batches, mut end, has_gaps, overlap } =
+            batches::convert(fetched, data.aborted_transactions.unwrap_or_default(), cursor.end).map_err(
+                |error| match error {
+                    batches::Error::Corrupt(problem) => {
+                        Failure::Retry(format!("a batch is corrupt or older than Kafka 0.11: {problem}"))
+                    }
+                    batches::Error::Diverged => diverged(),
+                },
+            )?;
+        self.source_start = self.source_start.max(Offset(data.log_start_offset));
+        self.source_end = Some(Offset(data.high_watermark));
+        if fetched.is_empty() {
+            if cursor.fetch_at <= end || cursor.fetch_at.get() < data.high_watermark {
+                return Ok(batches);
+            }
+            // The source has no records, but its offsets do not begin at 0.
+            (batches, end) = (blanks(end..cursor.fetch_at), cursor.fetch_at);
+        } else if cursor
+            .last
+            .is_some_and(|last| !batches::matches(&last, overlap.as_ref(), compaction.is_some()))
+        {
+            return Err(diverged());
+        } else if has_gaps && compaction.is_some_and(|compaction| compaction.is_overdue) {
+            let reason =
+                "the mirror was behind for longer than delete.retention.ms, and may have missed tombstones";
+            return Err(Failure::Stop(reason.to_owned()));
+        }
+        self.cursor = Some(Cursor { end, fetch_at: end, last: None });
+        Ok(batches)
+    }
+
+    /// Records that the batches of a response that arrived at `seen` have been appended.
+    pub(crate) fn handle_appended(&mut self, seen: Mono) {
+        let Some((cursor, source_end)) = self.cursor.zip(self.source_end) else { return };
+        self.error = None;
+        // Under a steady load the end is never that of the source, but it reaches earlier ones.
+        if let Some((_, at)) = self.next_goal.take_if(|(goal, _)| *goal <= cursor.end) {
+            (self.current_at, self.has_caught_up) = (at, true);
+        }
+        if source_end <= cursor.end {
+            (self.current_at, self.has_caught_up) = (seen, true);
+        } else {
+            self.next_goal.get_or_insert((source_end, seen));
+        }
+    }
+
+    pub(crate) fn status(&self, now: Mono) -> PartitionStatus {
+        let (end, lag) = (self.log.high_watermark, now.since(self.current_at));
+        // A fetch is waiting at the source, and would have returned with any record.
+        let is_waiting = self.source_end.is_some_and(|source_end| source_end <= end) && lag < 2 * FETCH_WAIT;
+        let error = self.error.as_ref().filter(|(_, since)| now >= *since + REPORT_AFTER);
+        PartitionStatus {
+            index: PartitionIndex(self.name.1.cast_unsigned()),
+            source_start: self.source_start,
+            end: Some(end),
+            source_end: self.source_end,
+            lag_ms: Some(if is_waiting { 0 } else { lag.as_millis() as u64 }),
+            problem: error.map(|(message, _)| message.clone()),
+            is_stopped: false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_continues_only_within_the_offsets_of_the_source() {
+        let fetch_at = |end, source: core::ops::Range<i64>| {
+            let cursor = Cursor::new(
+                Offset(end),
+                None,
+                Offset(source.start)..Offset(source.end),
+                Offset(source.start),
+            );
+            cursor.map(|cursor| cursor.fetch_at.get()).map_err(|failure| format!("{failure:?}"))
+        };
+        assert_eq!([fetch_at(0, 5..9), fetch_at(5, 5..9), fetch_at(9, 5..9)], [Ok(5), Ok(5), Ok(9)]);
+        assert!(fetch_at(4, 5..9).unwrap_err().starts_with("Stop(\"the source has deleted offsets 4 to 4"));
+        assert!(fetch_at(10, 5..9).unwrap_err().starts_with("Stop(\"the source was truncated"));
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the offsets of the source's groups.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use ringmain_metadata::mirror::Mirror;
+use ringmain_wire::ids::{Offset, PartitionId};
+use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse};
+use ringmain_wire::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
+use ringmain_wire::kafka::{Api, ErrorCode};
+
+use crate::connection::check;
+use crate::host::GroupOffsets;
+use crate::service::local_name;
+use crate::source::{Client, Metadata, Name};
+use crate::{Result, Service};
+
+/// From this version on, an OffsetFetch may name several groups.
+const FETCHES_SEVERAL: i16 = 8;
+const GROUPS_PER_REQUEST: usize = 100;
+
+/// A group of the source, as far as it concerns some partitions.
+pub(crate) struct Group {
+    pub(crate) offsets: GroupOffsets,
+    pub(crate) has_members: bool,
+    /// Why its offsets are not known, such as an open transaction.
+    pub(crate) problem: Option<String>,
+}
+
+impl Service<'_> {
+    /// Returns the groups that have offsets in `partitions`, or may have.
+    pub(crate) async fn source_groups(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        partitions: &BTreeMap<Name, PartitionId>,
+    ) -> Result<Vec<Group>> {
+        let mut groups = BTreeMap::new();
+        for broker in &metadata.brokers {
+            let reply = client.send(self.host, broker, &ListGroupsRequest::default()).await?;
+            let listed: ListGroupsResponse<'_> = reply.decode()?;
+            check(listed.error_code, "its groups")?;
+            // Share groups have no such offsets.
+            let listed: Vec<_> = listed
+                .groups
+                .into_iter()
+                .filter(|group| !group.group_type.eq_ignore_ascii_case("share"))
+                .collect();
+            for group in &listed {
+                let offsets =
+                    GroupOffsets { group: local_name(mirror, &group.group_id), offsets: Vec::new() };
+                let has_members = !["Empty", "Dead"].contains(&&*group.group_state);
+                groups.insert(group.group_id.to_string(), Group { offsets, has_members, problem: None });
+            }
+            let mut add = |id: &str, code: ErrorCode, offset: Option<(&str, i32, i64, Option<&str>)>| {
+                let Some(group) = groups.get_mut(id) else { return };
+                let partition = offset.map(|(topic, index, ..)| partitions.get(&(Rc::from(topic), index)));
+                if partition != Some(None) && code != ErrorCode::GroupIdNotFound {
+                    group.problem =
+                        group.problem.take().or(check(code, &format!("the offsets of group {id:?}")).err());
+                }
+                if let Some((&partition, (_, _, offset @ 0.., metadata))) = partition.flatten().zip(offset) {
+                    group.offsets.offsets.push((
+                        partition,
+                        Offset(offset),
+                        metadata.unwrap_or_default().to_owned(),
+                    ));
+                }
+            };
+            let is_batched = client.version(self.host, broker, Api::OffsetFetch).await? >= FETCHES_SEVERAL;
+            for page in listed.chunks(if is_batched { GROUPS_PER_REQUEST } else { 1 }) {
+                let wanted = page.iter().map(|group| OffsetFetchRequestGroup {
+                    group_id: &group.group_id,
+                    topics: None,
+                    ..Default::default()
+                });
+                let request = OffsetFetchRequest {
+                    group_id: &page[0].group_id,
+                    topics: None,
+                    groups: wanted.collect(),
+                    require_stable: true,
+                };
+                let reply = client.send(self.host, broker, &request).await?;
+                let response: OffsetFetchResponse<'_> = reply.decode()?;
+                add(request.group_id, response.error_code, None);
+                for (topic, it) in response
+                    .topics
+                    .iter()
+                    .flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)))
+                {
+                    add(
+                        request.group_id,
+                        it.error_code,
+                        Some((topic, it.partition_index, it.committed_offset, it.metadata.as_deref())),
+                    );
+                }
+                for group in &response.groups {
+                    add(&group.group_id, group.error_code, None);
+                    for (topic, it) in group
+                        .topics
+                        .iter()
+                        .flat_map(|topic| topic.partitions.iter().map(move |it| (&*topic.name, it)))
+                    {
+                        add(
+                            &group.group_id,
+                            it.error_code,
+                            Some((topic, it.partition_index, it.committed_offset, it.metadata.as_deref())),
+                        );
+                    }
+                }
+            }
+        }
+        groups.values_mut().for_each(|group| group.offsets.offsets.sort_unstable());
+        Ok(groups
+            .into_values()
+            .filter(|group| group.problem.is_some() || !group.offsets.offsets.is_empty())
+            .collect())
+    }
+}

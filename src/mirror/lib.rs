@@ -1,0 +1,32 @@
+//! Mirrors: copies topics, groups' offsets, ACLs and quotas from a Kafka or Ringmain cluster. No IO: it runs as a future over a [`Host`].
+//!
+//! Each partition's leader fetches its records from the source. The controller copies everything else, and serves requests. Three rules
+//! keep a mirrored partition a prefix of its source:
+//!
+//! 1. Only committed records are fetched, and they are appended only at the offsets that they have at the source.
+//! 2. After a change of leader on either side, or any error, the last local batch is fetched again and compared.
+//! 3. A partition that the source does not continue is stopped in the metadata, so that no later leader resumes it.
+//!
+//! Reading order: `host`, `connection` and `source` (the two sides), `batches`, `follower` and `fetcher` (records), `topics`, `groups`,
+//! `access` and `controller` (the rest), `promotion`, `admin`, and `service`, which runs them.
+
+pub mod host;
+
+mod access;
+mod admin;
+mod batches;
+mod connection;
+mod controller;
+mod fetcher;
+mod follower;
+mod groups;
+mod pattern;
+mod promotion;
+mod service;
+mod source;
+mod topics;
+
+pub use service::{Service, State};
+
+/// An error is a message for the operator.
+pub type Result<T> = core::result::Result<T, String>;

@@ -1,0 +1,247 @@
+//! A node's mirrors: tracks the partitions that it leads, and starts the tasks that they and the controller need.
+
+use core::cell::{Cell, RefCell};
+use core::convert::Infallible;
+use core::pin::pin;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use futures_util::StreamExt;
+use futures_util::future::select;
+use futures_util::stream::FuturesUnordered;
+use ringmain_metadata::mirror::Mirror;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::mirror::{PartitionStatus, TopicState};
+
+use crate::controller::Session;
+use crate::fetcher::Shared;
+use crate::follower::Follower;
+use crate::host::{Host, Progress};
+
+const SCAN_INTERVAL: Duration = Duration::from_millis(250);
+const CONCURRENT_DELETIONS: usize = 32;
+
+/// The state of a node's mirrors.
+#[derive(Default)]
+pub struct State {
+    pub(crate) followers: RefCell<BTreeMap<PartitionId, Shared>>,
+    /// By mirror. There are none unless this node is the controller.
+    pub(crate) sessions: RefCell<BTreeMap<String, Rc<Session>>>,
+    pub(crate) throttled_until: RefCell<BTreeMap<String, Mono>>,
+    pub(crate) copied_bytes: Cell<u64>,
+}
+
+/// A node's mirrors. All its tasks run on one thread, and none holds a `RefCell` borrow while it waits.
+#[derive(Clone, Copy)]
+pub struct Service<'a> {
+    /// The node.
+    pub host: &'a dyn Host,
+    /// Lives as long as the node runs.
+    pub state: &'a State,
+}
+
+/// At most one of each runs for a mirror. A task ends when it has no more work, or the mirror's options have changed.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Route,
+    Fetch(Rc<str>),
+    DeleteRecords,
+    Control,
+}
+
+impl Service<'_> {
+    /// Runs the mirrors. Without any, it only wakes when the metadata changes.
+    pub async fn run(self) -> Infallible {
+        let (mut running, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut next_scan = self.scan_after(Duration::ZERO);
+        loop {
+            let finish = async {
+                while let Some(key) = tasks.next().await {
+                    running.remove(&key);
+                }
+                core::future::pending::<Infallible>().await
+            };
+            let wanted = match select(next_scan, pin!(finish)).await {
+                futures_util::future::Either::Left((wanted, _)) => wanted,
+                futures_util::future::Either::Right((never, _)) => match never {},
+            };
+            next_scan = self.scan_after(SCAN_INTERVAL);
+            tasks.extend(
+                wanted.into_iter().filter(|key| running.insert(key.clone())).map(|key| self.run_task(key)),
+            );
+        }
+    }
+
+    async fn run_task(self, key: (String, Task)) -> (String, Task) {
+        if let Some(mirror) = self.mirror(&key.0).ok().as_ref() {
+            match &key.1 {
+                Task::Route => self.route(mirror).await,
+                Task::Fetch(address) => self.fetch_from(mirror, address).await,
+                Task::DeleteRecords => self.delete_records(mirror).await,
+                Task::Control => self.control(mirror).await,
+            }
+        }
+        key
+    }
+
+    /// Returns a mirror, without the ACLs and quotas that it has copied.
+    pub(crate) fn mirror(&self, name: &str) -> crate::Result<Mirror> {
+        let catalog = self.host.catalog();
+        let Mirror { spec, cluster, scratch, is_promoted, .. } = catalog
+            .mirrors()
+            .by_name
+            .get(name)
+            .ok_or_else(|| ringmain_metadata::mirror::unknown_mirror(name))?;
+        let (spec, cluster, scratch) = (spec.clone(), cluster.clone(), scratch.clone());
+        Ok(Mirror { spec, cluster, scratch, is_promoted: *is_promoted, ..Mirror::default() })
+    }
+
+    /// Returns whether a mirror still exists as it is.
+    pub(crate) fn is_current(&self, mirror: &Mirror) -> bool {
+        self.host.catalog().mirrors().by_name.get(&mirror.spec.name).is_some_and(|it| {
+            (&it.spec, &it.cluster, it.is_promoted) == (&mirror.spec, &mirror.cluster, mirror.is_promoted)
+        })
+    }
+
+    fn scan_after<'a>(
+        self,
+        pause: Duration,
+    ) -> futures_util::future::LocalBoxFuture<'a, BTreeSet<(String, Task)>>
+    where
+        Self: 'a,
+    {
+        Box::pin(async move {
+            self.host.sleep(pause).await;
+            while self.host.catalog().mirrors().by_name.is_empty() {
+                self.host.publish(None);
+                self.state.followers.take();
+                self.state.sessions.take();
+                self.state.throttled_until.take();
+                self.host.catalog_changed().await;
+            }
+            self.scan().await
+        })
+    }
+
+    /// Updates the counters, and returns the tasks that should run.
+    async fn scan(&self) -> BTreeSet<(String, Task)> {
+        let (is_controller, progress) = (self.host.is_controller().await, self.progress().await);
+        let catalog = self.host.catalog();
+        let (mirrors, mut sessions) = (&catalog.mirrors().by_name, self.state.sessions.borrow_mut());
+        sessions.retain(|name, _| is_controller && mirrors.contains_key(name));
+        let statuses = || progress.iter().map(|progress| &progress.status);
+        let lag = |status: &PartitionStatus| u64::try_from(status.source_end?.get() - status.end?.get()).ok();
+        self.host.publish(Some([
+            statuses().filter_map(lag).sum(),
+            statuses().filter_map(|status| status.lag_ms).max().unwrap_or(0) / 1000,
+            statuses().filter(|status| status.is_stopped).count() as u64,
+            statuses().filter(|status| status.problem.is_some() && !status.is_stopped).count() as u64,
+            sessions.values().map(|session| session.problems().len() as u64).sum(),
+            self.state.copied_bytes.get(),
+        ]));
+
+        let mut tasks: BTreeSet<_> =
+            mirrors.keys().filter(|_| is_controller).map(|name| (name.clone(), Task::Control)).collect();
+        for follower in self.state.followers.borrow().values().map(|follower| follower.borrow()) {
+            if self.is_copied(follower.log.partition) {
+                let task = follower
+                    .leader
+                    .as_ref()
+                    .map_or(Task::Route, |leader| Task::Fetch(Rc::clone(&leader.address)));
+                tasks.insert((follower.mirror.clone(), task));
+                tasks.extend(deletion(&follower).map(|_| (follower.mirror.clone(), Task::DeleteRecords)));
+            }
+        }
+        tasks
+    }
+
+    /// Returns the state of the mirrored partitions that this node leads.
+    pub async fn progress(&self) -> Vec<Progress> {
+        // Read before the logs, which then include all appends from before a promotion.
+        let states: BTreeMap<PartitionId, TopicState> = {
+            let catalog = self.host.catalog();
+            let topics =
+                catalog.mirrors().topics.iter().filter(|(_, topic)| topic.state != TopicState::Promoted);
+            let topics =
+                topics.filter_map(|(&id, topic)| Some((catalog.by_id(id)?.partition_ids(), topic.state)));
+            topics.flat_map(|(ids, state)| ids.map(move |id| (id, state))).collect()
+        };
+        let logs = self.host.logs(&states.keys().copied().collect::<Vec<_>>()).await;
+        let (now, catalog) = (self.host.now().mono, self.host.catalog());
+        let (mut before, mut progress) = (self.state.followers.take(), Vec::new());
+        for log in logs {
+            let id = log.partition;
+            let Some((topic, mirrored)) =
+                catalog.by_id(id.topic).zip(catalog.mirrors().topics.get(&id.topic))
+            else {
+                continue;
+            };
+            let follower = before
+                .remove(&id)
+                .filter(|follower| follower.borrow().log.epoch == log.epoch)
+                .unwrap_or_else(|| {
+                    let name = (
+                        source_name(&catalog.mirrors().by_name[&mirrored.mirror], &topic.name).into(),
+                        id.index.get().cast_signed(),
+                    );
+                    Rc::new(RefCell::new(Follower::new(
+                        now,
+                        mirrored.mirror.clone(),
+                        name,
+                        mirrored.source,
+                        log,
+                    )))
+                });
+            follower.borrow_mut().log = log;
+            let mut status = follower.borrow().status(now);
+            if let Some(reason) = mirrored.stopped.get(&id.index) {
+                (status.problem, status.is_stopped) = (Some(reason.clone()), true);
+            }
+            let is_final = states[&id] == TopicState::Promoting && log.high_watermark == log.end;
+            progress.push(Progress {
+                partition: id,
+                epoch: log.epoch,
+                is_final,
+                has_caught_up: follower.borrow().has_caught_up,
+                status,
+            });
+            self.state.followers.borrow_mut().insert(id, follower);
+        }
+        progress
+    }
+
+    /// Returns the reports of the latest leaders of all mirrored partitions.
+    pub(crate) async fn cluster_progress(&self) -> BTreeMap<PartitionId, Progress> {
+        let mut all = self.host.gather_progress().await;
+        all.sort_by_key(|progress| progress.epoch);
+        all.into_iter().map(|progress| (progress.partition, progress)).collect()
+    }
+
+    /// Deletes the records that the source has deleted.
+    async fn delete_records(&self, mirror: &Mirror) {
+        let due = |follower: &Shared| {
+            let follower = follower.borrow();
+            let is_wanted = follower.mirror == mirror.spec.name && self.is_copied(follower.log.partition);
+            Some((follower.log.partition, deletion(&follower).filter(|_| is_wanted)?))
+        };
+        let deletions: Vec<_> = self.state.followers.borrow().values().filter_map(due).collect();
+        let delete = |(id, offset)| self.host.delete_before(id, offset);
+        futures_util::stream::iter(deletions).for_each_concurrent(CONCURRENT_DELETIONS, delete).await;
+    }
+}
+
+fn deletion(follower: &Follower) -> Option<ringmain_wire::ids::Offset> {
+    Some(follower.source_start.min(follower.log.high_watermark)).filter(|&offset| offset > follower.log.start)
+}
+
+/// Returns the local name of a topic or group of the source.
+pub(crate) fn local_name(mirror: &Mirror, name: &str) -> String {
+    [mirror.scratch.as_ref().map_or("", |scratch| &scratch.prefix), name].concat()
+}
+
+/// The inverse of [`local_name`].
+pub(crate) fn source_name<'a>(mirror: &Mirror, name: &'a str) -> &'a str {
+    mirror.scratch.as_ref().and_then(|scratch| name.strip_prefix(&scratch.prefix)).unwrap_or(name)
+}

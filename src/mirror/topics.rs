@@ -1,0 +1,184 @@
+//! Copies topics, their numbers of partitions, and their settings.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::config::{self, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
+use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
+use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
+use ringmain_wire::ids::TopicId;
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
+};
+use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::mirror::TopicState;
+
+use crate::connection::check;
+use crate::service::local_name;
+use crate::source::{Client, Metadata};
+use crate::{Result, Service, pattern};
+
+/// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
+pub(crate) const TOPIC_RESOURCE: i8 = 2;
+const SET_ON_TOPIC: i8 = 1;
+const TOPICS_PER_REQUEST: usize = 500;
+
+type Settings = BTreeMap<String, String>;
+
+/// The changes that bring a mirror's topics up to date.
+#[derive(Default)]
+pub(crate) struct Plan {
+    /// The source's topics that are copied, or will be.
+    pub(crate) topics: Vec<Rc<str>>,
+    /// Each with its topic at the source.
+    pub(crate) commands: Vec<(Rc<str>, Command)>,
+    /// Why topics of the source are not copied, or not in full.
+    pub(crate) problems: Vec<(Rc<str>, String)>,
+    /// The topics to which each note applies.
+    notes: BTreeMap<String, Vec<Rc<str>>>,
+}
+
+impl Plan {
+    pub(crate) fn notes(&self) -> impl Iterator<Item = String> {
+        self.notes.iter().map(|(note, topics)| format!("{note} ({})", crate::admin::some_of(topics)))
+    }
+}
+
+/// Returns whether a setting is copied only when its topic is created, so that each cluster decides on its own tier.
+fn is_for_tier(key: &str) -> bool {
+    key.starts_with("remote.") || key.starts_with("local.retention.")
+}
+
+/// Returns the local settings for a topic with `replicas` replicas, and notes on those that differ from the source's.
+fn translate(described: &[DescribeConfigsResourceResult<'_>], replicas: u16) -> (Settings, Vec<String>) {
+    let defaults: BTreeMap<&str, String> = SettingsInForce::default().values().collect();
+    let (mut settings, mut notes) = (Settings::new(), Vec::new());
+    for setting in described {
+        let (key, Some(value)) = (&*setting.name, setting.value.as_deref()) else { continue };
+        let mut value = config::normalized(key, value).into_owned();
+        // A value from the source's broker settings is copied if it makes a difference.
+        let is_wanted = setting.config_source == SET_ON_TOPIC
+            || defaults.get(key).is_some_and(|default| *default != value);
+        if !is_wanted || key == READ_ONLY || key.ends_with(".replication.throttled.replicas") {
+            continue;
+        }
+        if key.starts_with("flush.") {
+            notes.push(format!("{key} is not copied: it would acknowledge records before they are synced"));
+            continue;
+        }
+        if key == IN_SYNC_MIN && value.parse().is_ok_and(|needed: u16| needed > replicas) {
+            notes.push(format!("{key}={value} becomes {replicas}, the number of replicas here"));
+            value = replicas.to_string();
+        }
+        let entry = ConfigEntry { key: key.to_owned(), value };
+        if config::check(&entry).is_ok() {
+            notes.extend(
+                config::difference(key, &entry.value)
+                    .map(|difference| format!("{key}={}: {difference}", entry.value)),
+            );
+            settings.insert(entry.key, entry.value);
+        } else {
+            notes.push(format!("{key}={} is not supported", entry.value));
+        }
+    }
+    (settings, notes)
+}
+
+fn entries(settings: Settings) -> Vec<ConfigEntry> {
+    settings.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect()
+}
+
+/// Returns the command that gives a topic these settings, unless it has them.
+fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
+    let is_stale = |key: &&String| {
+        !is_for_tier(key) && !key.ends_with(".throttled.replicas") && !settings.contains_key(*key)
+    };
+    let unset: Vec<String> = topic.configs.keys().filter(is_stale).cloned().collect();
+    settings.retain(|key, value| !is_for_tier(key) && topic.configs.get(key) != Some(value));
+    let alter =
+        AlterTopic { name: topic.name.clone(), set: entries(settings), unset, ..AlterTopic::default() };
+    (alter.set.len() + alter.unset.len() > 0).then_some(Command::Alter(alter))
+}
+
+impl Service<'_> {
+    pub(crate) async fn plan_topics(
+        &self,
+        client: &mut Client,
+        mirror: &Mirror,
+        metadata: &Metadata,
+    ) -> Result<Plan> {
+        let pattern = pattern::compile(&mirror.spec.topics)?;
+        let is_wanted = |name: &&Rc<str>| !name.starts_with("__") && pattern.is_match(name);
+        let (names, mut plan): (Vec<&Rc<str>>, _) =
+            (metadata.topics.keys().filter(is_wanted).collect(), Plan::default());
+        for page in names.chunks(TOPICS_PER_REQUEST) {
+            let resources = page.iter().map(|name| DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name,
+                configuration_keys: None,
+            });
+            let request = DescribeConfigsRequest { resources: resources.collect(), ..Default::default() };
+            let reply = client.send(self.host, &metadata.origin, &request).await?;
+            for result in reply.decode::<DescribeConfigsResponse<'_>>()?.results {
+                let Some(&name) = page.iter().find(|name| ****name == *result.resource_name) else {
+                    continue;
+                };
+                let planned = check(result.error_code, "its settings")
+                    .and_then(|()| self.plan_topic(mirror, metadata, name, &result.configs, &mut plan));
+                plan.problems.extend(planned.err().map(|problem| (Rc::clone(name), problem)));
+            }
+        }
+        Ok(plan)
+    }
+
+    fn plan_topic(
+        &self,
+        mirror: &Mirror,
+        metadata: &Metadata,
+        name: &Rc<str>,
+        described: &[DescribeConfigsResourceResult<'_>],
+        plan: &mut Plan,
+    ) -> Result<()> {
+        let (catalog, source) = (self.host.catalog(), &metadata.topics[name]);
+        let (local, partitions) = (catalog.by_name(&local_name(mirror, name)), source.leaders.len() as u32);
+        let replication_factor =
+            local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
+        let (settings, notes) = translate(described, replication_factor);
+        let mut commands = Vec::new();
+        if let Some(topic) = local {
+            let mirrored =
+                catalog.mirrors().topics.get(&topic.id).filter(|topic| topic.mirror == mirror.spec.name);
+            let mirrored = mirrored.ok_or(
+                "this cluster has another topic of that name; delete it, or leave it out with --topics",
+            )?;
+            // The partitions' leaders report a topic that was created again.
+            if mirrored.state != TopicState::Mirroring
+                || ![source.id, TopicId::default()].contains(&mirrored.source)
+            {
+                return Ok(());
+            }
+            commands.extend(
+                (partitions > topic.partitions)
+                    .then(|| MirrorChange::AddPartitions(topic.id, partitions).into_command()),
+            );
+            commands.extend(alter(topic, settings));
+        } else {
+            let id = TopicId::from_random([self.host.random(), self.host.random()]);
+            let new = NewTopic {
+                name: local_name(mirror, name),
+                partitions,
+                replication_factor,
+                configs: entries(settings),
+            };
+            let (mirror, at) = (mirror.spec.name.clone(), self.host.now().wall);
+            commands.push(
+                MirrorChange::Follow { mirror, id, source: source.id, at, new: Some(new) }.into_command(),
+            );
+        }
+        plan.topics.push(Rc::clone(name));
+        plan.commands.extend(commands.into_iter().map(|command| (Rc::clone(name), command)));
+        notes.into_iter().for_each(|note| plan.notes.entry(note).or_default().push(Rc::clone(name)));
+        Ok(())
+    }
+}

@@ -1,0 +1,185 @@
+//! Tests mirrors between nodes in this process.
+
+use std::path::Path;
+
+use ringmain::kafka::KafkaSettings;
+use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_client::blocking::Client;
+use ringmain_client::{
+    AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, Offset, PartitionIndex,
+    ProduceRecord, ProducerConfig, Start,
+};
+use ringmain_wire::kafka::offset_commit::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, MirrorStatus, Source};
+
+use super::cluster::{Cluster, wait};
+use super::tier::delete_records;
+use super::{client_of, directory, kafka_request};
+
+const NAME: &str = "primary";
+
+/// Starts a single node whose Kafka port is the same after a restart.
+fn start(data_dir: &Path, port: &LoopbackPorts) -> (Beside, Client) {
+    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 1));
+    let node = setup.with_kafka(port.addresses().next().unwrap(), KafkaSettings::default()).start().unwrap();
+    let client = client_of(&node);
+    (node, client)
+}
+
+fn create_mirror(client: &Client, source: &Beside) -> MirrorStatus {
+    let source = Source { brokers: vec![source.kafka().unwrap().to_string()], ..Source::default() };
+    let spec =
+        MirrorSpec { name: NAME.into(), source, topics: "*".into(), throttle: None, copies_access: true };
+    client.mirror(MirrorRequest::Create { spec, is_dry_run: false, adopt: Vec::new() }).unwrap().remove(0)
+}
+
+fn status(client: &Client) -> Option<MirrorStatus> {
+    client.mirror(MirrorRequest::Status(Some(NAME.into()))).ok()?.pop()
+}
+
+fn promote(client: &Client, is_forced: bool) -> MirrorStatus {
+    let request = MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced };
+    wait(|| client.mirror(request.clone()).unwrap().remove(0), |status| status.waiting_for.is_empty())
+}
+
+fn send(client: &Client, topic: &str, value: &str) -> Result<i64, String> {
+    let record = ProduceRecord::new(value).partition(PartitionIndex(0));
+    let sent = client.producer(ProducerConfig::default()).send(topic, &record).unwrap().wait();
+    sent.map(|delivered| delivered.offset.unwrap().get()).map_err(|error| error.to_string())
+}
+
+/// Returns a topic's committed records as `OFFSET:TIME:VALUE`.
+fn read(client: &Client, topic: &str) -> Option<Vec<String>> {
+    let consumer = client.consumer(ConsumerConfig::default());
+    consumer.assign_range(topic, Start::Beginning..Start::End).ok()?;
+    let show = |it: ringmain_client::Record| format!("{}:{}:{:?}", it.offset, it.timestamp, it.value);
+    consumer.records().map(|record| record.ok().map(show)).collect()
+}
+
+fn wait_until_equal(mirror: &Client, source: &Client, topic: &str) {
+    let expected = Some(read(source, topic).unwrap());
+    wait(|| read(mirror, topic), |records| *records == expected);
+}
+
+fn commit(node: &Beside, client: &Client, offset: i64) {
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: offset, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "orders", partitions }];
+    let request = OffsetCommitRequest { group_id: "billing", topics, ..Default::default() };
+    wait(
+        || (kafka_request(node, 8, &request), committed(client)).1,
+        |committed| *committed == Some(Offset(offset)),
+    );
+}
+
+fn committed(client: &Client) -> Option<Offset> {
+    Some(client.group_lag("billing").ok()?.first()?.offset)
+}
+
+#[test]
+fn a_cluster_follows_its_source_through_changes_of_leaders_and_takes_over() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let (node, source) = start(directory.path(), &port);
+    source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
+    ["deleted", "kept"].into_iter().for_each(|value| drop(send(&source, "orders", value).unwrap()));
+    delete_records(&node, 1);
+    let mut producer = source
+        .transactional_producer("writer", std::time::Duration::from_secs(60), ProducerConfig::default())
+        .unwrap();
+    for commits in [true, false] {
+        let mut transaction = producer.begin().unwrap();
+        transaction.send("orders", &ProduceRecord::new(&commits.to_string())).unwrap();
+        transaction.flush().unwrap();
+        if commits { transaction.commit() } else { transaction.abort() }.unwrap();
+    }
+    commit(&node, &source, 2);
+
+    let mut cluster = Cluster::start();
+    let created = create_mirror(&cluster.client(0), &node);
+    assert_eq!((created.topics.len(), created.problems), (1, Vec::new()));
+    wait_until_equal(&cluster.client(0), &source, "orders");
+    assert_eq!(read(&cluster.client(0), "orders").unwrap().len(), 2);
+    wait(|| committed(&cluster.client(1)), |committed| *committed == Some(Offset(2)));
+    assert!(send(&cluster.client(1), "orders", "early").unwrap_err().contains("mirror promote primary"));
+    assert!(cluster.client(1).add_partitions("orders", 2).unwrap_err().to_string().contains("at its source"));
+
+    node.stop().unwrap();
+    let (node, source) = start(directory.path(), &port);
+    for stopped in 0..3 {
+        cluster.stop_node(stopped);
+        send(&source, "orders", "meanwhile").unwrap();
+        wait_until_equal(&cluster.client((stopped + 1) % 3), &source, "orders");
+        cluster.start_node(stopped);
+        cluster.wait_for(stopped);
+    }
+    source.create_topic(CreateTopicRequest::new("later", 1)).unwrap();
+    source.add_partitions("later", 3).unwrap();
+    let set = vec![ConfigEntry { key: "retention.ms".into(), value: "123456789".into() }];
+    source
+        .alter_topic(AlterTopicRequest { name: "orders".into(), set: set.clone(), ..Default::default() })
+        .unwrap();
+    let end = send(&source, "orders", "last").unwrap() + 1;
+    commit(&node, &source, end);
+
+    let mirror = cluster.client(2);
+    assert!(promote(&mirror, false).is_promoted);
+    assert_eq!((read(&mirror, "orders"), committed(&mirror)), (read(&source, "orders"), Some(Offset(end))));
+    assert_eq!(mirror.describe_topic("later").unwrap().partitions.len(), 3);
+    assert_eq!(mirror.describe_topic("orders").unwrap().configs, set);
+    assert!(send(&source, "orders", "late").unwrap_err().contains("read.only=true"));
+    assert_eq!(send(&mirror, "orders", "first"), Ok(end));
+    node.stop().unwrap();
+}
+
+#[test]
+fn partitions_that_the_source_does_not_continue_are_stopped() {
+    let (directory, ports) = (directory(), [(); 2].map(|()| LoopbackPorts::reserve(1).unwrap()));
+    let [data, copy, standby] = ["data", "copy", "standby"].map(|name| directory.path().join(name));
+    let topics = ["diverged", "healthy", "orders", "recreated", "truncated"];
+    let (node, source) = start(&data, &ports[0]);
+    for topic in topics {
+        source.create_topic(CreateTopicRequest::new(topic, 1)).unwrap();
+        send(&source, topic, "one").unwrap();
+    }
+    node.stop().unwrap();
+    assert!(std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
+    let (node, source) = start(&data, &ports[0]);
+    let (mirror_node, mirror) = start(&standby, &ports[1]);
+    ["diverged", "truncated"].into_iter().for_each(|topic| drop(send(&source, topic, "lost").unwrap()));
+    create_mirror(&mirror, &node);
+    topics.into_iter().for_each(|topic| wait_until_equal(&mirror, &source, topic));
+    mirror_node.stop().unwrap();
+    node.stop().unwrap();
+
+    let (node, source) = start(&copy, &ports[0]);
+    source.delete_topic("recreated").unwrap();
+    source.create_topic(CreateTopicRequest::new("recreated", 1)).unwrap();
+    for topic in ["diverged", "healthy", "orders", "recreated"] {
+        ["two", "three"].into_iter().for_each(|value| drop(send(&source, topic, value).unwrap()));
+    }
+    delete_records(&node, 2);
+    let (mirror_node, mirror) = start(&standby, &ports[1]);
+    let reasons = || {
+        let topics = status(&mirror).into_iter().flat_map(|status| status.topics);
+        topics
+            .flat_map(|topic| topic.partitions)
+            .filter(|it| it.is_stopped)
+            .filter_map(|it| it.problem)
+            .collect::<Vec<_>>()
+    };
+    let stopped = wait(reasons, |reasons| reasons.len() == 4);
+    let expected = ["other records", "deleted offsets 1 to 1", "created again", "was truncated"];
+    assert!(stopped.iter().zip(expected).all(|(reason, expected)| reason.contains(expected)), "{stopped:?}");
+    wait_until_equal(&mirror, &source, "healthy");
+    let planned = mirror.mirror(MirrorRequest::Promote { name: NAME.into(), topics: None, is_forced: false });
+    assert!(planned.unwrap_err().to_string().contains("a partition is stopped"));
+
+    mirror.delete_topic("diverged").unwrap();
+    wait_until_equal(&client_of(&mirror_node), &source, "diverged");
+    node.stop().unwrap();
+    let ends = promote(&mirror, true).topics.into_iter().map(|topic| topic.partitions[0].end.unwrap().get());
+    assert_eq!(ends.collect::<Vec<_>>(), [3, 3, 1, 1, 2]);
+    assert_eq!(send(&mirror, "truncated", "next"), Ok(2));
+    mirror_node.stop().unwrap();
+}
