@@ -82,7 +82,9 @@ fn a_cluster_follows_its_source_through_changes_of_leaders_and_takes_over() {
     let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
     let (node, source) = start(directory.path(), &port);
     source.create_topic(CreateTopicRequest::new("orders", 1)).unwrap();
-    ["deleted", "kept"].into_iter().for_each(|value| drop(send(&source, "orders", value).unwrap()));
+    for value in ["deleted", "kept"] {
+        send(&source, "orders", value).unwrap();
+    }
     delete_records(&node, 1);
     let mut producer = source
         .transactional_producer("writer", std::time::Duration::from_secs(60), ProducerConfig::default())
@@ -146,7 +148,9 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
     assert!(std::process::Command::new("cp").arg("-a").args([&data, &copy]).status().unwrap().success());
     let (node, source) = start(&data, &ports[0]);
     let (mirror_node, mirror) = start(&standby, &ports[1]);
-    ["diverged", "truncated"].into_iter().for_each(|topic| drop(send(&source, topic, "lost").unwrap()));
+    for topic in ["diverged", "truncated"] {
+        send(&source, topic, "lost").unwrap();
+    }
     create_mirror(&mirror, &node);
     topics.into_iter().for_each(|topic| wait_until_equal(&mirror, &source, topic));
     mirror_node.stop().unwrap();
@@ -156,7 +160,9 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
     source.delete_topic("recreated").unwrap();
     source.create_topic(CreateTopicRequest::new("recreated", 1)).unwrap();
     for topic in ["diverged", "healthy", "orders", "recreated"] {
-        ["two", "three"].into_iter().for_each(|value| drop(send(&source, topic, value).unwrap()));
+        for value in ["two", "three"] {
+            send(&source, topic, value).unwrap();
+        }
     }
     delete_records(&node, 2);
     let (mirror_node, mirror) = start(&standby, &ports[1]);
