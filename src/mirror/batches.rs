@@ -112,7 +112,7 @@ fn append(header: &BatchHeader, batch: &[u8], out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::batch::{Attributes, BatchBuilder, Codec};
+    use ringmain_wire::batch::{BatchBuilder, Codec};
     use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
     use super::*;
@@ -127,8 +127,10 @@ mod tests {
     fn data(offset: i64, producer: i64, value: &str) -> Vec<u8> {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.set_producer(ProducerId(producer), ProducerEpoch(0), ProducerSequence(0));
-        builder.set_flags(Attributes::OF_TRANSACTION);
-        (0..2).for_each(|_| drop(builder.append(TimestampMs(5), None, Some(value.as_bytes()), &[])));
+        builder.set_transactional();
+        for _ in 0..2 {
+            builder.append(TimestampMs(5), None, Some(value.as_bytes()), &[]);
+        }
         at(offset, &builder.finish().unwrap())
     }
 
