@@ -7,6 +7,7 @@ use ringmain_commands::acl::AclVerb;
 use ringmain_commands::backup::BackupVerb;
 use ringmain_commands::common::Format;
 use ringmain_commands::group::GroupVerb;
+use ringmain_commands::mirror::MirrorVerb;
 use ringmain_commands::plan::PlanVerb;
 use ringmain_commands::quota::QuotaVerb;
 use ringmain_commands::tier::TierVerb;
@@ -103,6 +104,12 @@ pub(super) enum Command {
     Tier {
         #[command(subcommand)]
         verb: TierVerb,
+    },
+    /// Mirrors: copy another Kafka or Ringmain cluster with the same offsets, and take over from it.
+    #[command(arg_required_else_help = true)]
+    Mirror {
+        #[command(subcommand)]
+        verb: MirrorVerb,
     },
     /// Benchmark a broker, or the best that this host could do.
     #[command(arg_required_else_help = true)]

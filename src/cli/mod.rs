@@ -22,7 +22,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::{EXIT_USAGE, Failure};
-use ringmain_commands::{acl, backup, group, plan, quota, tier, topic, txn, user};
+use ringmain_commands::{acl, backup, group, mirror, plan, quota, tier, topic, txn, user};
 
 use self::arguments::{Arguments, Command, wants_json};
 
@@ -58,6 +58,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Backup { verb } => backup::run(&verb, output.format),
         Command::Tier { verb } => tier::run(&verb, output.format),
+        Command::Mirror { verb } => mirror::run(&verb, output.format),
         Command::Bench { verb } => bench::run(verb, output.format),
         Command::Cluster { verb } => local_cluster::run(&verb, output.format),
         Command::Config { verb } => config::run(&verb, output.format),

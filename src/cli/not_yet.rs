@@ -9,8 +9,6 @@ use super::arguments::Command;
 #[derive(Debug, Subcommand)]
 pub(super) enum NotYet {
     #[command(hide = true)]
-    Mirror(Ignored),
-    #[command(hide = true)]
     Dr(Ignored),
 }
 
@@ -34,6 +32,7 @@ pub(super) fn find(command: &Command) -> Option<String> {
         | Command::Quota { .. }
         | Command::Backup { .. }
         | Command::Tier { .. }
+        | Command::Mirror { .. }
         | Command::Bench { .. }
         | Command::Debug { .. } => return None,
     };
@@ -43,7 +42,6 @@ pub(super) fn find(command: &Command) -> Option<String> {
 impl NotYet {
     const fn name(&self) -> &'static str {
         match self {
-            Self::Mirror(_) => "mirror",
             Self::Dr(_) => "dr",
         }
     }

@@ -151,7 +151,7 @@ fn a_verb_without_its_noun_is_found() {
     assert_eq!(suggest_command("produce").as_deref(), Some("did you mean `ringmain topic produce`?"));
     assert_eq!(suggest_command("health").as_deref(), Some("did you mean `ringmain cluster health`?"));
     // Commands that this version lacks are not suggested.
-    assert_eq!(suggest_command("mirror"), None);
+    assert_eq!(suggest_command("dr"), None);
 }
 
 #[test]
@@ -214,7 +214,7 @@ fn help_and_version_are_no_failures() {
 
 #[test]
 fn features_of_a_later_version_are_named() {
-    let lines = [("mirror x --y z", "`mirror`"), ("dr drill", "`dr`")];
+    let lines = [("dr x --y z", "`dr`"), ("dr drill", "`dr`")];
     for (line, name) in lines {
         match parse(line) {
             Ok(parsed) => assert_eq!(not_yet::find(&parsed.command).as_deref(), Some(name), "{line}"),

@@ -10,6 +10,7 @@ pub mod escapes;
 pub mod failure;
 pub mod group;
 pub mod login;
+pub mod mirror;
 pub mod number;
 pub mod output;
 pub mod password;

@@ -6,6 +6,7 @@ mod group;
 mod health;
 mod hot;
 mod layout;
+pub mod mirror;
 mod node;
 mod quota;
 mod record;

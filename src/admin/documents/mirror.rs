@@ -1,0 +1,167 @@
+//! The state of a mirror. Names and messages come from another cluster, so their control characters are escaped.
+
+use ringmain_wire::ids::Offset;
+use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState, TopicStatus};
+use serde::Serialize;
+
+/// A mirror. Fields may only be added: programs read them.
+#[derive(Debug, Serialize)]
+pub struct MirrorDocument {
+    /// Its name.
+    pub name: String,
+    /// The source's bootstrap brokers, as a `kafka://` URL.
+    pub source: String,
+    /// The pattern that selects its topics.
+    pub pattern: String,
+    /// The limit on the bytes per second that each node copies.
+    pub throttle: Option<u64>,
+    /// Whether ACLs and quotas are copied.
+    pub copies_access: bool,
+    /// Whether it has been promoted as a whole.
+    pub promoted: bool,
+    /// Its topics.
+    pub topics: Vec<MirroredTopic>,
+    /// The groups whose offsets it has copied.
+    pub groups: Vec<String>,
+    /// How long ago the source had these offsets.
+    pub groups_lag_ms: Option<u64>,
+    /// What is wrong, apart from the problems of single partitions.
+    pub problems: Vec<String>,
+    /// What does not carry over from the source.
+    pub notes: Vec<String>,
+}
+
+/// A topic of a mirror. Fields may only be added: programs read them.
+#[derive(Debug, Serialize)]
+pub struct MirroredTopic {
+    /// Its name.
+    pub name: String,
+    /// `mirroring`, `promoting` or `promoted`.
+    pub state: &'static str,
+    /// The sum over its partitions, if all are known.
+    pub lag_records: Option<u64>,
+    /// The maximum over its partitions, if all are known.
+    pub lag_ms: Option<u64>,
+    /// The share of the source's offsets that have been copied, rounded down.
+    pub copied_percent: Option<u8>,
+    /// Its partitions.
+    pub partitions: Vec<MirroredPartition>,
+}
+
+/// A partition of a mirror. Fields may only be added: programs read them.
+#[derive(Debug, Serialize)]
+pub struct MirroredPartition {
+    /// Its index.
+    pub partition: u32,
+    /// The source's first offset, as last seen.
+    pub source_start_offset: i64,
+    /// The offset after the last copied record.
+    pub end_offset: Option<i64>,
+    /// The source's high watermark, as last seen.
+    pub source_end_offset: Option<i64>,
+    /// The offsets that the source is known to have beyond the copy.
+    pub lag_records: Option<u64>,
+    /// How long ago the source had no more than the copy has.
+    pub lag_ms: Option<u64>,
+    /// Why nothing is copied.
+    pub problem: Option<String>,
+    /// Whether the problem is permanent.
+    pub stopped: bool,
+}
+
+/// Escapes the characters that would control a terminal or reorder its text.
+pub fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for character in text.chars() {
+        if character.is_control() || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
+            shown.extend(character.escape_default());
+        } else {
+            shown.push(character);
+        }
+    }
+    shown
+}
+
+impl MirrorDocument {
+    /// Describes a mirror.
+    pub fn new(status: &MirrorStatus) -> Self {
+        let all = |texts: &[String]| texts.iter().map(|text| printable(text)).collect();
+        Self {
+            name: printable(&status.name),
+            source: printable(&format!("kafka://{}", status.brokers.join(","))),
+            pattern: printable(&status.pattern),
+            throttle: status.throttle,
+            copies_access: status.copies_access,
+            promoted: status.is_promoted,
+            topics: status.topics.iter().map(MirroredTopic::new).collect(),
+            groups: all(&status.groups),
+            groups_lag_ms: status.groups_lag_ms,
+            problems: all(&status.problems),
+            notes: all(&status.notes),
+        }
+    }
+
+    /// Returns its own problems, followed by those of its partitions.
+    pub fn all_problems(&self) -> Vec<String> {
+        let of_partitions = self.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().filter_map(|partition| {
+                let state = if partition.stopped { "has stopped" } else { "is failing" };
+                let problem = partition.problem.as_ref()?;
+                Some(format!("partition {} of {} {state}: {problem}", partition.partition, topic.name))
+            })
+        });
+        self.problems.iter().cloned().chain(of_partitions).collect()
+    }
+}
+
+impl MirroredTopic {
+    fn new(topic: &TopicStatus) -> Self {
+        let partitions: Vec<_> = topic.partitions.iter().map(MirroredPartition::new).collect();
+        let missing_and_all = partitions.iter().try_fold((0, 0), |(missing, all), partition| {
+            let size = distance(partition.source_start_offset, partition.source_end_offset?);
+            Some((missing + u128::from(partition.lag_records?), all + u128::from(size)))
+        });
+        Self {
+            name: printable(&topic.name),
+            state: match topic.state {
+                TopicState::Mirroring => "mirroring",
+                TopicState::Promoting => "promoting",
+                TopicState::Promoted => "promoted",
+            },
+            lag_records: partitions
+                .iter()
+                .try_fold(0_u64, |sum, partition| Some(sum.saturating_add(partition.lag_records?))),
+            lag_ms: partitions.iter().try_fold(0, |max, partition| Some(partition.lag_ms?.max(max))),
+            copied_percent: missing_and_all
+                .map(|(missing, all)| ((all - missing) * 100).checked_div(all).unwrap_or(100) as u8),
+            partitions,
+        }
+    }
+
+    /// Returns whether the topic accepts producers.
+    pub fn is_promoted(&self) -> bool {
+        self.state == "promoted"
+    }
+}
+
+impl MirroredPartition {
+    fn new(partition: &PartitionStatus) -> Self {
+        let start = partition.source_start.get();
+        let (end, source_end) = (partition.end.map(Offset::get), partition.source_end.map(Offset::get));
+        Self {
+            partition: partition.index.get(),
+            source_start_offset: start,
+            end_offset: end,
+            source_end_offset: source_end,
+            lag_records: end.zip(source_end).map(|(end, source_end)| distance(end.max(start), source_end)),
+            lag_ms: partition.lag_ms,
+            problem: partition.problem.as_deref().map(printable),
+            stopped: partition.is_stopped,
+        }
+    }
+}
+
+/// Returns how far `to` is beyond `from`, or 0.
+fn distance(from: i64, to: i64) -> u64 {
+    to.max(from).abs_diff(from)
+}

@@ -1,0 +1,101 @@
+//! `mirror create`.
+
+use clap::Args;
+use ringmain_admin::documents::mirror::MirrorDocument;
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec};
+use ringmain_wire::plural::counted;
+use serde::Serialize;
+
+use super::source::{Brokers, SourceArguments, parse_brokers};
+use super::{labelled, request_once};
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{Table, write_document, write_text};
+use crate::size::parse_byte_rate;
+
+/// The arguments of `ringmain mirror create`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain mirror create old --from kafka://kafka-1:9092 --dry-run
+  ringmain mirror create old --from kafka://kafka-1:9093 --source-ca ca.pem \\
+    --source-user mirror --source-password-file password --topics 'orders.*'
+
+Run it on the cluster that receives the copy. Running it again replaces all options of the mirror.")]
+pub struct CreateArguments {
+    /// A name for the mirror.
+    name: String,
+    /// The source's Kafka listeners.
+    #[arg(long, value_name = "kafka://HOST:PORT,…", value_parser = parse_brokers)]
+    from: Brokers,
+    /// The topics to copy, including later ones: regular expressions, separated by commas.
+    #[arg(long, value_name = "PATTERN", default_value = "*")]
+    topics: String,
+    /// Limit what each node copies, as in 50MB/s.
+    #[arg(long, value_name = "RATE", value_parser = parse_throttle)]
+    throttle: Option<u64>,
+    /// Do not copy ACLs and quotas.
+    #[arg(long)]
+    no_access: bool,
+    /// Only show what would be copied and what would not.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    source: SourceArguments,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+fn parse_throttle(text: &str) -> Result<u64, String> {
+    match parse_byte_rate(text)? {
+        0 => Err("nothing would be copied at 0".to_owned()),
+        rate => Ok(rate),
+    }
+}
+
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct CreatedDocument {
+    #[serde(flatten)]
+    mirror: MirrorDocument,
+    dry_run: bool,
+}
+
+pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Failure> {
+    let spec = MirrorSpec {
+        name: arguments.name.clone(),
+        source: arguments.source.read(arguments.from.0.clone())?,
+        topics: arguments.topics.clone(),
+        throttle: arguments.throttle,
+        copies_access: !arguments.no_access,
+    };
+    let request = MirrorRequest::Create { spec, is_dry_run: arguments.dry_run, adopt: Vec::new() };
+    let mirror = MirrorDocument::new(&request_once(&arguments.broker, format, request)?);
+    let created = CreatedDocument { mirror, dry_run: arguments.dry_run };
+    match format {
+        Format::Json => write_document(&created),
+        Format::Text => write_text(&created.text()),
+    }
+}
+
+impl CreatedDocument {
+    fn text(&self) -> String {
+        let MirrorDocument { name, source, topics, problems, notes, .. } = &self.mirror;
+        let mut table = Table::new(&["TOPIC", ">PARTITIONS"]);
+        for topic in topics {
+            table.row(vec![topic.name.clone(), topic.partitions.len().to_string()]);
+        }
+        let (verb, next) = if self.dry_run {
+            ("would copy", "dry run: nothing was changed".to_owned())
+        } else {
+            ("copies", format!("`ringmain mirror status {name}` shows the progress"))
+        };
+        format!(
+            "mirror {name} {verb} {} from {source}\n{}{}{}{next}\n",
+            counted(topics.len(), "topic"),
+            if topics.is_empty() { String::new() } else { table.render() },
+            labelled("note", notes),
+            labelled("problem", problems),
+        )
+    }
+}

@@ -1,0 +1,109 @@
+//! `ringmain mirror …`.
+
+mod create;
+pub mod promote;
+pub mod source;
+mod status;
+
+use clap::Subcommand;
+use ringmain_admin::documents::mirror::{MirrorDocument, printable};
+use ringmain_client::{Client, ClientError};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
+
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::output::{write_document, write_text};
+use crate::session::with_long_request;
+
+/// The subcommands of `ringmain mirror`.
+#[derive(Debug, Subcommand)]
+pub enum MirrorVerb {
+    /// Copy topics, group offsets, ACLs and quotas from a Kafka or Ringmain cluster, and keep them current.
+    Create(Box<create::CreateArguments>),
+    /// Show the lag and the problems of mirrors.
+    #[command(after_help = "\
+Examples:
+  ringmain mirror status
+  ringmain mirror status old --format json
+
+Exit code 10 means that a mirror or one of its partitions has a problem.")]
+    Status {
+        /// The mirror [default: all].
+        name: Option<String>,
+        /// How to reach this cluster.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
+    /// Stop copying, and let the mirrored topics accept producers.
+    Promote(promote::PromoteArguments),
+    /// Delete a mirror. Its topics stay, and accept producers.
+    #[command(after_help = "\
+Example:
+  ringmain mirror delete old
+
+It does not wait for records that have not been copied; `mirror promote` does.")]
+    Delete {
+        /// The mirror.
+        name: String,
+        /// How to reach this cluster.
+        #[command(flatten)]
+        broker: BrokerArguments,
+    },
+}
+
+/// Runs a `mirror` subcommand.
+pub fn run(verb: &MirrorVerb, format: Format) -> Result<(), Failure> {
+    match verb {
+        MirrorVerb::Create(arguments) => create::run(arguments, format),
+        MirrorVerb::Status { name, broker } => status::run(name.clone(), broker, format),
+        MirrorVerb::Promote(arguments) => promote::run(arguments, format),
+        MirrorVerb::Delete { name, broker } => {
+            let status = request_once(broker, format, MirrorRequest::Delete(name.clone()))?;
+            match format {
+                Format::Json => write_document(&MirrorDocument::new(&status)),
+                Format::Text => {
+                    write_text(&format!("deleted mirror {name}; its topics stay, and accept producers\n"))
+                }
+            }
+        }
+    }
+}
+
+/// Sends a request that concerns one mirror, and returns that mirror's status.
+///
+/// # Errors
+/// Returns the broker's error, with control characters escaped.
+pub async fn request(client: &Client, request: MirrorRequest) -> Result<MirrorStatus, Failure> {
+    single(client.mirror(request).await.map_err(escaped)?)
+}
+
+/// Connects, and sends a request that concerns one mirror and may wait for its source.
+fn request_once(
+    broker: &BrokerArguments,
+    format: Format,
+    request: MirrorRequest,
+) -> Result<MirrorStatus, Failure> {
+    single(with_long_request(broker, format, async |client| client.mirror(request).await.map_err(escaped))?)
+}
+
+fn single(mut mirrors: Vec<MirrorStatus>) -> Result<MirrorStatus, Failure> {
+    mirrors.pop().ok_or_else(|| Failure::failed("protocol", "the broker's response describes no mirror"))
+}
+
+/// Escapes the broker's message, which may quote the source.
+fn escaped(error: ClientError) -> ClientError {
+    match error {
+        ClientError::Refused { code, message } => ClientError::Refused { code, message: printable(&message) },
+        other => other,
+    }
+}
+
+/// Returns one line for each text, after a label.
+fn labelled(label: &str, texts: &[String]) -> String {
+    texts.iter().flat_map(|text| [label, ": ", text, "\n"]).collect()
+}
+
+/// Formats a number that may be unknown.
+fn or_dash(number: Option<impl ToString>) -> String {
+    number.map_or_else(|| "-".to_owned(), |number| number.to_string())
+}

@@ -1,0 +1,172 @@
+//! `mirror promote`.
+
+use std::time::Duration;
+
+use clap::Args;
+use ringmain_admin::documents::mirror::{MirrorDocument, printable};
+use ringmain_client::Client;
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, TopicState};
+use ringmain_wire::plural::counted;
+use serde::Serialize;
+
+use super::{labelled, or_dash, request};
+use crate::clock::instant;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{Failure, note};
+use crate::output::{Table, write_document, write_text};
+use crate::session::{reporting_silence, with_client};
+
+/// The pause between attempts.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
+/// The minimum interval between reports of what a promotion waits for.
+const REPORT_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The arguments of `ringmain mirror promote`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain mirror promote old
+  ringmain mirror promote old --topics 'orders.*'
+  ringmain mirror promote old --force   # the source is lost
+
+Without --force, it waits until producers have stopped and all records and group offsets are copied. It makes the topics of a Ringmain \
+source read-only; stop the producers of a Kafka source yourself. There is no timeout unless --timeout is given.")]
+pub struct PromoteArguments {
+    /// The mirror.
+    name: String,
+    /// Promote only these topics: regular expressions, separated by commas [default: all].
+    #[arg(long, value_name = "PATTERN")]
+    topics: Option<String>,
+    /// Do not wait for the source, and list what may be missing.
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct PromotedDocument {
+    #[serde(flatten)]
+    mirror: MirrorDocument,
+    forced: bool,
+}
+
+/// Repeats a promotion until the topics accept producers, and reports on stderr what it waits for.
+///
+/// # Errors
+/// Returns an error if a request fails or `timeout` passes.
+pub async fn promote(
+    client: &Client,
+    name: &str,
+    topics: Option<&str>,
+    is_forced: bool,
+    timeout: Option<Duration>,
+    format: Format,
+) -> Result<MirrorStatus, Failure> {
+    let attempt =
+        MirrorRequest::Promote { name: name.to_owned(), topics: topics.map(str::to_owned), is_forced };
+    let mut waiting_for = vec!["the broker's response".to_owned()];
+    let attempts = reporting_silence(client, format, async {
+        let (mut reported, mut next_report) = (Vec::new(), instant());
+        loop {
+            let status = request(client, attempt.clone()).await?;
+            if status.waiting_for.is_empty() {
+                return Ok(status);
+            }
+            waiting_for = status.waiting_for.iter().map(|reason| printable(reason)).collect();
+            if waiting_for != reported && instant() >= next_report {
+                for reason in &waiting_for {
+                    note(format, "promotion_waits", &format!("waiting: {reason}"));
+                }
+                (reported, next_report) = (waiting_for.clone(), instant() + REPORT_INTERVAL);
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    });
+    let Some(timeout) = timeout else { return attempts.await };
+    let outcome = tokio::time::timeout(timeout, attempts).await;
+    outcome.unwrap_or_else(|_| {
+        let message = format!("the promotion has not completed in time (waiting: {})", waiting_for.join("; "));
+        let failure = Failure::failed("timed_out", message)
+            .hint("its last attempt may still succeed, so repeat the command or see `ringmain mirror status`");
+        Err(if is_forced {
+            failure
+        } else {
+            failure.hint("topics of a Ringmain source stay read-only until `ringmain topic alter TOPIC --unset read.only`")
+        })
+    })
+}
+
+pub(super) fn run(arguments: &PromoteArguments, format: Format) -> Result<(), Failure> {
+    let PromoteArguments { name, topics, force, broker } = arguments;
+    let (before, mut after) = with_client(broker, async |client| {
+        let before = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
+        Ok((before, promote(&client, name, topics.as_deref(), *force, broker.timeout, format).await?))
+    })?;
+    let is_new = |name: &str| {
+        !before.topics.iter().any(|topic| topic.name == name && topic.state == TopicState::Promoted)
+    };
+    after.topics.retain(|topic| topic.state == TopicState::Promoted);
+    // A repeated command shows the earlier result.
+    if after.topics.iter().any(|topic| is_new(&topic.name)) {
+        after.topics.retain(|topic| is_new(&topic.name));
+    }
+    let promoted = PromotedDocument { mirror: MirrorDocument::new(&after), forced: *force };
+    match format {
+        Format::Json => write_document(&promoted),
+        Format::Text => write_text(&promoted.text()),
+    }
+}
+
+impl PromotedDocument {
+    fn text(&self) -> String {
+        let MirrorDocument { name, topics, .. } = &self.mirror;
+        let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        let has_gap = self.forced || topics.iter().any(|topic| topic.lag_records.is_some_and(|lag| lag > 0));
+        format!(
+            "promoted {} of mirror {name}{}{}\n{}{}restart producers and consumers with the address of this cluster\n",
+            counted(names.len(), "topic"),
+            if names.is_empty() { "" } else { ": " },
+            names.join(", "),
+            if has_gap { self.gaps() } else { String::new() },
+            labelled("problem", &self.mirror.all_problems()),
+        )
+    }
+
+    /// Lists what each partition may lack.
+    fn gaps(&self) -> String {
+        let mut table = Table::new(&["TOPIC", ">PARTITION", ">MAY BE MISSING FROM", ">KNOWN MISSING"]);
+        for topic in &self.mirror.topics {
+            for partition in &topic.partitions {
+                let (from, known) = (or_dash(partition.end_offset), or_dash(partition.lag_records));
+                table.row(vec![topic.name.clone(), partition.partition.to_string(), from, known]);
+            }
+        }
+        table.render()
+            + "what the source accepted after the mirror last reached it is missing too, and not counted\n"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::Offset;
+    use ringmain_wire::native::mirror::{PartitionStatus, TopicStatus};
+
+    use super::*;
+
+    #[test]
+    fn a_forced_promotion_lists_partitions_even_if_no_gap_is_known() {
+        let text = |source_end: Option<i64>, forced| {
+            let (end, source_end) = (Some(Offset(7)), source_end.map(Offset));
+            let partitions = vec![PartitionStatus { end, source_end, ..PartitionStatus::default() }];
+            let topics = vec![TopicStatus { name: "t".to_owned(), partitions, ..TopicStatus::default() }];
+            let mirror = MirrorDocument::new(&MirrorStatus { topics, ..MirrorStatus::default() });
+            PromotedDocument { mirror, forced }.text().split_whitespace().collect::<Vec<_>>().join(" ")
+        };
+        assert!(text(Some(10), true).contains("MISSING t 0 7 3 "));
+        assert!(text(Some(7), true).contains("MISSING t 0 7 0 "));
+        assert!(text(None, true).contains("MISSING t 0 7 - "));
+        assert!(!text(Some(7), false).contains("MISSING"));
+    }
+}
