@@ -30,6 +30,9 @@ answers! {
         /// do not make the node unhealthy.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         hot: Vec<String>,
+        /// Descriptions of the lag of each mirror, in records and seconds.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        mirrors: Vec<String>,
     }
 
     /// A node of the cluster.
@@ -78,6 +81,7 @@ impl HealthDocument {
             nodes: cluster.iter().flat_map(|cluster| &cluster.nodes).map(PeerDocument::new).collect(),
             under_way: Vec::new(),
             hot: Vec::new(),
+            mirrors: Vec::new(),
         }
     }
 }

@@ -7,6 +7,7 @@ mod health;
 mod hot;
 mod layout;
 pub mod mirror;
+mod mirror_health;
 mod node;
 mod quota;
 mod record;

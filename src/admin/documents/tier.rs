@@ -10,7 +10,7 @@ use ringmain_wire::plural::counted;
 use super::{HealthDocument, TopicDocument, answers};
 
 /// How long to wait for the other nodes. The rest of a document is useful without them.
-const TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 const NO_TIER: &str = "no effect: the cluster has no tier (`serve --tier`), and records stay on the local disks as retention.ms and \
                        retention.bytes say";
 
@@ -99,7 +99,7 @@ impl HealthDocument {
     }
 }
 
-fn counter(stats: &StatsResponse, name: &str) -> Option<u64> {
+pub(super) fn counter(stats: &StatsResponse, name: &str) -> Option<u64> {
     let mut counters = stats.shards.iter().flat_map(|shard| &shard.counters);
     counters.find(|counter| counter.name == name).map(|counter| counter.value)
 }

@@ -190,6 +190,21 @@ const PANELS: &[Panel] = &[
         unit: "s",
         lines: &[("max(ringmain_tier_backup_age_seconds{instance=~\"$instance\"})", "age")],
     },
+    Panel {
+        title: "Mirror lag",
+        unit: "s",
+        lines: &[("max(ringmain_mirror_lag_seconds{instance=~\"$instance\"})", "lag")],
+    },
+    Panel {
+        title: "Mirror lag in records",
+        unit: "short",
+        lines: &[("sum(ringmain_mirror_lag_records{instance=~\"$instance\"})", "records")],
+    },
+    Panel {
+        title: "Mirror traffic",
+        unit: "Bps",
+        lines: &[("sum(rate(ringmain_mirror_copied_bytes_total{instance=~\"$instance\"}[$over]))", "copied")],
+    },
 ];
 
 /// The grid layout: Grafana's number of columns, panels per row, and panel height.

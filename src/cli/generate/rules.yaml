@@ -201,6 +201,38 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has seen no backup for more than three backup intervals"
           description: "A restore would lack everything since the latest backup. `ringmain tier status` shows its time and any errors. A backup also waits for open transactions: `ringmain txn list --open` lists those."
+      - alert: RingmainMirrorLagging
+        expr: max by (instance) (ringmain_mirror_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A mirror on {{ $labels.instance }} is {{ $value | humanizeDuration }} behind its source"
+          description: "A forced promotion would lose the records of that time. This is expected during the first copy. Otherwise `ringmain mirror status` shows the topics and any errors: check the throttle, the network, and open transactions at the source."
+      - alert: RingmainMirrorStopped
+        expr: sum by (instance) (ringmain_mirror_stopped_partitions) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has stopped mirroring {{ $value }} partitions"
+          description: "Their source no longer continues them, and they will not resume. `ringmain mirror status` gives the reason. Save the records that only this cluster has, then delete the topic here: the mirror copies it again. See docs/mirrors.md#stopped-partitions."
+      - alert: RingmainMirrorFailing
+        expr: sum by (instance) (ringmain_mirror_failing_partitions) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot copy {{ $value }} mirrored partitions"
+          description: "They fall behind their source. `ringmain mirror status` shows the error: check the source, the network, and the credentials and permissions of the mirror. Copying resumes without a restart."
+      - alert: RingmainMirrorProblems
+        expr: max by (instance) (ringmain_mirror_problems) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $value }} problems with mirrors"
+          description: "Topics, settings, group offsets, ACLs or quotas of the source may be missing here. `ringmain mirror status` lists the problems."
       - alert: RingmainConnectionsNearLimit
         expr: max by (instance) (ringmain_node_connections / ringmain_node_connections_limit) > 0.8 or max by (instance) (ringmain_connections / ringmain_connections_limit) > 0.8
         for: 5m

@@ -49,7 +49,8 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
             let health = HealthDocument { under_way, ..HealthDocument::new(&stats, cluster.as_ref()) };
             let (open, hot) =
                 tokio::join!(open_transactions(&client), client.hot_partitions(HotRequest::default()));
-            Ok(health.with_transactions(open).with_hot(if_supported(hot)?).with_tier(&client, &stats).await)
+            let health = health.with_transactions(open).with_hot(if_supported(hot)?);
+            Ok(health.with_tier(&client, &stats).await.with_mirrors(&client, &stats).await)
         });
         let is_fine = outcome.as_ref().is_ok_and(|health| health.healthy);
         if is_fine || !until.is_some_and(pause_before) {
@@ -66,6 +67,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     if format == Format::Text {
         health.under_way.iter().try_for_each(|message| write_text(&format!("under way: {message}\n")))?;
         health.hot.iter().try_for_each(|message| write_text(&format!("hot: {message}\n")))?;
+        health.mirrors.iter().try_for_each(|message| write_text(&format!("{message}\n")))?;
     }
     if health.healthy {
         return Ok(());

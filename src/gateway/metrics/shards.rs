@@ -238,6 +238,32 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "tier_backup_overdue",
         "1 if the backup's age exceeds three backup intervals and a minute.",
     ),
+    ("mirror_copied_bytes", "mirror_copied_bytes_total", "Bytes copied from the sources of mirrors."),
+    (
+        "mirror_lag_records",
+        "mirror_lag_records",
+        "Offsets that the sources have beyond the mirrored partitions led here.",
+    ),
+    (
+        "mirror_lag_seconds",
+        "mirror_lag_seconds",
+        "Time since the source had no more than the mirrored partition that is furthest behind.",
+    ),
+    (
+        "mirror_stopped_partitions",
+        "mirror_stopped_partitions",
+        "Mirrored partitions that their source no longer continues.",
+    ),
+    (
+        "mirror_failing_partitions",
+        "mirror_failing_partitions",
+        "Mirrored partitions whose copying fails and is retried.",
+    ),
+    (
+        "mirror_problems",
+        "mirror_problems",
+        "Problems of mirrors apart from those of single partitions; only the controller counts them.",
+    ),
 ];
 
 /// Upper bounds of the buckets, as powers of two of nanoseconds. They coincide with bounds of the broker's own finer buckets.
@@ -347,7 +373,14 @@ mod tests {
     use super::*;
 
     /// Metrics for which the health report has its own messages.
-    const IN_WORDS: [&str; 2] = ["without_quorum", "clock_difference_ms"];
+    const IN_WORDS: [&str; 6] = [
+        "without_quorum",
+        "clock_difference_ms",
+        "mirror_lag_seconds",
+        "mirror_stopped_partitions",
+        "mirror_failing_partitions",
+        "mirror_problems",
+    ];
 
     #[test]
     fn every_health_problem_has_a_documented_alert_rule() {
