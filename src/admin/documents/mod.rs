@@ -6,6 +6,8 @@ mod group;
 mod health;
 mod hot;
 mod layout;
+pub mod mirror;
+mod mirror_health;
 mod node;
 mod quota;
 mod record;
