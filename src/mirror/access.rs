@@ -103,7 +103,7 @@ impl Service<'_> {
                     return Err(format!("an ACL that denies {} is not supported: {problem}", acl.principal));
                 }
                 Err(problem) => {
-                    unsupported.push(format!("{} on {} ({problem})", acl.principal, resource.resource_name))
+                    unsupported.push(format!("{} on {} ({problem})", acl.principal, resource.resource_name));
                 }
             }
         }
@@ -129,9 +129,10 @@ impl Service<'_> {
                 entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())),
             );
             for value in &entry.values {
-                match entity.clone().and_then(|entity| {
-                    AlterQuota::new(entity, [(&*value.key, Some(value.value))].into_iter())
-                }) {
+                match entity
+                    .clone()
+                    .and_then(|entity| AlterQuota::new(entity, [(&*value.key, Some(value.value))]))
+                {
                     Ok(change) => quotas.alter(&change),
                     Err(problem) => drop(unsupported.replace(problem)),
                 }

@@ -94,7 +94,7 @@ impl Connection {
         version: i16,
     ) -> Result<Reply> {
         // One request is in flight at a time, so the correlation id is not needed.
-        let request = Bytes::from(request.encode(0, CLIENT_ID, version).into_bytes());
+        let request = request.encode(0, CLIENT_ID, version).into_bytes();
         Ok(Reply { frame: within(host, REQUEST_TIMEOUT, self.stream.exchange(request)).await?, version })
     }
 

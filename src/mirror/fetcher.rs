@@ -313,7 +313,7 @@ impl Service<'_> {
                         self.state.copied_bytes.update(|bytes| bytes + taken as u64);
                     }
                     Err(Reason::OverBudget) if self.host.now().mono < until => {
-                        self.host.sleep(RETRY_PAUSE).await
+                        self.host.sleep(RETRY_PAUSE).await;
                     }
                     Err(reason) => {
                         return self

@@ -53,7 +53,7 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
     };
     Ok(match request {
         StorageRequest::Mirror(request) => {
-            StorageResponse::Mirrors(service.mirrors().handle(request).await.map_err(Error::Invalid)?)
+            StorageResponse::Mirrors(service.mirrors().handle(*request).await.map_err(Error::Invalid)?)
         }
         StorageRequest::Status => nodes().await,
         StorageRequest::DescribeTopic(name) => {

@@ -161,7 +161,7 @@ impl Client {
     /// Fails if the mirror does not exist, its source cannot be used, or the caller lacks the permission.
     #[doc(hidden)]
     pub async fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
-        match self.inquire(Inquiry::Storage(StorageRequest::Mirror(request))).await? {
+        match self.inquire(Inquiry::Storage(StorageRequest::Mirror(Box::new(request)))).await? {
             StorageResponse::Mirrors(mirrors) => Ok(mirrors),
             _ => Err(UNEXPECTED),
         }

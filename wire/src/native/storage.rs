@@ -38,14 +38,14 @@ pub enum StorageRequest {
     /// Makes this cluster the only owner of its prefix, after a copy of it has claimed that too. Returns [`StorageResponse::Nodes`].
     Claim,
     /// Returns [`StorageResponse::Mirrors`].
-    Mirror(MirrorRequest),
+    Mirror(Box<MirrorRequest>),
 }
 
 impl StorageRequest {
     /// Returns whether the request must be sent as `AlterStorage`.
     pub const fn alters(&self) -> bool {
         match self {
-            Self::Mirror(request) => !matches!(request, MirrorRequest::Status(_)),
+            Self::Mirror(request) => !matches!(**request, MirrorRequest::Status(_)),
             _ => matches!(self, Self::BackUp | Self::RestoreTopic { .. } | Self::Claim),
         }
     }
