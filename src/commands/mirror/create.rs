@@ -80,7 +80,7 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
 
 impl CreatedDocument {
     fn text(&self) -> String {
-        let MirrorDocument { name, source, topics, problems, notes, .. } = &self.mirror;
+        let MirrorDocument { name, source, topics, notes, .. } = &self.mirror;
         let mut table = Table::new(&["TOPIC", ">PARTITIONS"]);
         for topic in topics {
             table.row(vec![topic.name.clone(), topic.partitions.len().to_string()]);
@@ -95,7 +95,7 @@ impl CreatedDocument {
             counted(topics.len(), "topic"),
             if topics.is_empty() { String::new() } else { table.render() },
             labelled("note", notes),
-            labelled("problem", problems),
+            labelled("problem", &self.mirror.all_problems()),
         )
     }
 }

@@ -125,11 +125,12 @@ impl PromotedDocument {
         let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
         let has_gap = self.forced || topics.iter().any(|topic| topic.lag_records.is_some_and(|lag| lag > 0));
         format!(
-            "promoted {} of mirror {name}{}{}\n{}{}restart producers and consumers with the address of this cluster\n",
+            "promoted {} of mirror {name}{}{}\n{}{}{}restart producers and consumers with the address of this cluster\n",
             counted(names.len(), "topic"),
             if names.is_empty() { "" } else { ": " },
             names.join(", "),
             if has_gap { self.gaps() } else { String::new() },
+            labelled("note", &self.mirror.notes),
             labelled("problem", &self.mirror.all_problems()),
         )
     }
