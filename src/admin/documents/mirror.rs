@@ -101,9 +101,9 @@ impl MirrorDocument {
         }
     }
 
-    /// Returns its own problems, followed by those of its partitions.
+    /// Returns its own problems, followed by those of its partitions. What a partition had at its promotion is no longer a problem.
     pub fn all_problems(&self) -> Vec<String> {
-        let of_partitions = self.topics.iter().flat_map(|topic| {
+        let of_partitions = self.topics.iter().filter(|topic| !topic.is_promoted()).flat_map(|topic| {
             topic.partitions.iter().filter_map(|partition| {
                 let state = if partition.stopped { "has stopped" } else { "is failing" };
                 let problem = partition.problem.as_ref()?;

@@ -136,7 +136,7 @@ mod tests {
         assert!(current.healthy);
         assert_eq!(current.mirrors, ["mirror m lags by 6 records and 60 s"]);
         assert!(!with_partitions(TopicState::Mirroring, 61_000, None).healthy);
-        assert!(with_partitions(TopicState::Promoted, 61_000, None).healthy);
+        assert!(with_partitions(TopicState::Promoted, 61_000, Some("the source is down")).healthy);
     }
 
     #[test]
