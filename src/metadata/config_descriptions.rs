@@ -367,8 +367,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len(),
-            "one more of another version, and not the internal one"
+            TOPIC_SETTINGS.len() - 1,
+            "one more of another version, and neither the internal one nor read.only"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

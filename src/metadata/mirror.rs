@@ -19,6 +19,9 @@ use crate::config::READ_ONLY;
 use crate::controller::{self, Command, Decided, Refusal};
 use crate::storage::StorageChange;
 
+/// The client id with which mirrors connect to their sources.
+pub const CLIENT_ID: &str = "ringmain-mirror";
+
 /// A change to [`Mirrors`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub enum MirrorChange {

@@ -6,6 +6,7 @@ use core::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{Either, select};
 use ringmain_client::scram::{AwaitsChallenge, Mechanism};
+use ringmain_metadata::mirror::CLIENT_ID;
 use ringmain_wire::kafka::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
@@ -15,7 +16,6 @@ use ringmain_wire::native::mirror::{Source, SourceLogin};
 use crate::Result;
 use crate::host::{Host, Stream};
 
-const CLIENT_ID: &str = "ringmain-mirror";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -81,6 +81,12 @@ impl Connection {
             (version >= theirs.min_version && api.versions().contains(&version)).then_some(version)
         });
         common.ok_or_else(|| format!("the source does not support {api}"))
+    }
+
+    /// Uses an API only in versions up to `version`.
+    pub(crate) fn limit(&mut self, api: Api, version: i16) {
+        let theirs = self.versions.iter_mut().filter(|theirs| theirs.api_key == api.key());
+        theirs.for_each(|theirs| theirs.max_version = theirs.max_version.min(version));
     }
 
     pub(crate) async fn send<'a, R: Request<'a>>(&mut self, host: &dyn Host, request: &R) -> Result<Reply> {

@@ -231,8 +231,14 @@ impl Service<'_> {
             self.commit(session, copier, groups, &ends).await?;
             session.report.borrow_mut().groups_at = Some(taken);
         }
-        if copier.pending.is_some() {
-            return Ok(());
+        if let Some(Snapshot { ends, .. }) = &copier.pending {
+            let problem = |(id, _)| Some((id, progress.get(id)?.status.problem.as_ref()?));
+            let Some((&id, problem)) = ends.iter().filter(|end| !has_arrived(*end)).find_map(problem) else {
+                return Ok(());
+            };
+            // The next snapshot may do without this partition.
+            copier.pending = None;
+            return Err(format!("they wait for {}: {problem}", self.host.catalog().name_of(id)));
         }
         let (client, taken) = (&mut copier.client, self.host.now().mono);
         let metadata = client.metadata(self.host, Some(&mirror.cluster)).await?;

@@ -197,8 +197,11 @@ impl Service<'_> {
         }
         let unreadable = |reason: Reason| format!("the last local batch cannot be read: {reason}");
         let pieces = self.host.read(log, Offset(log.end.get() - 1)).await.map_err(unreadable)?;
-        let batches = pieces.iter().flat_map(|piece| Batches::new(piece).map_while(core::result::Result::ok));
-        let (header, batch) = batches.last().ok_or_else(|| unreadable(Reason::TimedOut))?;
+        let mut batches =
+            pieces.iter().flat_map(|piece| Batches::new(piece).map_while(core::result::Result::ok));
+        let (header, batch) = batches
+            .find(|(header, _)| header.next_offset() == log.end)
+            .ok_or_else(|| unreadable(Reason::TimedOut))?;
         // An adopted topic's batches still have their producers.
         let converted = crate::batches::convert(batch, Vec::new(), log.end);
         Ok(converted.ok().and_then(|converted| converted.overlap).or(Some(header)))
@@ -249,6 +252,12 @@ impl Service<'_> {
             topics: topics.collect(),
             ..Default::default()
         };
+        if request.topics.iter().any(|topic| topic.topic_id == TopicId::default()) {
+            client
+                .connection(self.host, address)
+                .await?
+                .limit(ringmain_wire::kafka::Api::Fetch, FETCH_BY_ID - 1);
+        }
         client.send(self.host, address, &request).await
     }
 

@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use ringmain_shard::time::Mono;
-use ringmain_wire::batch::{BatchHeader, blanks};
+use ringmain_wire::batch::{BatchHeader, Batches, blanks};
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::kafka::Records;
 use ringmain_wire::kafka::fetch::PartitionData;
@@ -18,6 +18,9 @@ use crate::source::{Leader, Name};
 pub(crate) const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// An error is reported once it has lasted this long, which an election does not.
 const REPORT_AFTER: Duration = Duration::from_secs(3);
+
+/// Far above any real offset, and low enough that the empty batches up to it fit into memory.
+const OFFSET_MAX: i64 = 1 << 48;
 
 /// A partition during one epoch of this node's leadership.
 #[derive(Debug)]
@@ -81,7 +84,9 @@ impl Cursor {
         source: core::ops::Range<Offset>,
         first: Offset,
     ) -> Result<Self, Failure> {
-        if end == Offset::ZERO {
+        if first.get() > OFFSET_MAX {
+            Err(Failure::Retry(format!("the source begins at offset {first}, which is too high")))
+        } else if end == Offset::ZERO {
             Ok(Self { end, fetch_at: first, last: None })
         } else if source.end < end {
             Err(Failure::Stop(format!(
@@ -132,6 +137,16 @@ impl Follower {
         compaction: Option<Compaction>,
     ) -> Result<Vec<u8>, Failure> {
         check(data.error_code, "a fetch")?;
+        // No checksum covers offsets, and a wrong one would be filled up to.
+        let mut headers = Batches::new(match data.records {
+            Records::Within(fetched) => fetched,
+            Records::Apart(_) => &[],
+        })
+        .map_while(Result::ok);
+        let offsets = 0..data.high_watermark.min(OFFSET_MAX);
+        if !headers.all(|(header, _)| offsets.contains(&header.base_offset.get())) {
+            return Err(Failure::Retry("a batch lies beyond the source's high watermark".to_owned()));
+        }
         let (Some(cursor), Records::Within(fetched)) = (self.cursor, data.records) else {
             return Ok(Vec::new());
         };

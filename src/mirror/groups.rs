@@ -68,7 +68,8 @@ impl Service<'_> {
                     ));
                 }
             };
-            let is_batched = client.version(self.host, broker, Api::OffsetFetch).await? >= FETCHES_SEVERAL;
+            let is_batched =
+                client.connection(self.host, broker).await?.version(Api::OffsetFetch)? >= FETCHES_SEVERAL;
             for page in listed.chunks(if is_batched { GROUPS_PER_REQUEST } else { 1 }) {
                 let wanted = page.iter().map(|group| OffsetFetchRequestGroup {
                     group_id: &group.group_id,

@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use crate::host::Committed;
 use ringmain_metadata::config::READ_ONLY;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
@@ -17,7 +18,7 @@ use ringmain_wire::kafka::describe_configs::{
 use ringmain_wire::kafka::incremental_alter_configs::{
     AlterConfigsResource, AlterableConfig, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use ringmain_wire::native::mirror::{MirrorStatus, TopicState};
+use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState};
 
 use crate::admin::some_of;
 use crate::connection::check;
@@ -79,7 +80,8 @@ impl Service<'_> {
                 .drain(&session, &mut copier, &mirror, &|topic| pattern.is_match(topic), &mut notes)
                 .await
             {
-                Ok(()) => begin().await?,
+                Ok(()) if mirroring().all(|(.., is_running)| is_running) => begin().await?,
+                Ok(()) => waiting_for.push("a partition has just stopped".to_owned()),
                 Err(reason) => waiting_for.push(reason),
             }
         }
@@ -108,6 +110,9 @@ impl Service<'_> {
         for (id, partitions) in promoting {
             let ends =
                 partitions.iter().map(|id| progress.remove(id).filter(|it| it.is_final).map(|it| it.status));
+            let ends = ends.map(|end| {
+                end.map(|end| PartitionStatus { problem: end.problem.filter(|_| end.is_stopped), ..end })
+            });
             if let Some(ends) = ends.collect()
                 && let Err(error) = self.host.submit(MirrorChange::Promote(id, ends).into_command()).await
             {
@@ -172,12 +177,20 @@ impl Service<'_> {
         let reading: Vec<&str> = reading.map(|group| source_name(mirror, &group.offsets.group)).collect();
         if !reading.is_empty() {
             return Err(format!(
-                "groups still read from the source; let them finish, or stop them ({})",
+                "groups have members at the source and have not committed the end; stop them if they have read all ({})",
                 some_of(&reading)
             ));
         }
         copier.forget_commits();
-        self.commit(session, copier, groups.into_iter().map(|group| group.offsets).collect(), &ends).await
+        let groups: Vec<_> = groups.into_iter().map(|group| group.offsets).collect();
+        self.commit(session, copier, groups.clone(), &ends).await?;
+        let refused = groups.iter().find_map(|it| match session.report.borrow().groups.get(&it.group) {
+            Some(Committed::Refused(reason)) => {
+                Some(format!("offsets of group {:?} are refused here: {reason}", it.group))
+            }
+            _ => None,
+        });
+        refused.map_or(Ok(()), Err)
     }
 
     async fn all_offsets(

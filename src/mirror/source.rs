@@ -11,7 +11,7 @@ use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataResponse};
 use ringmain_wire::kafka::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
-use ringmain_wire::kafka::{Api, ErrorCode, Request};
+use ringmain_wire::kafka::{ErrorCode, Request};
 use ringmain_wire::native::mirror::Source;
 
 use crate::Result;
@@ -99,10 +99,10 @@ impl Client {
         }
     }
 
-    /// Returns the version in which a request is sent to a broker.
-    pub(crate) async fn version(&mut self, host: &dyn Host, address: &Rc<str>, api: Api) -> Result<i16> {
+    /// Returns the connection that the next request to a broker will use.
+    pub(crate) async fn connection(&mut self, host: &dyn Host, address: &Rc<str>) -> Result<&mut Connection> {
         let connection = self.take_connection(host, address).await?;
-        self.connections.entry(Rc::clone(address)).or_insert(connection).version(api)
+        Ok(self.connections.entry(Rc::clone(address)).or_insert(connection))
     }
 
     /// Sends a request to a broker. The connection is kept only if that completes.

@@ -78,7 +78,8 @@ pub(super) fn kafka_fetch(
             offset: Offset(part.fetch_offset),
             bytes_max: u32::try_from(part.partition_max_bytes).unwrap_or(0),
             leader_epoch: LeaderEpoch(part.current_leader_epoch),
-            from_leader: true,
+            // Like a native client, a mirror needs the empty batches at the end of a compacted partition.
+            from_leader: context.header.client_id != ringmain_metadata::mirror::CLIENT_ID,
             isolation: isolation(request.isolation_level),
         })
     });

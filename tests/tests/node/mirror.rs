@@ -189,3 +189,40 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
     assert_eq!(send(&mirror, "truncated", "next"), Ok(2));
     mirror_node.stop().unwrap();
 }
+
+#[test]
+fn a_compacted_partition_that_ends_without_a_record_is_copied_to_its_end() {
+    let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
+    let mut options = ServeOptions::small(directory.path().join("data"), 1);
+    options.upkeep.compaction_every = std::time::Duration::from_millis(20);
+    options.upkeep.retention_every = options.upkeep.compaction_every;
+    let node = Setup::new(options)
+        .with_kafka("127.0.0.1:0".parse().unwrap(), KafkaSettings::default())
+        .start()
+        .unwrap();
+    let source = client_of(&node);
+    let configs = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1"),
+        ("min.cleanable.dirty.ratio", "0"),
+        ("delete.retention.ms", "0"),
+    ];
+    let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).into();
+    source.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) }).unwrap();
+    let producer = source.producer(ProducerConfig::default());
+    for record in [
+        ProduceRecord::new("1").key("stays"),
+        ProduceRecord::new("2").key("goes"),
+        ProduceRecord::tombstone("goes"),
+    ] {
+        producer.send("orders", &record).unwrap().wait().unwrap();
+    }
+    wait(|| read(&source, "orders"), |records| records.as_ref().is_some_and(|records| records.len() == 1));
+
+    let (mirror_node, mirror) = start(&directory.path().join("standby"), &port);
+    create_mirror(&mirror, &node);
+    assert_eq!(promote(&mirror, false).topics[0].partitions[0].end, Some(Offset(3)));
+    assert_eq!(read(&mirror, "orders"), read(&source, "orders"));
+    mirror_node.stop().unwrap();
+    node.stop().unwrap();
+}
