@@ -186,7 +186,9 @@ impl State {
                 let differs = self.logs.iter().any(|log| *log != self.logs[self.leader]);
                 if differs && has(Guard::EveryReplica) { self.step } else { Step::ReadEnd }
             }
-            Step::ReadEnd if self.stable_end() < self.committed.len() && has(Guard::NoTransaction) => self.step,
+            Step::ReadEnd if self.stable_end() < self.committed.len() && has(Guard::NoTransaction) => {
+                self.step
+            }
             Step::ReadEnd => Step::ConfirmEnd(self.stable_end()),
             Step::ConfirmEnd(end) if end == self.stable_end() => Step::Save(end),
             Step::ConfirmEnd(_) => Step::AwaitReplicas,

@@ -6,6 +6,7 @@ use clap::{Args, Parser, Subcommand};
 use ringmain_commands::acl::AclVerb;
 use ringmain_commands::backup::BackupVerb;
 use ringmain_commands::common::Format;
+use ringmain_commands::dr::DrVerb;
 use ringmain_commands::group::GroupVerb;
 use ringmain_commands::mirror::MirrorVerb;
 use ringmain_commands::plan::PlanVerb;
@@ -23,7 +24,6 @@ use super::debug::DebugVerb;
 use super::demo::DemoArguments;
 use super::generate::GenerateVerb;
 use super::local_cluster::ClusterVerb;
-use super::not_yet::NotYet;
 use super::serve::ServeArguments;
 use super::tune::TuneVerb;
 
@@ -111,6 +111,12 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: MirrorVerb,
     },
+    /// Disaster recovery: rehearse a failover to a mirror.
+    #[command(arg_required_else_help = true)]
+    Dr {
+        #[command(subcommand)]
+        verb: DrVerb,
+    },
     /// Benchmark a broker, or the best that this host could do.
     #[command(arg_required_else_help = true)]
     Bench {
@@ -155,8 +161,6 @@ pub(super) enum Command {
     },
     /// Print a shell completion script for commands and flags.
     Completions(CompletionsArguments),
-    #[command(flatten)]
-    NotYet(NotYet),
 }
 
 /// Returns whether usage errors must be JSON. Works on arguments that could not be parsed.

@@ -10,7 +10,6 @@ mod debug;
 mod demo;
 mod generate;
 mod local_cluster;
-mod not_yet;
 mod serve;
 mod tracing_setup;
 mod tune;
@@ -22,7 +21,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::{EXIT_USAGE, Failure};
-use ringmain_commands::{acl, backup, group, mirror, plan, quota, tier, topic, txn, user};
+use ringmain_commands::{acl, backup, dr, group, mirror, plan, quota, tier, topic, txn, user};
 
 use self::arguments::{Arguments, Command, wants_json};
 
@@ -43,9 +42,6 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn dispatch(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { output, command } = arguments;
-    if let Some(what) = not_yet::find(&command) {
-        return Err(Failure::not_in_this_version(&what));
-    }
     tracing_setup::install(&output, matches!(command, Command::Serve(_)));
     match command {
         Command::Serve(serve) => serve::run(&serve, output.format),
@@ -59,6 +55,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Backup { verb } => backup::run(&verb, output.format),
         Command::Tier { verb } => tier::run(&verb, output.format),
         Command::Mirror { verb } => mirror::run(&verb, output.format),
+        Command::Dr { verb } => dr::run(&verb, output.format),
         Command::Bench { verb } => bench::run(verb, output.format),
         Command::Cluster { verb } => local_cluster::run(&verb, output.format),
         Command::Config { verb } => config::run(&verb, output.format),
@@ -67,7 +64,6 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Plan { verb } => plan::run(&verb, output.format),
         Command::Tune { verb } => tune::run(&verb, output.format),
         Command::Debug { verb } => debug::run(verb, output.format),
-        Command::NotYet(_) => unreachable!("told above"),
     }
 }
 

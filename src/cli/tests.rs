@@ -151,7 +151,6 @@ fn a_verb_without_its_noun_is_found() {
     assert_eq!(suggest_command("produce").as_deref(), Some("did you mean `ringmain topic produce`?"));
     assert_eq!(suggest_command("health").as_deref(), Some("did you mean `ringmain cluster health`?"));
     // Commands that this version lacks are not suggested.
-    assert_eq!(suggest_command("dr"), None);
 }
 
 #[test]
@@ -210,18 +209,6 @@ fn help_and_version_are_no_failures() {
         assert_eq!(refusal(line).kind(), ErrorKind::DisplayHelp, "{line}");
     }
     assert_eq!(refusal("--version").kind(), ErrorKind::DisplayVersion);
-}
-
-#[test]
-fn features_of_a_later_version_are_named() {
-    let lines = [("dr x --y z", "`dr`"), ("dr drill", "`dr`")];
-    for (line, name) in lines {
-        match parse(line) {
-            Ok(parsed) => assert_eq!(not_yet::find(&parsed.command).as_deref(), Some(name), "{line}"),
-            Err(error) => panic!("{line}: {error}"),
-        }
-    }
-    assert!(not_yet::find(&parse("topic list").expect("a command").command).is_none());
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! Arguments that many commands share.
 
-use std::ffi::OsString;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
@@ -79,14 +78,6 @@ pub(crate) fn parse_timeout(text: &str) -> Result<Duration, String> {
     parse_duration(text).and_then(|timeout| {
         if timeout.is_zero() { Err("must be more than 0".to_owned()) } else { Ok(timeout) }
     })
-}
-
-/// Any remaining arguments.
-#[derive(Debug, Args)]
-#[command(disable_help_flag = true, disable_version_flag = true)]
-pub struct Ignored {
-    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    rest: Vec<OsString>,
 }
 
 #[cfg(test)]

@@ -45,11 +45,6 @@ impl Failure {
         Self::with_exit(EXIT_USAGE, "usage", message)
     }
 
-    /// Creates the error for a command that only a later version supports.
-    pub fn not_in_this_version(what: &str) -> Self {
-        Self::with_exit(EXIT_USAGE, "not_in_this_version", format!("{what} is not in this version"))
-    }
-
     /// Creates a failure from a message of another component or of the broker, in which the remedy follows a semicolon.
     pub fn from_message(exit: u8, code: &str, words: &str) -> Self {
         let (message, hint) = split_remedy(words);
@@ -386,10 +381,10 @@ mod tests {
 
     #[test]
     fn a_hint_that_is_missing_is_null() {
-        let failure = Failure::not_in_this_version("`group`");
+        let failure = Failure::usage("no topic");
         assert_eq!(
             rendered(&failure, Format::Json),
-            "{\"code\":\"not_in_this_version\",\"message\":\"`group` is not in this version\",\"hint\":null}\n"
+            "{\"code\":\"usage\",\"message\":\"no topic\",\"hint\":null}\n"
         );
     }
 }

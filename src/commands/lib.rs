@@ -5,6 +5,7 @@ pub mod backup;
 pub mod clock;
 pub mod cluster;
 pub mod common;
+pub mod dr;
 pub mod encryption;
 pub mod escapes;
 pub mod failure;

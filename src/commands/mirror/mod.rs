@@ -1,7 +1,11 @@
 //! `ringmain mirror …`.
 
 mod create;
+mod fence;
+mod gap;
 pub mod promote;
+pub(crate) mod read;
+pub(crate) mod reverse;
 pub mod source;
 mod status;
 
@@ -36,6 +40,8 @@ Exit code 10 means that a mirror or one of its partitions has a problem.")]
     },
     /// Stop copying, and let the mirrored topics accept producers.
     Promote(promote::PromoteArguments),
+    /// Make the old primary a mirror of this promoted cluster, to prepare a failback.
+    Reverse(Box<reverse::ReverseArguments>),
     /// Delete a mirror. Its topics stay, and accept producers.
     #[command(after_help = "\
 Example:
@@ -57,6 +63,7 @@ pub fn run(verb: &MirrorVerb, format: Format) -> Result<(), Failure> {
         MirrorVerb::Create(arguments) => create::run(arguments, format),
         MirrorVerb::Status { name, broker } => status::run(name.clone(), broker, format),
         MirrorVerb::Promote(arguments) => promote::run(arguments, format),
+        MirrorVerb::Reverse(arguments) => reverse::run(arguments, format),
         MirrorVerb::Delete { name, broker } => {
             let status = request_once(broker, format, MirrorRequest::Delete(name.clone()))?;
             match format {

@@ -6,6 +6,7 @@
 mod audit;
 mod cluster;
 mod cluster_logins;
+mod disaster_recovery;
 mod encryption;
 mod generator;
 mod groups;
@@ -29,6 +30,8 @@ mod transactions;
 mod web;
 mod workers;
 
+#[path = "../../../models/failback.rs"]
+mod failback_model;
 #[expect(dead_code, reason = "the test below calls what its main calls")]
 #[path = "../../../client/examples/order_workers.rs"]
 mod order_workers;

@@ -1,0 +1,140 @@
+//! Finds the records that only the old primary has, and saves them to files.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use ringmain_admin::documents::RecordDocument;
+use ringmain_client::{Client, PartitionEnds};
+use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
+use ringmain_wire::native::mirror::TopicStatus;
+use serde::Serialize;
+
+use super::read;
+use crate::failure::Failure;
+
+/// How many offsets before a promoted end are compared.
+const COMPARED_OFFSETS: i64 = 100;
+
+/// A partition of the old primary that the reverse mirror cannot continue. Fields may only be added: programs read them.
+#[derive(Debug, Serialize)]
+pub(super) struct Gap {
+    pub(super) partition: u32,
+    /// The first offset to save.
+    pub(super) from_offset: i64,
+    /// The end of the partition.
+    pub(super) to_offset: i64,
+    /// It could not be shown to be what the mirror had copied, so all of it is saved.
+    pub(super) diverged: bool,
+    /// The number of committed records that were saved.
+    pub(super) records: u64,
+    pub(super) file: Option<String>,
+}
+
+/// Compares a topic of the old primary with its promoted copy. Without a gap, it can be adopted.
+pub(super) async fn find(old: &Client, new: &Client, topic: &TopicStatus) -> Result<Vec<Gap>, Failure> {
+    let name = &topic.name;
+    let (old_ends, new_ends) = (read::known_ends(old, name).await?, read::known_ends(new, name).await?);
+    let mut gaps = Vec::new();
+    for index in 0..old_ends.len().max(topic.partitions.len()) {
+        let partition = PartitionIndex(index as u32);
+        let (start, end) = old_ends.get(index).map_or((Offset::ZERO, Offset::ZERO), |it| (it.start, it.end));
+        let (from, diverged) = match topic.partitions.get(index).zip(new_ends.get(index)) {
+            // It was added after the mirror last reached the old primary.
+            None => (start, false),
+            Some((status, copy)) => {
+                let unknown = || format!("the promoted end of {name}/{partition} is not known");
+                let promoted = status.end.ok_or_else(|| Failure::failed("no_leader", unknown()))?;
+                let is_copied = !status.is_stopped
+                    && promoted <= end
+                    && ends_alike(old, new, name, partition, start..promoted, copy).await?;
+                if is_copied && promoted == end {
+                    continue;
+                }
+                if is_copied { (promoted.max(start), false) } else { (start, true) }
+            }
+        };
+        let (from_offset, to_offset) = (from.get(), end.get());
+        gaps.push(Gap {
+            partition: partition.get(),
+            from_offset,
+            to_offset,
+            diverged,
+            records: 0,
+            file: None,
+        });
+    }
+    Ok(gaps)
+}
+
+/// Returns whether the last records of `range` in the old primary are those of the copy. Either side may have compacted some of them.
+async fn ends_alike(
+    old: &Client,
+    new: &Client,
+    topic: &str,
+    partition: PartitionIndex,
+    range: Range<Offset>,
+    copy: &PartitionEnds,
+) -> Result<bool, Failure> {
+    let from = Offset(range.end.get() - COMPARED_OFFSETS).max(range.start);
+    let originals = read::collect(old, topic, partition, from..range.end).await?;
+    let copies = read::collect(new, topic, partition, from.max(copy.start)..range.end).await?;
+    let pairs =
+        originals.iter().filter_map(|it| Some((it, copies.iter().find(|copy| copy.offset == it.offset)?)));
+    let matches: Vec<bool> = pairs.map(|(original, copy)| read::is_same(original, copy)).collect();
+    Ok(originals.is_empty() || (!matches.is_empty() && !matches.contains(&false)))
+}
+
+/// Writes the records of a gap, if it has any, to a file below `directory`. Returns when the file and its name are durable.
+pub(super) async fn save(
+    old: &Client,
+    topic: &str,
+    id: TopicId,
+    gap: &mut Gap,
+    directory: &Path,
+) -> Result<(), Failure> {
+    let Gap { partition, from_offset, to_offset, .. } = *gap;
+    if from_offset >= to_offset {
+        return Ok(());
+    }
+    // The name includes the range, so that a repeated command cannot replace a file by one that retention has shortened.
+    let path = directory.join(topic).join(format!("{partition}-{from_offset}-{to_offset}-{id}.jsonl"));
+    let partial = path.with_extension("partial");
+    let failed = |error: io::Error| {
+        Failure::failed("cannot_save", format!("cannot write {}: {error}", path.display()))
+            .hint("the topic was not deleted; repeat the command, with another --save-to if necessary")
+    };
+    let mut file = BufWriter::new(create(&partial).map_err(failed)?);
+    let range = Offset(from_offset)..Offset(to_offset);
+    let write = |record| {
+        gap.records += 1;
+        let written = serde_json::to_writer(&mut file, &RecordDocument::new(&record));
+        written.map_err(io::Error::from).and_then(|()| file.write_all(b"\n")).map_err(failed)
+    };
+    read::scan(old, topic, PartitionIndex(partition), range, write).await?;
+    if gap.records == 0 {
+        return fs::remove_file(&partial).map_err(failed);
+    }
+    gap.file = Some(publish(file, &partial, &path).map_err(failed)?.display().to_string());
+    Ok(())
+}
+
+/// Creates a file and its directories, for their owner only: the records were protected by ACLs.
+fn create(path: &Path) -> io::Result<File> {
+    if let Some(directory) = path.parent() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    }
+    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+}
+
+/// Syncs and renames a file, and returns its absolute path.
+fn publish(mut file: BufWriter<File>, partial: &Path, path: &Path) -> io::Result<PathBuf> {
+    file.flush()?;
+    file.get_ref().sync_all()?;
+    fs::rename(partial, path)?;
+    // Any of its directories may be new, also from an earlier attempt.
+    rustix::fs::syncfs(file.get_ref())?;
+    path.canonicalize()
+}

@@ -1,0 +1,90 @@
+//! Reads the ends and ranges of partitions, to compare two clusters.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use ringmain_client::{Client, ClientError, ConsumerConfig, Fetched, PartitionEnds, Record, Start};
+use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex};
+
+use crate::clock::instant;
+use crate::failure::Failure;
+use crate::session::TIMEOUT_DEFAULT;
+
+/// How long a fetch waits, and the interval between checks for a range that ends without a record.
+const FETCH_WAIT: Duration = Duration::from_millis(10);
+
+/// Returns the ends of all partitions of a topic, or `None` if one has no leader.
+pub(crate) async fn ends(client: &Client, topic: &str) -> Result<Option<Vec<PartitionEnds>>, Failure> {
+    // Reads use the cached metadata, which must include added partitions.
+    client.refreshed_topic(topic).await?;
+    let topics = client.metadata(Some(vec![topic.to_owned()])).await?;
+    let found = client.ends(&topics).await?;
+    let ids =
+        topics.iter().flat_map(|it| it.partitions.iter().map(|part| PartitionId::new(it.id, part.index)));
+    Ok(ids.map(|id| found.get(&id).copied()).collect::<Option<Vec<_>>>().filter(|ends| !ends.is_empty()))
+}
+
+/// Like [`ends`], but fails if a partition has no leader.
+pub(crate) async fn known_ends(client: &Client, topic: &str) -> Result<Vec<PartitionEnds>, Failure> {
+    let leaderless = || Failure::failed("no_leader", format!("a partition of {topic} has no leader"));
+    ends(client, topic).await?.ok_or_else(leaderless)
+}
+
+/// Passes the committed records of a range to `each`. The partition must have the whole range.
+pub(crate) async fn scan(
+    client: &Client,
+    topic: &str,
+    partition: PartitionIndex,
+    range: Range<Offset>,
+    mut each: impl FnMut(Record) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    if range.is_empty() {
+        return Ok(());
+    }
+    let consumer = client.consumer(ConsumerConfig { fetch_wait: FETCH_WAIT, ..ConsumerConfig::default() });
+    consumer.assign(topic, partition, Start::Offset(range.start)).await?;
+    let (mut reached, mut advanced) = (range.start, instant());
+    while reached < range.end {
+        match tokio::time::timeout(FETCH_WAIT, consumer.next()).await.ok().transpose()? {
+            Some(Fetched::Records { records, .. }) => {
+                records
+                    .into_iter()
+                    .filter(|record| range.contains(&record.offset))
+                    .try_for_each(&mut each)?;
+            }
+            Some(Fetched::Failed { error, .. }) => return Err(error.into()),
+            None => {}
+        }
+        // The position also passes markers and aborted records.
+        let position = consumer.position(topic, partition).map_or(reached, |position| position.offset);
+        if position > reached {
+            (reached, advanced) = (position, instant());
+        } else if advanced.elapsed() > TIMEOUT_DEFAULT {
+            let waited_for = format!("offset {reached} of {topic}/{partition}");
+            return Err(ClientError::TimedOut { waited_for }.into());
+        }
+    }
+    Ok(())
+}
+
+/// Returns the committed records of a short range.
+pub(crate) async fn collect(
+    client: &Client,
+    topic: &str,
+    partition: PartitionIndex,
+    range: Range<Offset>,
+) -> Result<Vec<Record>, Failure> {
+    let mut records = Vec::new();
+    let keep = |record| {
+        records.push(record);
+        Ok(())
+    };
+    scan(client, topic, partition, range, keep).await?;
+    Ok(records)
+}
+
+/// Returns whether two records are equal apart from their topics.
+pub(crate) fn is_same(one: &Record, other: &Record) -> bool {
+    (one.offset, one.timestamp, &one.key, &one.value, &one.headers)
+        == (other.offset, other.timestamp, &other.key, &other.value, &other.headers)
+}

@@ -1,0 +1,338 @@
+//! `mirror reverse`: makes the old primary a mirror of the promoted cluster. `models/failback.rs` checks the order of the steps.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use ringmain_admin::documents::mirror::{MirrorDocument, printable};
+use ringmain_client::driver::PORT_DEFAULT;
+use ringmain_client::{Client, Endpoint, Security};
+use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::mirror::{
+    MirrorRequest, MirrorSpec, MirrorStatus, Source, TopicState, TopicStatus,
+};
+use ringmain_wire::plural::counted;
+use serde::Serialize;
+
+use super::fence::fence;
+use super::gap::{self, Gap};
+use super::source::{Brokers, SourceArguments, parse_brokers};
+use super::{labelled, or_dash, request};
+use crate::common::{self, BrokerArguments, Format};
+use crate::failure::{Failure, note};
+use crate::output::{Table, write_document, write_text};
+use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
+
+/// The arguments of `ringmain mirror reverse`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain mirror reverse east --broker west-1
+  ringmain mirror reverse east --broker west-1 --to east-1:7092 --save-to /srv/gap
+
+Run it against the promoted cluster. It makes the mirror's topics read-only on the old primary. A topic that has records beyond the \
+promoted ends is saved to files, deleted and copied anew; the others continue in place. It can be repeated after any failure. To fail \
+back, then run `ringmain mirror promote` against the old primary.")]
+pub struct ReverseArguments {
+    /// The promoted mirror.
+    name: String,
+    #[command(flatten)]
+    route: RouteArguments,
+    /// Also replace topics that cannot be shown to be what the mirror had copied. Such partitions are saved whole.
+    #[arg(long)]
+    replace_diverged: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// How the command reaches the mirror's source, and how that reaches this cluster.
+#[derive(Debug, Args)]
+pub(crate) struct RouteArguments {
+    /// Native address of the mirror's source [default: the hosts of its Kafka listeners, port 7092].
+    #[arg(long, value_name = "ADDR[,ADDR…]", value_parser = common::parse_brokers)]
+    to: Option<String>,
+    /// Kafka listeners of this cluster, for the reverse mirror [default: those that it advertises].
+    #[arg(long, value_name = "kafka://HOST:PORT,…", value_parser = parse_brokers)]
+    from: Option<Brokers>,
+    /// The directory for records that were not copied before the promotion.
+    #[arg(long, value_name = "DIR", default_value = "ringmain-unmirrored")]
+    save_to: PathBuf,
+    #[command(flatten)]
+    source: SourceArguments,
+}
+
+/// Two clusters, and how to turn the mirror between them around.
+#[derive(Clone)]
+pub(crate) struct Reversal {
+    /// The cluster that has the mirror now.
+    pub(crate) new: Client,
+    /// Its source.
+    pub(crate) old: Client,
+    /// The native address of `old`.
+    pub(crate) old_address: String,
+    /// How `old` reaches `new`.
+    pub(crate) source: Source,
+    security: Security,
+    save_to: PathBuf,
+}
+
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+pub(crate) struct ReversedDocument {
+    old_primary: String,
+    /// Empty if an earlier attempt had created the reverse mirror.
+    topics: Vec<TopicDocument>,
+    /// Topics of the old primary that the promoted mirror did not have. They still accept producers.
+    untouched: Vec<String>,
+    /// The reverse mirror.
+    mirror: MirrorDocument,
+}
+
+#[derive(Serialize)]
+struct TopicDocument {
+    name: String,
+    /// `adopted`, `replaced`, or `absent` if the old primary does not have it, for example after an earlier attempt.
+    action: &'static str,
+    gaps: Vec<Gap>,
+}
+
+pub(super) fn run(arguments: &ReverseArguments, format: Format) -> Result<(), Failure> {
+    let ReverseArguments { name, route, replace_diverged, broker } = arguments;
+    // The password may come from stdin, which can be read only once.
+    let security = broker.security()?;
+    let connecting = connect_to(&broker.broker, security.clone(), broker.timeout.unwrap_or(TIMEOUT_DEFAULT));
+    let reversed = with_connected(connecting, async |client| {
+        let status = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
+        check_promoted(&status)?;
+        let reversal = Reversal::connect(client, &status, route, security).await?;
+        reversal.reverse(&status, *replace_diverged, broker.timeout, format).await
+    })?;
+    match format {
+        Format::Json => write_document(&reversed),
+        Format::Text => write_text(&reversed.text()),
+    }
+}
+
+fn is_promoted(topic: &TopicStatus) -> bool {
+    topic.state == TopicState::Promoted
+}
+
+fn check_promoted(status: &MirrorStatus) -> Result<(), Failure> {
+    if status.is_promoted && status.topics.iter().all(is_promoted) {
+        return Ok(());
+    }
+    let name = &status.name;
+    Err(Failure::failed("not_promoted", format!("mirror {name} has not been promoted as a whole"))
+        .hint(format!("run `ringmain mirror promote {name}` first")))
+}
+
+/// Returns the hosts of the source's Kafka listeners, with the default native port.
+fn default_address(brokers: &[String]) -> Result<String, Failure> {
+    let native = |broker: &String| {
+        Ok(Endpoint { port: PORT_DEFAULT, ..Endpoint::parse(broker, PORT_DEFAULT)? }.to_string())
+    };
+    Ok(brokers.iter().map(native).collect::<Result<Vec<_>, Failure>>()?.join(","))
+}
+
+impl Reversal {
+    /// Connects to the source of a mirror of `new`, and makes sure that it is another cluster.
+    pub(crate) async fn connect(
+        new: Client,
+        status: &MirrorStatus,
+        route: &RouteArguments,
+        security: Security,
+    ) -> Result<Self, Failure> {
+        let old_address = route.to.clone().map_or_else(|| default_address(&status.brokers), Ok)?;
+        let remedy =
+            "give the native address of the mirror's source, which must be a Ringmain cluster, with --to";
+        let old = connect_to(&old_address, security.clone(), TIMEOUT_DEFAULT).await;
+        let old = old.map_err(|failure| failure.hint(remedy))?;
+        let cluster = new.describe_cluster().await?;
+        if old.describe_cluster().await?.cluster_id == cluster.cluster_id {
+            let message = format!("{old_address} is the cluster that has the mirror, not its source");
+            return Err(Failure::failed("same_cluster", message).hint(remedy));
+        }
+        let advertised = cluster.nodes.into_iter().map(|node| node.kafka_address).filter(|it| !it.is_empty());
+        let brokers = route.from.clone().map_or_else(|| advertised.collect(), |from| from.0);
+        if brokers.is_empty() {
+            return Err(Failure::usage("this cluster advertises no fixed Kafka address")
+                .hint("give its Kafka listeners with --from"));
+        }
+        let source = route.source.read(brokers)?;
+        Ok(Self { new, old, old_address, source, security, save_to: route.save_to.clone() })
+    }
+
+    /// Returns the opposite reversal, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
+    pub(crate) fn opposite(&self, new_address: String, old_brokers: Vec<String>) -> Self {
+        let source = Source { brokers: old_brokers, ..self.source.clone() };
+        Self {
+            new: self.old.clone(),
+            old: self.new.clone(),
+            old_address: new_address,
+            source,
+            ..self.clone()
+        }
+    }
+
+    /// Creates the reverse mirror of `status`, or only checks that the old primary can reach the new one.
+    pub(crate) async fn create(
+        &self,
+        status: &MirrorStatus,
+        is_dry_run: bool,
+        adopt: Vec<TopicId>,
+    ) -> Result<MirrorStatus, Failure> {
+        let spec = MirrorSpec {
+            name: status.name.clone(),
+            source: self.source.clone(),
+            topics: status.pattern.clone(),
+            throttle: status.throttle,
+            copies_access: status.copies_access,
+        };
+        let created = request(&self.old, MirrorRequest::Create { spec, is_dry_run, adopt }).await;
+        created.map_err(|failure| failure.followed_by(&format!(" (reverse mirror on {})", self.old_address)))
+    }
+
+    /// Replaces the promoted mirror `status` by one in the opposite direction.
+    pub(crate) async fn reverse(
+        &self,
+        status: &MirrorStatus,
+        replaces_diverged: bool,
+        timeout: Option<Duration>,
+        format: Format,
+    ) -> Result<ReversedDocument, Failure> {
+        check_promoted(status)?;
+        let name = &status.name;
+        let (mut topics, mut adopt) = (Vec::new(), Vec::new());
+        match self.old.mirror(MirrorRequest::Status(None)).await?.iter().find(|mirror| mirror.name == *name) {
+            Some(other)
+                if other.is_promoted || other.topics.iter().any(|it| it.state != TopicState::Mirroring) =>
+            {
+                return Err(Failure::failed(
+                    "both_promoted",
+                    format!("both clusters have promoted a mirror {name}"),
+                )
+                .hint(format!(
+                    "run `ringmain mirror delete {name}` against the one that was promoted first"
+                )));
+            }
+            // An earlier attempt has created it. Creating it again fails if it has another source.
+            Some(_) => {}
+            None => {
+                self.create(status, true, Vec::new()).await?;
+                (topics, adopt) = self.prepare(status, replaces_diverged, timeout, format).await?;
+            }
+        }
+        let mirror = self.create(status, false, adopt).await?;
+        let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
+        let names = self.old.list_topics(false).await?.into_iter().map(|topic| topic.name);
+        let untouched = names.filter(|name| !is_known(name)).collect();
+        request(&self.new, MirrorRequest::Delete(name.clone())).await?;
+        let (old_primary, mirror) = (self.old_address.clone(), MirrorDocument::new(&mirror));
+        Ok(ReversedDocument { old_primary, topics, untouched, mirror })
+    }
+
+    /// Fences the old primary's topics, saves and deletes those with a gap, and returns the ids of the others.
+    async fn prepare(
+        &self,
+        status: &MirrorStatus,
+        replaces_diverged: bool,
+        timeout: Option<Duration>,
+        format: Format,
+    ) -> Result<(Vec<TopicDocument>, Vec<TopicId>), Failure> {
+        let existing = self.old.list_topics(false).await?;
+        let id_of = |topic: &TopicStatus| existing.iter().find(|it| it.name == topic.name).map(|it| it.id);
+        let present: Vec<_> = status.topics.iter().filter(|topic| id_of(topic).is_some()).collect();
+        // A wrong --to must be noticed before anything changes.
+        for topic in &present {
+            self.gaps(topic, replaces_diverged).await?;
+        }
+        let names: Vec<_> = present.iter().map(|topic| topic.name.as_str()).collect();
+        fence(&self.old, &self.security, &names, timeout, format).await?;
+        let (mut topics, mut adopt) = (Vec::new(), Vec::new());
+        for topic in &status.topics {
+            let name = topic.name.clone();
+            let Some(id) = id_of(topic) else {
+                topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });
+                continue;
+            };
+            let mut gaps = self.gaps(topic, replaces_diverged).await?;
+            for gap in &mut gaps {
+                gap::save(&self.old, &name, id, gap, &self.save_to).await?;
+                // The final report may never be printed.
+                if let Some(file) = &gap.file {
+                    note(format, "gap_saved", &format!("saved {} to {file}", counted(gap.records, "record")));
+                }
+            }
+            if gaps.is_empty() {
+                adopt.push(id);
+            } else {
+                self.old.delete_topic(&name).await?;
+            }
+            topics.push(TopicDocument {
+                name,
+                action: if gaps.is_empty() { "adopted" } else { "replaced" },
+                gaps,
+            });
+        }
+        Ok((topics, adopt))
+    }
+
+    async fn gaps(&self, topic: &TopicStatus, replaces_diverged: bool) -> Result<Vec<Gap>, Failure> {
+        let gaps = gap::find(&self.old, &self.new, topic).await?;
+        let Some(gap) = gaps.iter().find(|gap| gap.diverged && !replaces_diverged) else { return Ok(gaps) };
+        let (name, partition, address) = (&topic.name, gap.partition, &self.old_address);
+        let message =
+            format!("{name}/{partition} on {address} cannot be shown to be what the mirror had copied");
+        Err(Failure::failed("diverged", message).hint(
+            "check --to; if it is right, --replace-diverged saves such partitions whole and copies them anew",
+        ))
+    }
+}
+
+impl ReversedDocument {
+    /// Returns the number of records that only the old primary had.
+    pub(crate) fn saved_records(&self) -> u64 {
+        self.topics.iter().flat_map(|topic| &topic.gaps).map(|gap| gap.records).sum()
+    }
+
+    fn text(&self) -> String {
+        let Self { old_primary, topics, untouched, mirror } = self;
+        let mut text = format!("reversed mirror {}: {old_primary} now copies this cluster\n", mirror.name);
+        for (action, label) in [
+            ("adopted", "continued in place"),
+            ("replaced", "moved to the trash and copied anew"),
+            ("absent", "not on the old primary, and copied anew"),
+        ] {
+            let names: Vec<_> = topics.iter().filter(|it| it.action == action).map(|it| &*it.name).collect();
+            if !names.is_empty() {
+                text += &format!("{label}: {}\n", printable(&names.join(", ")));
+            }
+        }
+        if topics.iter().any(|topic| !topic.gaps.is_empty()) {
+            let mut table = Table::new(&["TOPIC", ">PARTITION", ">FROM", ">TO", ">RECORDS", "SAVED IN"]);
+            for topic in topics {
+                for Gap { partition, from_offset, to_offset, records, file, .. } in &topic.gaps {
+                    let cells: [&dyn ToString; 5] = [&topic.name, partition, from_offset, to_offset, records];
+                    table.row(
+                        cells.iter().map(|cell| cell.to_string()).chain([or_dash(file.as_ref())]).collect(),
+                    );
+                }
+            }
+            text += &table.render();
+        }
+        text += &labelled("not mirrored, and still writable on the old primary", untouched);
+        text += &labelled("problem", &mirror.all_problems());
+        text + &format!("to fail back: ringmain mirror promote {} --broker {old_primary}\n", mirror.name)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_address_has_the_sources_hosts_and_the_native_port() {
+        let address = default_address(&["a:9092".to_owned(), "[::1]:1".to_owned()]);
+        assert_eq!(address.as_deref(), Ok("a:7092,[::1]:7092"));
+    }
+}

@@ -1,0 +1,224 @@
+//! Runs `mirror reverse` and `dr drill` between two nodes.
+
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Output};
+use std::time::Duration;
+
+use ringmain::serve::Beside;
+use ringmain_client::blocking::Client;
+use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
+use ringmain_wire::ids::PartitionIndex;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::{client_of, consume, directory, now, produce, start_node};
+
+/// A cluster of one node. Commands run in `files`.
+struct Site {
+    client: Client,
+    node: Beside,
+    files: TempDir,
+}
+
+impl Site {
+    fn start() -> Self {
+        let files = directory();
+        let node = start_node(&files.path().join("data"), 1);
+        Self { client: client_of(&node), node, files }
+    }
+
+    fn address(&self) -> String {
+        self.node.native().to_string()
+    }
+
+    fn output(&self, line: &str, more: &[&str]) -> Output {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+        command.arg0("ringmain").current_dir(&self.files).args(line.split(' ')).args(more);
+        command.args(["--format", "json", "--broker", &self.address()]).output().unwrap()
+    }
+
+    fn run(&self, line: &str) -> Value {
+        let output = self.output(line, &[]);
+        assert!(output.status.success(), "{line}: {output:?}");
+        serde_json::from_slice(&output.stdout).unwrap()
+    }
+
+    /// Runs a command that must fail, and returns its error code.
+    fn refusal(&self, line: &str) -> Value {
+        let output = self.output(line, &[]);
+        assert_eq!(output.status.code(), Some(1), "{line}: {output:?}");
+        let error = str::from_utf8(&output.stderr).unwrap().lines().last().unwrap();
+        serde_json::from_str::<Value>(error).unwrap()["code"].take()
+    }
+
+    fn send(&self, topic: &str, partition: u32, value: &[u8]) -> bool {
+        let producer = self.client.producer(ProducerConfig::default());
+        let record = ProduceRecord::new(value).partition(PartitionIndex(partition));
+        producer.send(topic, &record).and_then(|pending| pending.wait()).is_ok()
+    }
+
+    fn wait_for_orders(&self, count: i64) {
+        let end =
+            |index| self.client.offset_of("orders", PartitionIndex(index), Start::End).map(|it| it.get());
+        wait_until(|| (0..4).map(end).sum::<Result<i64, _>>().is_ok_and(|sum| sum == count));
+    }
+
+    fn topics(&self) -> Vec<String> {
+        self.client.list_topics(false).unwrap().into_iter().map(|topic| topic.name).collect()
+    }
+
+    fn stop(self) {
+        drop(self.client);
+        self.node.stop().unwrap();
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "polls with a deadline")]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let deadline = now() + Duration::from_secs(60);
+    while !condition() {
+        assert!(now() < deadline, "timed out");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Returns a primary with 40 orders, a group and an empty topic, and a standby that has copied them.
+fn mirrored() -> (Site, Site) {
+    let (east, west) = (Site::start(), Site::start());
+    for topic in ["orders", "quiet"] {
+        east.client.create_topic(CreateTopicRequest::new(topic, 4)).unwrap();
+    }
+    produce(&east.client, "orders", 0..40);
+    assert!(
+        east.output("topic consume orders --group billing --from beginning --count 40", &[]).status.success()
+    );
+    west.run(&format!("mirror create dr --from kafka://{}", east.node.kafka().unwrap()));
+    west.wait_for_orders(40);
+    wait_until(|| west.client.group_lag("billing").is_ok_and(|lag| lag.len() == 4));
+    (east, west)
+}
+
+fn actions(reversed: &Value) -> Vec<&str> {
+    reversed["topics"].as_array().unwrap().iter().map(|topic| topic["action"].as_str().unwrap()).collect()
+}
+
+fn step<'a>(report: &'a Value, id: &str) -> &'a Value {
+    report["steps"].as_array().unwrap().iter().find(|step| step["id"] == id).unwrap()
+}
+
+#[test]
+fn after_a_planned_promotion_topics_are_adopted() {
+    let (east, west) = mirrored();
+    let reverse = format!("mirror reverse dr --to {}", east.address());
+    assert_eq!(west.refusal(&reverse), "not_promoted");
+    west.run("mirror promote dr");
+    produce(&west.client, "orders", 40..60);
+    assert_eq!(west.refusal(&format!("mirror reverse dr --to {}", west.address())), "same_cluster");
+    assert_eq!(actions(&west.run(&reverse)), ["adopted", "adopted"]);
+    east.run("mirror promote dr");
+    produce(&east.client, "orders", 60..80);
+    assert_eq!(consume(&east.client, "orders", 80)[1], (1..80).step_by(4).collect::<Vec<_>>());
+    assert!(east.client.list_deleted_topics().unwrap().is_empty() && !west.send("orders", 0, b"late"));
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn after_a_forced_promotion_the_gap_is_saved() {
+    let (east, west) = mirrored();
+    west.run("mirror promote dr --force");
+    east.client.add_partitions("orders", 5).unwrap();
+    let late = client_of(&east.node).producer(ProducerConfig::default());
+    for (partition, value) in [(1, &b"\xff\n"[..]), (1, b"b"), (4, b"c")] {
+        let record = ProduceRecord::new(value).partition(PartitionIndex(partition));
+        late.send("orders", &record).unwrap().wait().unwrap();
+    }
+    produce(&west.client, "orders", 40..60);
+    let reverse = format!("mirror reverse dr --to {} --save-to", east.address());
+    std::fs::write(west.files.path().join("file"), "").unwrap();
+    assert_eq!(west.refusal(&format!("{reverse} file")), "cannot_save");
+    assert_eq!(east.topics(), ["orders", "quiet"]);
+    assert!(!east.send("quiet", 0, b"late"));
+
+    let reversed = west.run(&format!("{reverse} gap"));
+    assert_eq!(actions(&reversed), ["replaced", "adopted"]);
+    let gaps = reversed["topics"][0]["gaps"].as_array().unwrap().iter().map(|gap| {
+        let saved = std::fs::read_to_string(gap["file"].as_str().unwrap()).unwrap();
+        let values: Vec<_> =
+            saved.lines().map(|it| serde_json::from_str::<Value>(it).unwrap()["value"].take()).collect();
+        json!([gap["partition"], gap["from_offset"], gap["to_offset"], gap["records"], values])
+    });
+    let expected = [json!([1, 10, 12, 2, [{ "base64": "/wo=" }, "b"]]), json!([4, 0, 1, 1, ["c"]])];
+    assert_eq!(gaps.collect::<Vec<_>>(), expected);
+    east.run("mirror promote dr");
+    assert_eq!(consume(&client_of(&east.node), "orders", 60), consume(&west.client, "orders", 60));
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn a_recreated_topic_is_not_adopted() {
+    let (east, west) = mirrored();
+    west.run("mirror promote dr --force");
+    east.client.delete_topic("orders").unwrap();
+    east.client.create_topic(CreateTopicRequest::new("orders", 4)).unwrap();
+    produce(&client_of(&east.node), "orders", 100..140);
+    let reverse = format!("mirror reverse dr --to {}", east.address());
+    assert_eq!(west.refusal(&reverse), "diverged");
+    assert!(east.client.describe_topic("quiet").unwrap().configs.is_empty(), "nothing has changed");
+    let reversed = west.run(&format!("{reverse} --replace-diverged"));
+    let gap = &reversed["topics"][0]["gaps"][3];
+    assert_eq!(json!([gap["diverged"], gap["from_offset"], gap["records"]]), json!([true, 0, 10]));
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
+    let (east, west) = mirrored();
+    let report = west.run("dr drill dr --since 9999w --report drill.html");
+    assert_eq!(step(&report, "counts")["detail"], "40 records on both sides");
+    for (id, result) in
+        [("offsets", "passed"), ("samples", "passed"), ("rto", "passed"), ("switch", "not_measured")]
+    {
+        assert_eq!(step(&report, id)["result"], result, "{report}");
+    }
+    let page = std::fs::read_to_string(west.files.path().join("drill.html")).unwrap();
+    assert!(page.contains("1000 produced, 1000 consumed"));
+    for (command, detail) in [("exit 3", "exit status: 3"), ("kill -INT $PPID; sleep 60", "interrupted")] {
+        let output = west.output("dr drill dr --on-switch", &[command]);
+        let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(1));
+        assert!(step(&report, "switch")["detail"].as_str().unwrap().ends_with(detail), "{report}");
+        assert_eq!(step(&report, "clean_up")["detail"], "deleted 2 topics and 1 group");
+    }
+    assert_eq!(west.topics(), ["orders", "quiet"]);
+    assert!(west.client.list_deleted_topics().unwrap().is_empty());
+    assert_eq!(west.run("mirror status")["mirrors"].as_array().unwrap().len(), 1);
+    produce(&east.client, "orders", 40..44);
+    west.wait_for_orders(44);
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn a_drill_for_real_ends_where_it_began() {
+    let (east, west) = mirrored();
+    let drill = format!("dr drill dr --for-real --since 9999w --to {}", east.address());
+    assert_eq!(west.refusal(&drill), "not_accepted");
+    let cluster = west.run("cluster info")["cluster_id"].take();
+    let more =
+        ["--cluster", cluster.as_str().unwrap(), "--on-switch", "echo $RINGMAIN_DRILL_TARGET >>targets"];
+    let output = west.output(&drill, &more);
+    assert!(output.status.success(), "{output:?}");
+    let report: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert_eq!(report["rpo"], json!({ "records": 0, "ms": 0 }));
+    assert_eq!(std::fs::read_to_string(west.files.path().join("targets")).unwrap(), "standby\nprimary\n");
+    assert_eq!([east.topics(), west.topics()], [["orders", "quiet"]; 2]);
+    produce(&east.client, "orders", 40..60);
+    west.wait_for_orders(60);
+    assert_eq!(consume(&west.client, "orders", 60), consume(&east.client, "orders", 60));
+    assert!(!west.send("orders", 0, b"late"));
+    east.stop();
+    west.stop();
+}
