@@ -58,8 +58,9 @@ impl Site {
     }
 
     fn wait_for_orders(&self, count: i64) {
-        let end =
-            |index| self.client.offset_of("orders", PartitionIndex(index), Start::End).map(|it| it.get());
+        let end = |index| {
+            client_of(&self.node).offset_of("orders", PartitionIndex(index), Start::End).map(|it| it.get())
+        };
         wait_until(|| (0..4).map(end).sum::<Result<i64, _>>().is_ok_and(|sum| sum == count));
     }
 
@@ -152,6 +153,42 @@ fn after_a_forced_promotion_the_gap_is_saved() {
     assert_eq!(gaps.collect::<Vec<_>>(), expected);
     east.run("mirror promote dr");
     assert_eq!(consume(&client_of(&east.node), "orders", 60), consume(&west.client, "orders", 60));
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn reversing_waits_for_an_open_transaction() {
+    let (east, west) = mirrored();
+    west.run("mirror promote dr --force");
+    let mut producer =
+        east.client.transactional_producer("t", Duration::from_secs(600), ProducerConfig::default()).unwrap();
+    let mut transaction = producer.begin().unwrap();
+    transaction.send("orders", &ProduceRecord::new("late")).unwrap();
+    transaction.flush().unwrap();
+    let reverse = format!("mirror reverse dr --to {}", east.address());
+    assert_eq!(west.refusal(&format!("{reverse} --timeout 2")), "timed_out");
+    transaction.commit().unwrap();
+    assert_eq!(west.run(&reverse)["topics"][0]["gaps"][0]["records"], 1);
+    east.stop();
+    west.stop();
+}
+
+#[test]
+fn a_repeated_reversal_leaves_the_reverse_mirrors_topics_alone() {
+    let (east, west) = mirrored();
+    west.run("mirror promote dr --force");
+    produce(&west.client, "orders", 40..60);
+    // This is the state after a crash before the last step.
+    for topic in east.topics() {
+        east.client.delete_topic(&topic).unwrap();
+    }
+    east.run(&format!("mirror create dr --from kafka://{}", west.node.kafka().unwrap()));
+    east.wait_for_orders(60);
+    let id = east.client.describe_topic("orders").unwrap().id;
+    west.run(&format!("mirror reverse dr --to {}", east.address()));
+    assert_eq!(east.client.describe_topic("orders").unwrap().id, id);
+    assert_eq!(west.run("mirror status")["mirrors"], json!([]));
     east.stop();
     west.stop();
 }
