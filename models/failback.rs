@@ -24,8 +24,10 @@ const ELECTIONS: u8 = 2;
 /// A precaution of the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Guard {
-    /// It leaves the topics alone if the old primary has the reverse mirror already.
+    /// It leaves a topic alone that the reverse mirror has already.
     Resume,
+    /// It looks at the reverse mirror's topics, not only at whether that exists.
+    PerTopic,
     /// It waits until every node has `read.only`, not only the leader.
     EveryNode,
     /// It waits until every replica has its leader's whole log.
@@ -48,7 +50,7 @@ enum Violation {
     NotAPrefix,
     /// The command deleted a topic of the reverse mirror.
     CopyDeleted,
-    /// Neither mirror exists, so the command cannot be run again.
+    /// Neither mirror has the topic, so the command cannot be run again.
     CannotResume,
 }
 
@@ -66,6 +68,8 @@ enum Step {
     Sync,
     DeleteTopic,
     CreateMirror,
+    /// The broker adds the topic to the mirror, which is a separate change.
+    Follow,
     DeleteMirror,
     Done,
 }
@@ -87,6 +91,8 @@ struct State {
     unsynced_file: Vec<u8>,
     file: Vec<u8>,
     has_reverse_mirror: bool,
+    /// The reverse mirror has the topic.
+    is_followed: bool,
     has_promoted_mirror: bool,
     step: Step,
 }
@@ -127,7 +133,7 @@ impl State {
                 state.acknowledged.insert(record);
             }));
         }
-        if self.has_reverse_mirror && (self.is_deleted || self.committed == NEW_PRIMARY[..PROMOTED_END]) {
+        if self.is_followed && (self.is_deleted || self.committed == NEW_PRIMARY[..PROMOTED_END]) {
             // The mirror catches up, in the adopted topic or a new one.
             next.push(self.with(|state| {
                 state.logs = std::array::from_fn(|_| NEW_PRIMARY.to_vec());
@@ -170,7 +176,8 @@ impl State {
         let mut next = self.clone();
         next.step = match self.step {
             Step::Start if !self.has_promoted_mirror => Step::Done,
-            Step::Start if self.has_reverse_mirror && has(Guard::Resume) => Step::DeleteMirror,
+            Step::Start if self.is_followed && has(Guard::Resume) => Step::DeleteMirror,
+            Step::Start if self.has_reverse_mirror && !has(Guard::PerTopic) => Step::DeleteMirror,
             Step::Start if self.is_deleted => Step::CreateMirror,
             Step::Start => {
                 next.is_read_only = true;
@@ -204,13 +211,17 @@ impl State {
                 }
                 Step::DeleteTopic
             }
-            Step::DeleteTopic if self.has_reverse_mirror => return Err(Violation::CopyDeleted),
+            Step::DeleteTopic if self.is_followed => return Err(Violation::CopyDeleted),
             Step::DeleteTopic => {
                 next.is_deleted = true;
                 Step::CreateMirror
             }
             Step::CreateMirror => {
                 next.has_reverse_mirror = true;
+                Step::Follow
+            }
+            Step::Follow => {
+                next.is_followed = true;
                 Step::DeleteMirror
             }
             Step::DeleteMirror | Step::Done => {
@@ -228,11 +239,11 @@ impl State {
         };
         if self.is_deleted && !self.acknowledged.iter().all(is_kept) {
             Err(Violation::RecordLost)
-        } else if self.has_reverse_mirror && !self.is_deleted && !NEW_PRIMARY.starts_with(&self.committed) {
+        } else if self.is_followed && !self.is_deleted && !NEW_PRIMARY.starts_with(&self.committed) {
             Err(Violation::NotAPrefix)
-        } else if self.has_reverse_mirror && !self.acknowledged.iter().all(is_kept) {
+        } else if self.is_followed && !self.acknowledged.iter().all(is_kept) {
             Err(Violation::RecordLost)
-        } else if !self.has_reverse_mirror && !self.has_promoted_mirror {
+        } else if !self.is_followed && !self.has_promoted_mirror {
             Err(Violation::CannotResume)
         } else {
             Ok(())
@@ -270,6 +281,7 @@ fn failback_loses_nothing_and_adopts_only_prefixes() {
 fn each_guard_is_needed() {
     for (guard, violation) in [
         (Guard::Resume, Violation::CopyDeleted),
+        (Guard::PerTopic, Violation::CannotResume),
         (Guard::EveryNode, Violation::NotAPrefix),
         (Guard::EveryReplica, Violation::NotAPrefix),
         (Guard::NoTransaction, Violation::NotAPrefix),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
-use ringmain_client::{Client, Endpoint, Security};
+use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{
     MirrorRequest, MirrorSpec, MirrorStatus, Source, TopicState, TopicStatus,
@@ -80,7 +80,7 @@ pub(crate) struct Reversal {
 #[derive(Serialize)]
 pub(crate) struct ReversedDocument {
     old_primary: String,
-    /// Empty if an earlier attempt had created the reverse mirror.
+    /// Without those that the reverse mirror of an earlier attempt already had.
     topics: Vec<TopicDocument>,
     /// Topics of the old primary that the promoted mirror did not have. They still accept producers.
     untouched: Vec<String>,
@@ -202,30 +202,27 @@ impl Reversal {
     ) -> Result<ReversedDocument, Failure> {
         check_promoted(status)?;
         let name = &status.name;
-        let (mut topics, mut adopt) = (Vec::new(), Vec::new());
-        match self.old.mirror(MirrorRequest::Status(None)).await?.iter().find(|mirror| mirror.name == *name) {
-            Some(other)
-                if other.is_promoted || other.topics.iter().any(|it| it.state != TopicState::Mirroring) =>
-            {
-                return Err(Failure::failed(
-                    "both_promoted",
-                    format!("both clusters have promoted a mirror {name}"),
-                )
-                .hint(format!(
-                    "run `ringmain mirror delete {name}` against the one that was promoted first"
-                )));
-            }
-            // An earlier attempt has created it. Creating it again fails if it has another source.
-            Some(_) => {}
-            None => {
-                self.create(status, true, Vec::new()).await?;
-                (topics, adopt) = self.prepare(status, replaces_diverged, timeout, format).await?;
-            }
+        // The topics are listed first, so that any that the reverse mirror creates meanwhile are known as its own.
+        let existing = self.old.list_topics(false).await?;
+        let earlier =
+            self.old.mirror(MirrorRequest::Status(None)).await?.into_iter().find(|it| it.name == *name);
+        if earlier.as_ref().is_some_and(|it| it.is_promoted || it.topics.iter().any(is_promoted)) {
+            return Err(Failure::failed(
+                "both_promoted",
+                format!("both clusters have promoted a mirror {name}"),
+            )
+            .hint(format!("run `ringmain mirror delete {name}` against the one that was promoted first")));
         }
+        // Creating the mirror of an earlier attempt again fails if it has another source.
+        self.create(status, earlier.is_none(), Vec::new()).await?;
+        // That attempt may have adopted only some topics.
+        let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
+        let left: Vec<_> =
+            status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
+        let (topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
         let mirror = self.create(status, false, adopt).await?;
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
-        let names = self.old.list_topics(false).await?.into_iter().map(|topic| topic.name);
-        let untouched = names.filter(|name| !is_known(name)).collect();
+        let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
         request(&self.new, MirrorRequest::Delete(name.clone())).await?;
         let (old_primary, mirror) = (self.old_address.clone(), MirrorDocument::new(&mirror));
         Ok(ReversedDocument { old_primary, topics, untouched, mirror })
@@ -234,14 +231,14 @@ impl Reversal {
     /// Fences the old primary's topics, saves and deletes those with a gap, and returns the ids of the others.
     async fn prepare(
         &self,
-        status: &MirrorStatus,
+        promoted: &[&TopicStatus],
+        existing: &[TopicSummary],
         replaces_diverged: bool,
         timeout: Option<Duration>,
         format: Format,
     ) -> Result<(Vec<TopicDocument>, Vec<TopicId>), Failure> {
-        let existing = self.old.list_topics(false).await?;
         let id_of = |topic: &TopicStatus| existing.iter().find(|it| it.name == topic.name).map(|it| it.id);
-        let present: Vec<_> = status.topics.iter().filter(|topic| id_of(topic).is_some()).collect();
+        let present: Vec<_> = promoted.iter().filter(|topic| id_of(topic).is_some()).collect();
         // A wrong --to must be noticed before anything changes.
         for topic in &present {
             self.gaps(topic, replaces_diverged).await?;
@@ -249,7 +246,7 @@ impl Reversal {
         let names: Vec<_> = present.iter().map(|topic| topic.name.as_str()).collect();
         fence(&self.old, &self.security, &names, timeout, format).await?;
         let (mut topics, mut adopt) = (Vec::new(), Vec::new());
-        for topic in &status.topics {
+        for topic in promoted {
             let name = topic.name.clone();
             let Some(id) = id_of(topic) else {
                 topics.push(TopicDocument { name, action: "absent", gaps: Vec::new() });

@@ -179,14 +179,12 @@ fn a_repeated_reversal_leaves_the_reverse_mirrors_topics_alone() {
     let (east, west) = mirrored();
     west.run("mirror promote dr --force");
     produce(&west.client, "orders", 40..60);
-    // This is the state after a crash before the last step.
-    for topic in east.topics() {
-        east.client.delete_topic(&topic).unwrap();
-    }
-    east.run(&format!("mirror create dr --from kafka://{}", west.node.kafka().unwrap()));
+    // An earlier attempt has replaced one topic and created the mirror, but has not adopted the other topic.
+    east.client.delete_topic("orders").unwrap();
+    east.output(&format!("mirror create dr --from kafka://{}", west.node.kafka().unwrap()), &[]);
     east.wait_for_orders(60);
     let id = east.client.describe_topic("orders").unwrap().id;
-    west.run(&format!("mirror reverse dr --to {}", east.address()));
+    assert_eq!(actions(&west.run(&format!("mirror reverse dr --to {}", east.address()))), ["adopted"]);
     assert_eq!(east.client.describe_topic("orders").unwrap().id, id);
     assert_eq!(west.run("mirror status")["mirrors"], json!([]));
     east.stop();
