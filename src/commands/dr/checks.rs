@@ -66,7 +66,7 @@ pub(super) async fn caught_up(client: &Client, name: &str, like: &MirrorStatus) 
     loop {
         let mirror = status(client, name).await?;
         let mut is_current = mirror.topics.len() >= like.topics.len()
-            && (like.groups.is_empty() || mirror.groups_lag_ms.is_some_and(|lag| lag < LAG_MAX_MS))
+            && mirror.groups_lag_ms.is_some_and(|lag| lag < LAG_MAX_MS)
             && lag(&mirror).is_some_and(|(_, lag)| lag < LAG_MAX_MS);
         for topic in &mirror.topics {
             for it in &topic.partitions {

@@ -114,16 +114,10 @@ impl<'a> Drill<'a> {
     async fn check_readiness(&mut self, reversal: Option<&Reversal>) -> Option<()> {
         let Self { standby, mirror, recorder, .. } = self;
         let lag_ms = checks::lag(mirror).map(|(_, lag_ms)| lag_ms);
-        let group_lag = async {
-            if mirror.groups.is_empty() && mirror.groups_lag_ms.is_none() {
-                return Ok(Finding::NotMeasured("no group offsets have been copied".to_owned()));
-            }
-            checks::current(mirror.groups_lag_ms).map(Finding::from)
-        };
         let results = [
             recorder.step(Step::HEALTH, checks::health(standby, mirror)).await,
             recorder.step(Step::LAG, async { checks::current(lag_ms) }).await,
-            recorder.step(Step::GROUP_LAG, group_lag).await,
+            recorder.step(Step::GROUP_LAG, async { checks::current(mirror.groups_lag_ms) }).await,
         ];
         recorder.not_measured(Step::PEOPLE, "confirm these yourself");
         if let Some(reversal) = reversal {
