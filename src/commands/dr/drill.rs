@@ -178,7 +178,7 @@ impl<'a> Drill<'a> {
     fn record_rpo(&mut self, lag: Option<(u64, u64)>) {
         let finding = match lag {
             None => Finding::Failed("the lag is not known".to_owned()),
-            Some((0, 0)) => Finding::Passed("nothing lost".to_owned()),
+            Some((0, 0)) => Finding::Passed("no record is missing".to_owned()),
             Some((records, ms)) => {
                 let words = format!(
                     "{} known to be missing, and up to {ms} ms of writes",

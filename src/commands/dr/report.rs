@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use ringmain_admin::documents::mirror::printable;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::plural::counted;
 use serde::Serialize;
 use time::{Date, OffsetDateTime};
 use uuid::Uuid;
@@ -192,7 +193,8 @@ impl Report {
 
     fn summary(&self) -> Vec<String> {
         let known = |text: Option<String>| text.unwrap_or_else(|| "not measured".to_owned());
-        let rpo = self.rpo.as_ref().map(|rpo| format!("{} records, {}", rpo.records, seconds(rpo.ms)));
+        let rpo =
+            self.rpo.as_ref().map(|rpo| format!("{}, {}", counted(rpo.records, "record"), seconds(rpo.ms)));
         let lines = [
             format!("result: {}", if self.passed { "passed" } else { "FAILED" }),
             format!("RPO: {}", known(rpo)),

@@ -90,13 +90,16 @@ fn mirrored() -> (Site, Site) {
         east.client.create_topic(CreateTopicRequest::new(topic, 4)).unwrap();
     }
     produce(&east.client, "orders", 0..40);
-    assert!(
-        east.output("topic consume orders --group billing --from beginning --count 40", &[]).status.success()
-    );
+    assert!(east.output("topic consume orders --group billing --count 40", &[]).status.success());
     west.run(&format!("mirror create dr --from kafka://{}", east.node.kafka().unwrap()));
     west.wait_for_orders(40);
     wait_until(|| west.client.group_lag("billing").is_ok_and(|lag| lag.len() == 4));
     (east, west)
+}
+
+/// Returns the flags for a reversal. A single node advertises no fixed Kafka address.
+fn route(old: &Site, new: &Site) -> String {
+    format!("--to {} --from kafka://{}", old.address(), new.node.kafka().unwrap())
 }
 
 fn actions(reversed: &Value) -> Vec<&str> {
@@ -110,7 +113,7 @@ fn step<'a>(report: &'a Value, id: &str) -> &'a Value {
 #[test]
 fn after_a_planned_promotion_topics_are_adopted() {
     let (east, west) = mirrored();
-    let reverse = format!("mirror reverse dr --to {}", east.address());
+    let reverse = format!("mirror reverse dr {}", route(&east, &west));
     assert_eq!(west.refusal(&reverse), "not_promoted");
     west.run("mirror promote dr");
     produce(&west.client, "orders", 40..60);
@@ -135,7 +138,7 @@ fn after_a_forced_promotion_the_gap_is_saved() {
         late.send("orders", &record).unwrap().wait().unwrap();
     }
     produce(&west.client, "orders", 40..60);
-    let reverse = format!("mirror reverse dr --to {} --save-to", east.address());
+    let reverse = format!("mirror reverse dr {} --save-to", route(&east, &west));
     std::fs::write(west.files.path().join("file"), "").unwrap();
     assert_eq!(west.refusal(&format!("{reverse} file")), "cannot_save");
     assert_eq!(east.topics(), ["orders", "quiet"]);
@@ -166,7 +169,7 @@ fn reversing_waits_for_an_open_transaction() {
     let mut transaction = producer.begin().unwrap();
     transaction.send("orders", &ProduceRecord::new("late")).unwrap();
     transaction.flush().unwrap();
-    let reverse = format!("mirror reverse dr --to {}", east.address());
+    let reverse = format!("mirror reverse dr {}", route(&east, &west));
     assert_eq!(west.refusal(&format!("{reverse} --timeout 2")), "timed_out");
     transaction.commit().unwrap();
     assert_eq!(west.run(&reverse)["topics"][0]["gaps"][0]["records"], 1);
@@ -184,7 +187,7 @@ fn a_repeated_reversal_leaves_the_reverse_mirrors_topics_alone() {
     east.output(&format!("mirror create dr --from kafka://{}", west.node.kafka().unwrap()), &[]);
     east.wait_for_orders(60);
     let id = east.client.describe_topic("orders").unwrap().id;
-    assert_eq!(actions(&west.run(&format!("mirror reverse dr --to {}", east.address()))), ["adopted"]);
+    assert_eq!(actions(&west.run(&format!("mirror reverse dr {}", route(&east, &west)))), ["adopted"]);
     assert_eq!(east.client.describe_topic("orders").unwrap().id, id);
     assert_eq!(west.run("mirror status")["mirrors"], json!([]));
     east.stop();
@@ -198,7 +201,7 @@ fn a_recreated_topic_is_not_adopted() {
     east.client.delete_topic("orders").unwrap();
     east.client.create_topic(CreateTopicRequest::new("orders", 4)).unwrap();
     produce(&client_of(&east.node), "orders", 100..140);
-    let reverse = format!("mirror reverse dr --to {}", east.address());
+    let reverse = format!("mirror reverse dr {}", route(&east, &west));
     assert_eq!(west.refusal(&reverse), "diverged");
     assert!(east.client.describe_topic("quiet").unwrap().configs.is_empty(), "nothing has changed");
     let reversed = west.run(&format!("{reverse} --replace-diverged"));
@@ -239,7 +242,7 @@ fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
 #[test]
 fn a_drill_for_real_ends_where_it_began() {
     let (east, west) = mirrored();
-    let drill = format!("dr drill dr --for-real --since 9999w --to {}", east.address());
+    let drill = format!("dr drill dr --for-real --since 9999w {}", route(&east, &west));
     assert_eq!(west.refusal(&drill), "not_accepted");
     let cluster = west.run("cluster info")["cluster_id"].take();
     let more =
