@@ -4,14 +4,15 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use ringmain::serve::Beside;
+use ringmain::kafka::KafkaSettings;
+use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
 use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{client_of, consume, directory, now, produce, start_node};
+use super::{client_of, consume, directory, now, produce};
 
 /// A cluster of one node. Commands run in `files`.
 struct Site {
@@ -23,7 +24,8 @@ struct Site {
 impl Site {
     fn start() -> Self {
         let files = directory();
-        let node = start_node(&files.path().join("data"), 1);
+        let setup = Setup::new(ServeOptions::small(files.path().join("data"), 1));
+        let node = setup.with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default()).start().unwrap();
         Self { client: client_of(&node), node, files }
     }
 
@@ -214,7 +216,7 @@ fn a_recreated_topic_is_not_adopted() {
 #[test]
 fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
     let (east, west) = mirrored();
-    let report = west.run("dr drill dr --since 9999w --report drill.html");
+    let report = west.run("dr drill dr --since 5200w --report drill.html");
     assert_eq!(step(&report, "counts")["detail"], "40 records on both sides");
     for (id, result) in
         [("offsets", "passed"), ("samples", "passed"), ("rto", "passed"), ("switch", "not_measured")]
@@ -242,7 +244,7 @@ fn a_drill_leaves_nothing_behind_even_if_it_fails_or_is_interrupted() {
 #[test]
 fn a_drill_for_real_ends_where_it_began() {
     let (east, west) = mirrored();
-    let drill = format!("dr drill dr --for-real --since 9999w {}", route(&east, &west));
+    let drill = format!("dr drill dr --for-real --since 5200w {}", route(&east, &west));
     assert_eq!(west.refusal(&drill), "not_accepted");
     let cluster = west.run("cluster info")["cluster_id"].take();
     let more =
