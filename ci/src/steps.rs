@@ -124,6 +124,8 @@ pub(crate) const STEPS: &[Step] = &[
     proof("kill-9-proxy", 300, KILL_9_PROXY).run_concurrently(),
     proof("tier-faults", 300, &["tier", "faults"]).run_concurrently(),
     proof("tier-backup", 300, &["tier", "backup"]).run_concurrently(),
+    proof("mirror-kafka", 300, &["mirror", "kafka"]).run_concurrently(),
+    proof("mirror-regions", 300, &["mirror", "regions"]).run_concurrently(),
     proof("fuzz", 900, &["fuzz"]).at_low_priority(),
     proof("commands", 300, &["commands"]).run_concurrently(),
     proof("fulldisk", 300, FULLDISK).run_concurrently(),
