@@ -15,6 +15,11 @@ pub use ringmain_wire::native::messages::{
     ShardStages, ShardStats, StageLatency, StagesResponse, StatsRequest, StatsResponse, TIMESTAMP_END,
     TIMESTAMP_KNOWN_END, TIMESTAMP_START, TopicSize,
 };
+#[doc(hidden)]
+pub use ringmain_wire::native::mirror::{
+    MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, Secret, Source, SourceLogin,
+    SourceTls, TopicState, TopicStatus,
+};
 pub use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
 pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
 pub use ringmain_wire::native::trash::DeletedTopic;

@@ -3,6 +3,7 @@
 //! Commands are processed one at a time: validated against the catalog, logged, made durable, applied on every shard, and responded to. So
 //! after a crash at any step, a change is either fully applied or not applied at all.
 
+mod mirror;
 mod settings;
 pub(crate) mod storage;
 
@@ -523,7 +524,7 @@ pub fn check_name(name: &str) -> Result<(), Refusal> {
     Err(Refusal { reason: Reason::InvalidTopicName, message })
 }
 
-pub(crate) fn check_partitions(partitions: u32) -> Result<(), Refusal> {
+fn check_partitions(partitions: u32) -> Result<(), Refusal> {
     if (1..=PARTITIONS_MAX).contains(&partitions) {
         return Ok(());
     }

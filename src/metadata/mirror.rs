@@ -1,4 +1,4 @@
-//! Metadata about mirrors, and the controller's decisions on it.
+//! Metadata about mirrors.
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
@@ -16,8 +16,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
 use crate::config::READ_ONLY;
-use crate::controller::{self, Command, Decided, Refusal};
-use crate::storage::StorageChange;
+use crate::decision::Refusal;
 
 /// The client id with which mirrors connect to their sources.
 pub const CLIENT_ID: &str = "ringmain-mirror";
@@ -38,7 +37,7 @@ pub enum MirrorChange {
     SetCurrent(Vec<TopicId>, TimestampMs),
     /// Records which ACLs come from a mirror, so that it removes no others.
     TrackAcls { mirror: String, add: Vec<AclEntry>, remove: Vec<AclEntry> },
-    /// The same for quotas.
+    /// Records which quotas come from a mirror.
     TrackQuota { mirror: String, change: QuotaEntry },
     /// Stops copying these topics, and with `is_whole` everything else.
     BeginPromotion { mirror: String, topics: Vec<TopicId>, is_whole: bool },
@@ -91,13 +90,6 @@ pub struct MirroredTopic {
     pub stopped: BTreeMap<PartitionIndex, String>,
     /// Once it is promoted: its partitions at that time.
     pub promoted: Vec<PartitionStatus>,
-}
-
-impl MirrorChange {
-    /// Wraps the change as a request to the controller.
-    pub fn into_command(self) -> Command {
-        StorageChange::Mirror(Box::new(self)).into_command()
-    }
 }
 
 impl Mirrors {
@@ -216,62 +208,4 @@ impl Catalog {
 /// Returns the message for a mirror that does not exist.
 pub fn unknown_mirror(name: &str) -> String {
     format!("there is no mirror {name:?}; see `ringmain mirror status`")
-}
-
-/// Decides on a change. Its sender may have had older metadata.
-pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided, Option<Change>), Refusal> {
-    let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
-    let Mirrors { by_name, topics } = catalog.mirrors();
-    let is_in = |id: &TopicId, state| topics.get(id).is_some_and(|topic| topic.state == state);
-    let is_needed = match &change {
-        MirrorChange::Set { spec: MirrorSpec { name, .. }, cluster, scratch, .. } => {
-            match by_name.get(name) {
-                Some(old) if old.is_promoted || (&old.cluster, &old.scratch) != (cluster, scratch) => {
-                    return refuse(format!(
-                        "mirror {name:?} is promoted or has another source; delete it, or use another name"
-                    ));
-                }
-                _ => true,
-            }
-        }
-        MirrorChange::Follow { mirror, .. }
-            if by_name.get(mirror).is_none_or(|mirror| mirror.is_promoted) =>
-        {
-            return refuse(format!("mirror {mirror:?} has been promoted or deleted"));
-        }
-        MirrorChange::Follow { id, new: Some(new), .. } if catalog.by_id(*id).is_none() => {
-            controller::storage::check_free(catalog, &new.name)?;
-            controller::check_partitions(new.partitions)?;
-            true
-        }
-        MirrorChange::Follow { mirror, id, .. } => {
-            match (catalog.mirrors().unpromoted(*id), catalog.visible(*id)) {
-                (Some(topic), _) if topic.mirror == *mirror => false,
-                (None, Some(topic)) if topic.settings_in_force().is_read_only => true,
-                _ => {
-                    return refuse(format!(
-                        "topic {id} can follow a source only if it exists and has {READ_ONLY}=true"
-                    ));
-                }
-            }
-        }
-        &MirrorChange::AddPartitions(id, partitions) => {
-            controller::check_partitions(partitions)?;
-            let change =
-                is_in(&id, TopicState::Mirroring).then_some(Change::AddPartitions { id, partitions });
-            return Ok((Decided::Valid, change));
-        }
-        MirrorChange::Stop(id, _) => {
-            is_in(&id.topic, TopicState::Mirroring) && !topics[&id.topic].stopped.contains_key(&id.index)
-        }
-        MirrorChange::Promote(id, _) => is_in(id, TopicState::Promoting),
-        MirrorChange::SetCurrent(..) => true,
-        MirrorChange::TrackAcls { mirror, .. }
-        | MirrorChange::TrackQuota { mirror, .. }
-        | MirrorChange::BeginPromotion { mirror, .. }
-        | MirrorChange::Delete(mirror) => {
-            by_name.contains_key(mirror) || return refuse(unknown_mirror(mirror))
-        }
-    };
-    Ok((Decided::Valid, is_needed.then(|| StorageChange::Mirror(Box::new(change)).into_change())))
 }

@@ -31,7 +31,7 @@ Examples:
   ringmain mirror reverse east --broker west-1 --to east-1:7092 --save-to /srv/gap
 
 Run it against the promoted cluster. It makes the mirror's topics read-only on the old primary. A topic that has records beyond the \
-promoted ends is saved to files, deleted and copied anew; the others continue in place. It can be repeated after any failure. To fail \
+promoted ends is saved to files, deleted and copied again; the others continue in place. It can be repeated after any failure. To fail \
 back, then run `ringmain mirror promote` against the old primary.")]
 pub struct ReverseArguments {
     /// The promoted mirror.
@@ -281,7 +281,7 @@ impl Reversal {
         let message =
             format!("{name}/{partition} on {address} cannot be shown to be what the mirror had copied");
         Err(Failure::failed("diverged", message).hint(
-            "check --to; if it is right, --replace-diverged saves such partitions whole and copies them anew",
+            "check --to; if it is right, --replace-diverged saves such partitions whole and copies them again",
         ))
     }
 }
@@ -297,8 +297,8 @@ impl ReversedDocument {
         let mut text = format!("reversed mirror {}: {old_primary} now copies this cluster\n", mirror.name);
         for (action, label) in [
             ("adopted", "continued in place"),
-            ("replaced", "moved to the trash and copied anew"),
-            ("absent", "not on the old primary, and copied anew"),
+            ("replaced", "moved to the trash and copied again"),
+            ("absent", "not on the old primary, and copied again"),
         ] {
             let names: Vec<_> = topics.iter().filter(|it| it.action == action).map(|it| &*it.name).collect();
             if !names.is_empty() {

@@ -65,7 +65,7 @@ pub(crate) fn decide(
             check_free(catalog, name)?;
             return Ok((Decided::Topic(id), Some(change.into_change())));
         }
-        StorageChange::Mirror(change) => return crate::mirror::decide(catalog, *change),
+        StorageChange::Mirror(change) => return super::mirror::decide(catalog, *change),
         StorageChange::SetStarts(mut updates) => {
             updates.retain(|update| is_current(catalog, update));
             (!updates.is_empty()).then(|| StorageChange::SetStarts(updates).into_change())

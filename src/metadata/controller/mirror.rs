@@ -1,0 +1,77 @@
+//! The controller's decisions on [`MirrorChange`]s.
+
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
+
+use super::storage::check_free;
+use super::{Command, Decided, Refusal, check_partitions};
+use crate::catalog::{Catalog, Change};
+use crate::config::READ_ONLY;
+use crate::mirror::{MirrorChange, Mirrors, unknown_mirror};
+use crate::storage::StorageChange;
+
+impl MirrorChange {
+    /// Wraps the change as a request to the controller.
+    pub fn into_command(self) -> Command {
+        StorageChange::Mirror(Box::new(self)).into_command()
+    }
+}
+
+/// Decides on a change. Its sender may have had older metadata.
+pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided, Option<Change>), Refusal> {
+    let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
+    let Mirrors { by_name, topics } = catalog.mirrors();
+    let is_in = |id: &TopicId, state| topics.get(id).is_some_and(|topic| topic.state == state);
+    let is_needed = match &change {
+        MirrorChange::Set { spec: MirrorSpec { name, .. }, cluster, scratch, .. } => {
+            match by_name.get(name) {
+                Some(old) if old.is_promoted || (&old.cluster, &old.scratch) != (cluster, scratch) => {
+                    return refuse(format!(
+                        "mirror {name:?} is promoted or has another source; delete it, or use another name"
+                    ));
+                }
+                _ => true,
+            }
+        }
+        MirrorChange::Follow { mirror, .. }
+            if by_name.get(mirror).is_none_or(|mirror| mirror.is_promoted) =>
+        {
+            return refuse(format!("mirror {mirror:?} has been promoted or deleted"));
+        }
+        MirrorChange::Follow { id, new: Some(new), .. } if catalog.by_id(*id).is_none() => {
+            check_free(catalog, &new.name)?;
+            check_partitions(new.partitions)?;
+            true
+        }
+        MirrorChange::Follow { mirror, id, .. } => {
+            match (catalog.mirrors().unpromoted(*id), catalog.visible(*id)) {
+                (Some(topic), _) if topic.mirror == *mirror => false,
+                (None, Some(topic)) if topic.settings_in_force().is_read_only => true,
+                _ => {
+                    return refuse(format!(
+                        "topic {id} can follow a source only if it exists and has {READ_ONLY}=true"
+                    ));
+                }
+            }
+        }
+        &MirrorChange::AddPartitions(id, partitions) => {
+            check_partitions(partitions)?;
+            let change =
+                is_in(&id, TopicState::Mirroring).then_some(Change::AddPartitions { id, partitions });
+            return Ok((Decided::Valid, change));
+        }
+        MirrorChange::Stop(id, _) => {
+            is_in(&id.topic, TopicState::Mirroring) && !topics[&id.topic].stopped.contains_key(&id.index)
+        }
+        MirrorChange::Promote(id, _) => is_in(id, TopicState::Promoting),
+        MirrorChange::SetCurrent(..) => true,
+        MirrorChange::TrackAcls { mirror, .. }
+        | MirrorChange::TrackQuota { mirror, .. }
+        | MirrorChange::BeginPromotion { mirror, .. }
+        | MirrorChange::Delete(mirror) => {
+            by_name.contains_key(mirror) || return refuse(unknown_mirror(mirror))
+        }
+    };
+    Ok((Decided::Valid, is_needed.then(|| StorageChange::Mirror(Box::new(change)).into_change())))
+}
