@@ -14,6 +14,7 @@ pub mod fuzz;
 pub mod history;
 pub mod http_client;
 pub mod interop;
+pub mod mirror;
 pub mod rot;
 pub mod siege;
 pub mod sim;

@@ -13,7 +13,7 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient, ConfigResource, NewPartitions, NewTopic
 
-from lines import decode, headers_in, moment, record_out, serve, until
+from lines import SECONDS_MAX, decode, headers_in, moment, record_out, serve, until
 
 
 def read_message(message):
@@ -73,7 +73,19 @@ class Client:
                 "linger.ms": 20,
                 "message.max.bytes": 8 << 20,
             })
-        producer = self.producers[codec, idempotent]
+        return self.send(self.producers[codec, idempotent], topic, records)
+
+    def transact(self, topic, commits, records):
+        if "transactional" not in self.producers:
+            self.producers["transactional"] = Producer({**self.common, "transactional.id": "librdkafka"})
+            self.producers["transactional"].init_transactions(SECONDS_MAX)
+        producer = self.producers["transactional"]
+        producer.begin_transaction()
+        answer = self.send(producer, topic, records)
+        (producer.commit_transaction if commits else producer.abort_transaction)(SECONDS_MAX)
+        return answer
+
+    def send(self, producer, topic, records):
         offsets = [None] * len(records)
         errors = []
 

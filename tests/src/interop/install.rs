@@ -109,6 +109,13 @@ impl Package {
                 -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"
             javac -cp 'lib/*' -d . \"$sources/java/smoke/Smoke.java\"",
     };
+    const MIRROR_MAKER: Self = Self {
+        name: "mirror-maker",
+        has: "lib",
+        made_of: &["java/mirror-maker/pom.xml"],
+        script: "mvn --quiet --batch-mode --file \"$sources/java/mirror-maker/pom.xml\" dependency:copy-dependencies \
+                -DincludeScope=runtime -DoutputDirectory=\"$PWD/lib\"",
+    };
     /// OpenTelemetry's agent for Java, and a producer for it.
     pub(super) const AGENT: Self = Self {
         name: "agent",
@@ -196,6 +203,14 @@ pub(crate) fn minio() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::MINIO.install(&packages)?;
     Ok(packages.join(Package::MINIO.name).join(MINIO_PROGRAM))
+}
+
+/// Installs Kafka and MirrorMaker 2 if necessary. Returns the directory for packages, and the class path of each.
+pub(crate) fn kafka_packages() -> Result<(PathBuf, [PathBuf; 2]), InteropError> {
+    let packages = packages()?;
+    let [kafka, mirror_maker] = [Package::KAFKA, Package::MIRROR_MAKER]
+        .map(|package| package.install(&packages).map(|()| packages.join(package.name).join("lib/*")));
+    Ok((packages, [kafka?, mirror_maker?]))
 }
 
 fn lock(packages: &Path) -> io::Result<File> {

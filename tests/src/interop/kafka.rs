@@ -11,7 +11,7 @@ use super::error::InteropError;
 use super::install::sources;
 
 /// One or three Kafka nodes, stopped on drop.
-pub(super) struct Kafka<'a> {
+pub(crate) struct Kafka<'a> {
     packages: &'a Path,
     folder: TempDir,
     ports: LoopbackPorts,
@@ -20,7 +20,7 @@ pub(super) struct Kafka<'a> {
 impl<'a> Kafka<'a> {
     /// Starts one node with extra settings. `settings` receives three addresses: the client listener, the node's internal listener, and a
     /// spare one.
-    pub(super) fn start(
+    pub(crate) fn start(
         packages: &'a Path,
         settings: impl FnOnce([SocketAddr; 3]) -> String,
     ) -> Result<Self, InteropError> {
@@ -53,12 +53,12 @@ impl<'a> Kafka<'a> {
     }
 
     /// Returns the address for clients.
-    pub(super) fn address(&self) -> SocketAddr {
+    pub(crate) fn address(&self) -> SocketAddr {
         self.addresses()[0]
     }
 
     /// Returns the addresses that were passed to `settings`.
-    pub(super) fn addresses(&self) -> [SocketAddr; 3] {
+    pub(crate) fn addresses(&self) -> [SocketAddr; 3] {
         let mut addresses = self.ports.addresses();
         [(); 3].map(|()| addresses.next().expect("three were reserved"))
     }

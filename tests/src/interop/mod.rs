@@ -37,7 +37,9 @@ use self::error::InteropError;
 pub use self::broker::{PROGRAM, Subject};
 pub use self::clients::{CLIENTS, Client};
 pub use self::install::axe;
-pub(crate) use self::install::minio;
+pub(crate) use self::install::{kafka_packages, minio};
+pub(crate) use self::kafka::Kafka;
+pub(crate) use self::program::Program;
 pub use self::program::Programs;
 pub(crate) use self::raw::exchange as exchange_bytes;
 pub use self::{

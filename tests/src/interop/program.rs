@@ -17,7 +17,7 @@ const COMMAND_RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A client's program. Killed when dropped.
 #[derive(Debug)]
-pub(super) struct Program {
+pub(crate) struct Program {
     pub(super) client: &'static Client,
     process: Process,
 }
@@ -25,7 +25,7 @@ pub(super) struct Program {
 /// All selected clients that could be installed.
 #[derive(Clone, Debug)]
 pub struct Programs {
-    pub(super) packages: PathBuf,
+    pub(crate) packages: PathBuf,
     pub(super) logs: PathBuf,
     clients: Vec<&'static Client>,
     /// The first command sent to each program if it has to authenticate.
@@ -66,7 +66,7 @@ impl Programs {
     }
 
     /// Returns a clone whose programs authenticate with the `login` command.
-    pub(super) fn with_login(&self, login: Value) -> Self {
+    pub(crate) fn with_login(&self, login: Value) -> Self {
         Self { login: Some(login), ..self.clone() }
     }
 
@@ -76,7 +76,7 @@ impl Programs {
     }
 
     /// Returns the clients that are libraries. The others do not support groups.
-    pub(super) fn libraries(&self) -> impl Iterator<Item = &'static Client> {
+    pub(crate) fn libraries(&self) -> impl Iterator<Item = &'static Client> {
         self.clients.iter().copied().filter(|client| client.is_library)
     }
 
@@ -86,7 +86,7 @@ impl Programs {
     }
 
     /// Starts one client's program. Multiple broker addresses are separated by commas.
-    pub(super) fn start_one(
+    pub(crate) fn start_one(
         &self,
         client: &'static Client,
         broker: impl ToString,
@@ -103,7 +103,7 @@ impl Programs {
 
 impl Program {
     /// Sends a command and returns the response.
-    pub(super) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
+    pub(crate) fn ask(&mut self, command: &Value) -> Result<Value, InteropError> {
         let name = self.client.name;
         self.process.say(&command.to_string());
         let Some(answer) = self.process.hear(COMMAND_RESPONSE_TIMEOUT) else {

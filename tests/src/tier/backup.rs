@@ -56,7 +56,7 @@ pub fn run() -> Outcome {
 }
 
 /// Runs `steps` and checks the nodes' logs, which are kept if the steps fail.
-fn with_logs<T>(mut nodes: Nodes, steps: impl FnOnce(&mut Nodes) -> Outcome<T>) -> Outcome<T> {
+pub(crate) fn with_logs<T>(mut nodes: Nodes, steps: impl FnOnce(&mut Nodes) -> Outcome<T>) -> Outcome<T> {
     match steps(&mut nodes) {
         Ok(result) => (0..3).try_for_each(|node| check_log(&nodes.log(node)).map(drop)).map(|()| result),
         Err(error) => Err(format!("{error}\nthe nodes' logs: {}", nodes.keep_logs()?.display()).into()),
@@ -287,7 +287,7 @@ fn settings(nodes: &Nodes, client: &Client) -> Outcome<String> {
 }
 
 /// Runs a command against the cluster, and returns its output.
-fn run_command(nodes: &Nodes, line: &str) -> Outcome<String> {
+pub(crate) fn run_command(nodes: &Nodes, line: &str) -> Outcome<String> {
     let mut command = ringmain(None)?;
     let output = command
         .args(line.split(' '))

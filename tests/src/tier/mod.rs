@@ -6,8 +6,8 @@ pub mod measure;
 pub mod minio;
 mod objects;
 pub mod proxy;
-mod records;
-mod server;
+pub(crate) mod records;
+pub(crate) mod server;
 
 use std::time::Duration;
 
@@ -17,14 +17,14 @@ use crate::failover::wait_for;
 pub type Outcome<T = ()> = Result<T, Box<dyn core::error::Error + Send + Sync>>;
 
 /// The limit for every wait. Local retention runs every 30 s.
-const PATIENCE: Duration = Duration::from_secs(90);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
 
-fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Outcome {
+pub(crate) fn ensure(holds: bool, problem: impl FnOnce() -> String) -> Outcome {
     if holds { Ok(()) } else { Err(problem().into()) }
 }
 
 /// Polls `condition` until it holds or fails.
-fn wait_until(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome {
+pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> Outcome<bool>) -> Outcome {
     let mut last = Ok(false);
     wait_for(PATIENCE, || {
         last = condition();

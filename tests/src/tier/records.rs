@@ -27,7 +27,7 @@ pub(super) fn noise(offset: u64) -> Vec<u8> {
 }
 
 /// Returns an order in JSON, with random identifiers and amounts.
-pub(super) fn order(offset: u64) -> Vec<u8> {
+pub(crate) fn order(offset: u64) -> Vec<u8> {
     let random = |field: u64, below: u64| mix(offset * 32 + field) % below;
     let item = |item: u64| {
         let (sku, quantity, price) =
@@ -57,7 +57,7 @@ const fn mix(input: u64) -> u64 {
 }
 
 /// Creates a topic with the default replication factor. `settings` is a list of `key=value`, separated by spaces.
-pub(super) fn create_topic(client: &Client, name: &str, partitions: u32, settings: &str) -> Outcome<TopicId> {
+pub(crate) fn create_topic(client: &Client, name: &str, partitions: u32, settings: &str) -> Outcome<TopicId> {
     let configs = settings.split_whitespace().filter_map(|setting| setting.split_once('='));
     let configs =
         configs.map(|(key, value)| ConfigEntry { key: key.to_owned(), value: value.to_owned() }).collect();
@@ -92,7 +92,7 @@ pub(super) fn verify(
 }
 
 /// Returns all committed records of a partition.
-pub(super) fn read_all(client: &Client, topic: &str, partition: PartitionIndex) -> Outcome<Vec<Record>> {
+pub(crate) fn read_all(client: &Client, topic: &str, partition: PartitionIndex) -> Outcome<Vec<Record>> {
     let [start, end] = [Start::Beginning, Start::End].map(|at| client.offset_of(topic, partition, at));
     let mut records = Vec::new();
     read(client, topic, partition, start?..end?, |record| {
@@ -125,7 +125,7 @@ fn read(
 }
 
 /// Returns the records that have arrived. If there are none, returns after a millisecond.
-pub(super) fn poll(consumer: &Consumer) -> Outcome<Vec<Record>> {
+pub(crate) fn poll(consumer: &Consumer) -> Outcome<Vec<Record>> {
     match consumer.try_next().transpose()? {
         Some(Fetched::Records { records, .. }) => Ok(records),
         Some(Fetched::Failed { topic, error, .. }) => Err(format!("reading {topic}: {error}").into()),

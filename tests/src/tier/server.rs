@@ -100,14 +100,14 @@ impl Server {
 }
 
 /// Returns a command that runs `binary`, or else this program as the command line.
-pub(super) fn ringmain(binary: Option<&Path>) -> Outcome<Command> {
+pub(crate) fn ringmain(binary: Option<&Path>) -> Outcome<Command> {
     let mut command = Command::new(binary.map_or_else(std::env::current_exe, |path| Ok(path.to_owned()))?);
     command.arg0(PROGRAM).stdin(Stdio::null());
     Ok(command)
 }
 
 /// Returns a node's log, after checking that it has neither the secret key nor a panic.
-pub(super) fn check_log(path: &Path) -> Outcome<String> {
+pub(crate) fn check_log(path: &Path) -> Outcome<String> {
     let log = fs::read_to_string(path)?;
     ensure(!log.contains(SECRET) && !log.contains("panicked at"), || format!("a secret or a panic:\n{log}"))?;
     Ok(log)

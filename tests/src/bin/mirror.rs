@@ -1,0 +1,36 @@
+//! `mirror`: tests mirrors with real brokers, and with Kafka as a source.
+
+use std::process::ExitCode;
+
+use clap::Parser;
+use ringmain_tests::failover::be_node;
+use ringmain_tests::mirror::{kafka, measure, regions};
+
+/// Tests mirrors with real brokers, and with Kafka as a source.
+#[derive(Debug, Parser)]
+enum Scenario {
+    /// Migrate topics, access rules and three consumer groups from Kafka.
+    Kafka,
+    /// Switch between two clusters under load: planned, forced, and back.
+    Regions,
+    /// Print the copy rate beside those of a consumer and MirrorMaker 2, and the lag.
+    Measure(measure::Options),
+}
+
+fn main() -> ExitCode {
+    if let Some(exit) = be_node() {
+        return exit;
+    }
+    let outcome = match Scenario::parse() {
+        Scenario::Kafka => kafka::run(),
+        Scenario::Regions => regions::run(),
+        Scenario::Measure(options) => measure::run(&options),
+    };
+    outcome.map_or_else(
+        |error| {
+            eprintln!("{error}");
+            ExitCode::FAILURE
+        },
+        |()| ExitCode::SUCCESS,
+    )
+}
