@@ -15,6 +15,8 @@ pub(crate) struct Converted {
     pub(crate) batches: Vec<u8>,
     /// The offset after them.
     pub(crate) end: Offset,
+    /// Their length and end without the aborted batches that come last.
+    pub(crate) before_aborted: (usize, Offset),
     /// Compaction has removed records among them.
     pub(crate) has_gaps: bool,
     /// The batch that holds the last offset of the local log, as it would have been stored.
@@ -50,7 +52,8 @@ pub(crate) fn convert(
     mut aborted: Vec<AbortedTransaction>,
     end: Offset,
 ) -> Result<Converted, Error> {
-    let mut out = Converted { batches: Vec::with_capacity(fetched.len()), end, ..Converted::default() };
+    let batches = Vec::with_capacity(fetched.len());
+    let mut out = Converted { batches, end, before_aborted: (0, end), ..Converted::default() };
     aborted.sort_by_key(|transaction| core::cmp::Reverse(transaction.first_offset));
     let mut aborting = BTreeSet::new();
     for (place, parsed) in Batches::new(fetched).enumerate() {
@@ -92,6 +95,9 @@ pub(crate) fn convert(
             out.batches.extend(blanks(out.end..header.next_offset()));
         }
         out.end = out.end.max(header.next_offset());
+        if !is_aborted {
+            out.before_aborted = (out.batches.len(), out.end);
+        }
     }
     Ok(out)
 }

@@ -156,7 +156,7 @@ impl Follower {
                 cursor.end
             ))
         };
-        let Converted { mut batches, mut end, has_gaps, overlap } =
+        let Converted { mut batches, mut end, before_aborted, has_gaps, overlap } =
             batches::convert(fetched, data.aborted_transactions.unwrap_or_default(), cursor.end).map_err(
                 |error| match error {
                     batches::Error::Corrupt(problem) => {
@@ -183,7 +183,14 @@ impl Follower {
                 "the mirror was behind for longer than delete.retention.ms, and may have missed tombstones";
             return Err(Failure::Stop(reason.to_owned()));
         }
-        self.cursor = Some(Cursor { end, fetch_at: end, last: None });
+        let fetch_at = end;
+        // One aborted batch looks like another, so a log that ended with one could not be compared. Their offsets are filled with the next
+        // batch, at the latest with their marker. In a compacted topic that would look like a gap.
+        if compaction.is_none() && !fetched.is_empty() {
+            batches.truncate(before_aborted.0);
+            end = before_aborted.1;
+        }
+        self.cursor = Some(Cursor { end, fetch_at, last: None });
         Ok(batches)
     }
 
@@ -221,7 +228,42 @@ impl Follower {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_wire::batch::{self, BatchBuilder, Codec};
+    use ringmain_wire::ids::{
+        LeaderEpoch, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs,
+    };
+    use ringmain_wire::kafka::fetch::AbortedTransaction;
+
     use super::*;
+
+    #[test]
+    fn a_log_does_not_end_with_an_aborted_batch() {
+        let zero = Offset::ZERO;
+        let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(0));
+        let log = Log { partition, epoch, start: zero, local_start: zero, high_watermark: zero, end: zero };
+        let mut follower = Follower::new(Mono(0), String::new(), ("t".into(), 0), TopicId::default(), log);
+        follower.cursor = Cursor::new(zero, None, zero..Offset(3), zero).ok();
+        // Producer 1 aborts. Returns the number of batches to append, the new end, and the next offset to fetch.
+        let mut fetch = |offset, producer| {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.set_producer(ProducerId(producer), ProducerEpoch(0), ProducerSequence(0));
+            builder.set_transactional();
+            builder.append(TimestampMs(5), None, None, &[]);
+            let mut fetched = builder.finish().unwrap().to_vec();
+            batch::stamp(&mut fetched, Offset(offset), epoch);
+            let aborted_transactions = Some(vec![AbortedTransaction { producer_id: 1, first_offset: 1 }]);
+            let data = PartitionData {
+                records: Records::Within(&fetched),
+                high_watermark: 3,
+                aborted_transactions,
+                ..Default::default()
+            };
+            let batches = follower.handle_fetched(data, None).unwrap();
+            let cursor = follower.cursor.unwrap();
+            (batch::Batches::new(&batches).count(), cursor.end.get(), cursor.fetch_at.get())
+        };
+        assert_eq!([fetch(0, 2), fetch(1, 1), fetch(2, 2)], [(1, 1, 1), (0, 1, 2), (2, 3, 3)]);
+    }
 
     #[test]
     fn a_log_continues_only_within_the_offsets_of_the_source() {
