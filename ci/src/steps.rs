@@ -116,6 +116,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim", 900, SIM).at_low_priority(),
     proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),
     proof("sim-tier", 900, SIM_TIER).at_low_priority(),
+    proof("sim-mirror", 900, SIM_MIRROR).at_low_priority(),
     proof("failover", 300, FAILOVER).run_concurrently(),
     proof("failover-groups", 120, &["failover", "--groups"]).run_concurrently(),
     proof("workers", 300, &["failover", "--workers"]).run_concurrently(),
@@ -159,6 +160,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-growths", 1800, SIM_GROWTHS) },
     Step { when: When::Full, ..proof("sim-identity", 900, SIM_IDENTITY) },
     Step { when: When::Full, ..proof("sim-tiers", 1800, SIM_TIERS) },
+    Step { when: When::Full, ..proof("sim-mirrors", 1800, SIM_MIRRORS) },
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
@@ -234,6 +236,8 @@ const SIM_GROWTHS: &[&str] = &["sim", "cluster", "--growth", "--seeds", "0..5000
 const SIM_IDENTITY: &[&str] = &["sim", "cluster", "--identity", "--seeds", "0..500", "--jobs", "2"];
 const SIM_TIER: &[&str] = &["sim", "cluster", "--tier", "--seeds", "0..12", "--jobs", "1"];
 const SIM_TIERS: &[&str] = &["sim", "cluster", "--tier", "--seeds", "12..500", "--jobs", "2"];
+const SIM_MIRROR: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "0..16", "--jobs", "1"];
+const SIM_MIRRORS: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "16..200", "--jobs", "2"];
 const SIM_TRANSACTIONS: &[&str] = &["sim", "cluster", "--transactions", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--jobs", "2"];
 const SIM_RECOVERIES: &[&str] =

@@ -11,8 +11,8 @@ use ringmain_tests::sim::{Coverage, Outcome, cluster, run};
 const USAGE: &str = "usage: sim SEED
        sim --seeds N [--from SEED] [--jobs N]
        sim --check-determinism N [--from SEED]
-       sim cluster SEED [--scenario NAME | --growth | --transactions | --identity | --tier]
-       sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions | --identity | --tier] [--jobs N] [--all]
+       sim cluster SEED [--scenario NAME | --growth | --transactions | --identity | --tier | --mirror]
+       sim cluster --seeds FROM..TO [--scenario NAME | --growth | --transactions | --identity | --tier | --mirror] [--jobs N] [--all]
        sim --mutations [NAME|cluster|growth|transactions]... [--seeds N] [--from SEED] [--jobs N]";
 /// With at least this many seeds, a coverage counter at zero is a failure.
 const SEEDS_FOR_COVERAGE: u64 = 2_000;

@@ -37,6 +37,8 @@ const GROWTH: &str = "growth";
 const TRANSACTIONS: &str = "transactions";
 /// The folder and `sim` argument for mutations that need a cluster with a tier.
 const TIER: &str = "tier";
+/// The folder and `sim` argument for mutations that need a cluster that is a mirror.
+const MIRROR: &str = "mirror";
 /// Default number of seeds within which a mutant must be caught.
 const SEEDS_MAX: u64 = 10_000;
 /// Default number of seeds for clusters, each of which takes as long as many single-node seeds.
@@ -96,7 +98,8 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
 /// Selects the patches in `names`, or all if there are no names. Returns an error for an unknown name.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
     let is_called = |patch: &Path, name: &str| {
-        name_of(patch) == name || [CLUSTER, GROWTH, TRANSACTIONS, TIER].contains(&name) && is_in(patch, name)
+        name_of(patch) == name
+            || [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR].contains(&name) && is_in(patch, name)
     };
     if let Some(name) = names.iter().find(|name| !patches.iter().any(|patch| is_called(patch, name))) {
         return Err(format!("there is no {name}.patch in tests/sim/mutations"));
@@ -107,7 +110,7 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
 
 /// Returns whether only a cluster can detect a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
-    is_in(patch, CLUSTER) || is_in(patch, GROWTH) || is_in(patch, TRANSACTIONS) || is_in(patch, TIER)
+    [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR].iter().any(|folder| is_in(patch, folder))
 }
 
 fn is_in(patch: &Path, folder: &str) -> bool {
@@ -126,6 +129,7 @@ fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     patches.extend(patches_in(&folder.join(GROWTH))?);
     patches.extend(patches_in(&folder.join(TRANSACTIONS))?);
     patches.extend(patches_in(&folder.join(TIER))?);
+    patches.extend(patches_in(&folder.join(MIRROR))?);
     Ok(patches)
 }
 
@@ -170,6 +174,7 @@ fn words(
     words.extend((scenario.is_none() && is_in(patch, GROWTH)).then(|| "--growth".to_owned()));
     words.extend(is_in(patch, TRANSACTIONS).then(|| "--transactions".to_owned()));
     words.extend(is_in(patch, TIER).then(|| "--tier".to_owned()));
+    words.extend(is_in(patch, MIRROR).then(|| "--mirror".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
     words
 }
@@ -228,9 +233,10 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     let words_of = |scenario| words(patch, seeds, scenario);
     let text = fs::read_to_string(patch)?;
     let outcome = simulate(copy, &words_of(scenario_of(&text)))?.in_scenario(scenario_of(&text));
-    // Neither those unit tests nor the scenarios use transactions or a tier.
+    // Neither those unit tests nor the scenarios use transactions, a tier or a mirror.
     if !is_of_cluster(patch)
         || is_in(patch, TIER)
+        || is_in(patch, MIRROR)
         || is_in(patch, TRANSACTIONS)
         || !matches!(outcome, Outcome::Missed { .. })
     {

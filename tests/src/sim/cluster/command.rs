@@ -10,8 +10,8 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
 use super::{
-    ClusterOutcome, growth, identity, run, run_growing, run_scenario, run_transactions, tier, transactions,
-    wanted,
+    ClusterOutcome, growth, identity, mirror, run, run_growing, run_scenario, run_transactions, tier,
+    transactions, wanted,
 };
 
 #[derive(Debug)]
@@ -29,6 +29,8 @@ struct Arguments {
     identity: bool,
     /// Whether the cluster has a tier.
     tier: bool,
+    /// Whether the cluster is a mirror.
+    mirror: bool,
 }
 
 /// The combined result of many seeds.
@@ -55,6 +57,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         && !arguments.transacts
         && !arguments.identity
         && !arguments.tier
+        && !arguments.mirror
     {
         // Also list the situations that never occurred.
         for (what, _) in wanted() {
@@ -79,8 +82,9 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.identity {
         identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
-    } else if arguments.tier {
-        let due = tier::WANTED.into_iter().filter(|&(_, within)| within <= number).map(|(what, _)| what);
+    } else if arguments.tier || arguments.mirror {
+        let wanted = if arguments.tier { &tier::WANTED[..] } else { &mirror::WANTED };
+        let due = wanted.iter().filter(|&&(_, within)| within <= number).map(|&(what, _)| what);
         due.filter(|what| !total.met.contains_key(what)).collect()
     } else if arguments.transacts {
         transactions::WANTED
@@ -114,6 +118,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         transacts: false,
         identity: false,
         tier: false,
+        mirror: false,
     };
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -131,6 +136,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--transactions" => arguments.transacts = true,
             "--identity" => arguments.identity = true,
             "--tier" => arguments.tier = true,
+            "--mirror" => arguments.mirror = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -138,15 +144,9 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             }
         }
     }
-    let is_one_kind = !arguments.transacts || !arguments.grows && arguments.scenario.is_none();
-    let is_one_kind = is_one_kind
-        && !(arguments.identity && (arguments.grows || arguments.transacts || arguments.scenario.is_some()));
-    let is_one_kind = is_one_kind
-        && !(arguments.tier
-            && (arguments.identity
-                || arguments.grows
-                || arguments.transacts
-                || arguments.scenario.is_some()));
+    let Arguments { grows, transacts, identity, tier, mirror, scenario, .. } = arguments;
+    let kinds = [grows || scenario.is_some(), transacts, identity, tier, mirror];
+    let is_one_kind = kinds.into_iter().filter(|&is_chosen| is_chosen).count() <= 1;
     (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
 
@@ -167,6 +167,7 @@ fn run_many(arguments: &Arguments) -> Total {
                         None if arguments.transacts => run_transactions(seed),
                         None if arguments.identity => identity::run(seed),
                         None if arguments.tier => tier::run(seed),
+                        None if arguments.mirror => mirror::run(seed),
                         None => run(seed),
                     };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");

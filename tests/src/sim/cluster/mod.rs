@@ -25,6 +25,7 @@ mod growth;
 pub mod identity;
 mod joining;
 mod judge;
+mod mirror;
 mod node;
 mod older;
 mod outage;
@@ -149,7 +150,7 @@ enum SimEvent {
     Recover { scene: usize },
     /// A timer of the `tier` is due.
     Tier,
-    /// The next action of the `tier` workload.
+    /// The next action of the `tier` workload, or of a `mirror` run.
     TierAction,
     /// All faults end.
     Heal,
@@ -499,7 +500,8 @@ impl World {
             Phase::Reading { until } => (until, self.describe_unread_records()),
             Phase::Active | Phase::Done => return Ok(()),
         };
-        let left = left.or_else(|| self.describe_pending_transactions());
+        let left =
+            left.or_else(|| self.describe_pending_transactions()).or_else(|| self.describe_mirror_lag());
         self.acknowledged.note(self.now, self.history.acknowledged());
         self.copied.note(self.now, judge::records_on_replicas(&self.nodes));
         match left {

@@ -10,23 +10,23 @@ use ringmain_wire::batch::{BatchHeader, Marker, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
 
 /// The key and the value of a record.
-pub(super) type Content = (Option<Vec<u8>>, Option<Vec<u8>>);
+pub(in super::super) type Content = (Option<Vec<u8>>, Option<Vec<u8>>);
 /// A transaction's producer, and the offset of its decision in the coordinator's log.
-pub(super) type TransactionId = (ProducerId, Option<Offset>);
+pub(in super::super) type TransactionId = (ProducerId, Option<Offset>);
 
 #[derive(Debug, Default)]
-pub(super) struct Logs {
-    pub(super) partitions: BTreeMap<PartitionId, Log>,
+pub(in super::super) struct Logs {
+    pub(in super::super) partitions: BTreeMap<PartitionId, Log>,
     /// The committed metadata. Nodes may lag behind it.
-    pub(super) catalog: Catalog,
+    pub(in super::super) catalog: Catalog,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Log {
-    pub(super) records: BTreeMap<Offset, Record>,
-    pub(super) end: Offset,
+pub(in super::super) struct Log {
+    pub(in super::super) records: BTreeMap<Offset, Record>,
+    pub(in super::super) end: Offset,
     /// The highest log start of any replica.
-    pub(super) local_start: Offset,
+    pub(in super::super) local_start: Offset,
     /// The leader epoch and the time of the commit of each batch, by its end.
     commits: BTreeMap<Offset, (LeaderEpoch, u64)>,
     /// When a log first reached an end in an epoch.
@@ -36,13 +36,13 @@ pub(super) struct Log {
 }
 
 #[derive(Debug)]
-pub(super) struct Record {
-    pub(super) content: Content,
-    pub(super) outcome: Outcome,
+pub(in super::super) struct Record {
+    pub(in super::super) content: Content,
+    pub(in super::super) outcome: Outcome,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(in super::super) enum Outcome {
     /// The record is in no transaction.
     Plain,
     Open,
@@ -135,10 +135,18 @@ impl Log {
     }
 
     /// Returns the records among `offsets` that readers of committed records get.
-    pub(super) fn visible(&self, offsets: Range<Offset>) -> impl Iterator<Item = (Offset, &Content)> {
+    pub(in super::super) fn visible(
+        &self,
+        offsets: Range<Offset>,
+    ) -> impl Iterator<Item = (Offset, &Content)> {
         let is_visible = |record: &Record| !matches!(record.outcome, Outcome::Open | Outcome::Aborted);
         let records = self.records.range(offsets).filter(move |(_, record)| is_visible(record));
         records.map(|(&offset, record)| (offset, &record.content))
+    }
+
+    /// Returns the leader epoch of the last committed batch.
+    pub(in super::super) fn last_epoch(&self) -> LeaderEpoch {
+        self.commits.values().next_back().map_or(LeaderEpoch(0), |&(epoch, _)| epoch)
     }
 
     /// Returns when the committed record before `end` was appended. Returns `None` unless a committed batch ends there.

@@ -5,7 +5,7 @@
 
 mod bucket;
 mod checks;
-mod logs;
+pub(super) mod logs;
 mod restore;
 mod workload;
 
@@ -34,9 +34,11 @@ use tokio::sync::oneshot;
 
 use self::bucket::{Change, SimBucket};
 use self::checks::Checks;
+use self::logs::Logs;
 use self::restore::Backup;
 use self::workload::Workload;
 use super::faults::Ending;
+use super::mirror::{self, Mirror};
 use super::node::WALL_BEGINS;
 use super::plan::Fault;
 use super::wires::nanoseconds;
@@ -121,12 +123,23 @@ pub(super) struct Tier {
     workload: Workload,
     checks: Checks,
     backup: Option<Backup>,
+    /// A cluster that is a mirror does not use the bucket.
+    mirror: Option<Mirror>,
 }
 
 impl Tier {
     fn new(bucket: SimBucket, settings: Settings) -> Self {
         let (services, workload, checks) = Default::default();
-        Self { bucket, settings, services, wake_at: 0, workload, checks, backup: None }
+        Self { bucket, settings, services, wake_at: 0, workload, checks, backup: None, mirror: None }
+    }
+
+    pub(super) fn for_mirror(random: Random, mirror: Mirror) -> Self {
+        Self { mirror: Some(mirror), ..Self::new(SimBucket::new(random, 0, 0), Settings::default()) }
+    }
+
+    /// Returns the run's mirror, and what the cluster has committed.
+    pub(super) fn mirror_mut(&mut self) -> Option<(&mut Mirror, &Logs)> {
+        Some((self.mirror.as_mut()?, &self.checks.logs))
     }
 
     /// Checks a change of the bucket. Returns the situation to count.
@@ -187,9 +200,11 @@ impl Wake for Flag {
 }
 
 /// Its wall clock has the node's offset at boot, and does not jump.
+#[derive(Clone)]
 struct SimRuntime {
     bucket: SimBucket,
     wall_offset: i64,
+    source: Option<mirror::Handle>,
 }
 
 impl Runtime for SimRuntime {
@@ -198,7 +213,8 @@ impl Runtime for SimRuntime {
         address: &'a str,
         _: Option<&'a SourceTls>,
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
-        unreachable!("this run has no mirror, but connects to {address}")
+        let source = self.source.as_ref().expect("only a mirror connects");
+        core::future::ready(Ok(source.connect(Box::new(self.clone()), address))).boxed_local()
     }
 
     fn now(&self) -> Now {
@@ -234,10 +250,13 @@ impl World {
         let shards_woken: Vec<Arc<Flag>> = (0..shards).map(|_| Arc::default()).collect();
         let wakers = shards_woken.iter().cloned().map(|flag| Box::new(move || flag.wake_by_ref()) as _);
         // A cluster that restores only reads the bucket.
-        let own = tier.settings.restore.is_none().then(|| Arc::new(tier.bucket.for_node(node)) as _);
+        let has_bucket = tier.settings.restore.is_none() && tier.mirror.is_none();
+        let own = has_bucket.then(|| Arc::new(tier.bucket.for_node(node)) as _);
         let settings = Settings { tier: own, ..tier.settings.clone() };
         let (port, ports) = ServicePort::new(settings, wakers.collect(), 8 << 20);
-        let runtime = SimRuntime { bucket: tier.bucket.clone(), wall_offset: self.nodes[node].wall_offset };
+        let source = tier.mirror.as_ref().map(|mirror| mirror.source.clone());
+        let runtime =
+            SimRuntime { bucket: tier.bucket.clone(), source, wall_offset: self.nodes[node].wall_offset };
         let future = ringmain_tier::run(port, Rc::new(runtime), || ()).boxed_local();
         let woken = Arc::new(Flag(AtomicBool::new(true)));
         tier.services.insert(node, Service { start: self.nodes[node].start, future, woken, shards_woken });
@@ -276,7 +295,7 @@ impl World {
                 checks.logs.catalog.topics().filter(|topic| topic.settings_in_force().is_compacted());
             self.agreement.compacted.extend(compacted.map(|topic| topic.id));
         }
-        Ok(())
+        self.check_mirror()
     }
 
     /// Fires the timers that are due, and polls the services that were woken.

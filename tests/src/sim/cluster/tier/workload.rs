@@ -56,7 +56,7 @@ impl World {
     /// Returns the settings of the main topic and of that for transactions that limit their size.
     pub(in super::super) fn retention_configs(&self) -> Vec<ConfigEntry> {
         let limit = |key, bytes: Option<u64>| bytes.map(|bytes| entry(key, bytes));
-        let Some(tier) = &self.tier else {
+        let Some(tier) = self.tier.as_ref().filter(|tier| tier.mirror.is_none()) else {
             return limit("retention.bytes", self.plan.retention_bytes).into_iter().collect();
         };
         let local = limit("local.retention.bytes", self.plan.retention_bytes);
@@ -71,6 +71,9 @@ impl World {
 
     /// Performs an action and schedules the next one.
     pub(in super::super) fn act_on_tier(&mut self) {
+        if self.tier.as_ref().is_some_and(|tier| tier.mirror.is_some()) {
+            return self.act_on_mirror();
+        }
         let Some(tier) = self.tier.as_ref().filter(|_| self.is_active()) else { return };
         let (workload, bucket) = (tier.workload, tier.bucket.clone());
         let request = match tier.checks.logs.catalog.by_name(COMPACTED).map(|topic| topic.id) {
