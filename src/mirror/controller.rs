@@ -231,6 +231,14 @@ impl Service<'_> {
             self.commit(session, copier, groups, &ends).await?;
             session.report.borrow_mut().groups_at = Some(taken);
         }
+        // A partition is current without having reached its end if the source was truncated before those records were copied.
+        let is_stale = |Snapshot { taken, ends, .. }: &Snapshot| {
+            self.host.now().mono >= *taken + REPORT_AFTER
+                && ends.iter().all(|end| {
+                    has_arrived(end) || progress.get(end.0).is_some_and(|it| it.status.lag_ms == Some(0))
+                })
+        };
+        copier.pending.take_if(|pending| is_stale(pending));
         if let Some(Snapshot { ends, .. }) = &copier.pending {
             let problem = |(id, _)| Some((id, progress.get(id)?.status.problem.as_ref()?));
             let Some((&id, problem)) = ends.iter().filter(|end| !has_arrived(*end)).find_map(problem) else {
