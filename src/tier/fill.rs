@@ -271,7 +271,7 @@ fn resolve(
 #[cfg(test)]
 mod tests {
     use ringmain_wire::batch::{BatchBuilder, Codec, check};
-    use ringmain_wire::ids::ProducerSequence;
+    use ringmain_wire::ids::{ProducerEpoch, ProducerSequence};
 
     use super::*;
 
