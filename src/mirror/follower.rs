@@ -260,7 +260,7 @@ mod tests {
             };
             let batches = follower.handle_fetched(data, None).unwrap();
             let cursor = follower.cursor.unwrap();
-            (batch::Batches::new(&batches).count(), cursor.end.get(), cursor.fetch_at.get())
+            (Batches::new(&batches).count(), cursor.end.get(), cursor.fetch_at.get())
         };
         assert_eq!([fetch(0, 2), fetch(1, 1), fetch(2, 2)], [(1, 1, 1), (0, 1, 2), (2, 3, 3)]);
     }
