@@ -34,7 +34,7 @@ pub enum DrVerb {
 #[command(after_help = "\
 Examples:
   ringmain dr drill east --broker west-1 --report drill.html
-  ringmain dr drill east --broker west-1 --for-real --on-switch ./switch-clients.sh
+  ringmain dr drill east --broker west-1 --for-real --on-switch ./switch.sh
 
 Run it against the standby. By default it copies recent records into scratch topics, promotes, checks and deletes those, and changes \
 nothing else. With --for-real it fails production over and back; --to, --from, --save-to and the source flags apply only then, as in \

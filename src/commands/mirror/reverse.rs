@@ -28,7 +28,7 @@ use crate::session::{TIMEOUT_DEFAULT, connect_to, with_connected};
 #[command(after_help = "\
 Examples:
   ringmain mirror reverse east --broker west-1
-  ringmain mirror reverse east --broker west-1 --to east-1:7092 --save-to /srv/gap
+  ringmain mirror reverse east --broker west-1 --to east-1 --save-to /srv/gap
 
 Run it against the promoted cluster. It makes the mirror's topics read-only on the old primary. A topic that has records beyond the \
 promoted ends is saved to files, deleted and copied again; the others continue in place. It can be repeated after any failure. To fail \

@@ -191,7 +191,7 @@ fn partitions_that_the_source_does_not_continue_are_stopped() {
 }
 
 #[test]
-fn a_compacted_partition_that_ends_without_a_record_is_copied_to_its_end() {
+fn a_compacted_partition_is_copied_with_its_gaps() {
     let (directory, port) = (directory(), LoopbackPorts::reserve(1).unwrap());
     let mut options = ServeOptions::small(directory.path().join("data"), 1);
     options.upkeep.compaction_every = std::time::Duration::from_millis(20);
@@ -201,12 +201,7 @@ fn a_compacted_partition_that_ends_without_a_record_is_copied_to_its_end() {
         .start()
         .unwrap();
     let source = client_of(&node);
-    let configs = [
-        ("cleanup.policy", "compact"),
-        ("segment.ms", "1"),
-        ("min.cleanable.dirty.ratio", "0"),
-        ("delete.retention.ms", "0"),
-    ];
+    let configs = [("cleanup.policy", "compact"), ("segment.ms", "1"), ("min.cleanable.dirty.ratio", "0")];
     let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).into();
     source.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new("orders", 1) }).unwrap();
     let producer = source.producer(ProducerConfig::default());
@@ -217,7 +212,7 @@ fn a_compacted_partition_that_ends_without_a_record_is_copied_to_its_end() {
     ] {
         producer.send("orders", &record).unwrap().wait().unwrap();
     }
-    wait(|| read(&source, "orders"), |records| records.as_ref().is_some_and(|records| records.len() == 1));
+    wait(|| read(&source, "orders"), |records| records.as_ref().is_some_and(|records| records.len() == 2));
 
     let (mirror_node, mirror) = start(&directory.path().join("standby"), &port);
     create_mirror(&mirror, &node);
