@@ -52,6 +52,7 @@ fn outline(mirror: &Mirror) -> MirrorStatus {
     MirrorStatus {
         name: name.clone(),
         brokers: source.brokers.clone(),
+        source_cluster: mirror.cluster.clone(),
         pattern: topics.clone(),
         throttle: *throttle,
         copies_access: *copies_access,

@@ -12,7 +12,7 @@ use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
 };
 use ringmain_wire::native::messages::ConfigEntry;
-use ringmain_wire::native::mirror::TopicState;
+use ringmain_wire::native::mirror::{NAME_TAKEN, TopicState};
 
 use crate::connection::check;
 use crate::service::local_name;
@@ -149,9 +149,7 @@ impl Service<'_> {
         if let Some(topic) = local {
             let mirrored =
                 catalog.mirrors().topics.get(&topic.id).filter(|topic| topic.mirror == mirror.spec.name);
-            let mirrored = mirrored.ok_or(
-                "this cluster has another topic of that name; delete it, or leave it out with --topics",
-            )?;
+            let mirrored = mirrored.ok_or(NAME_TAKEN)?;
             // The partitions' leaders report a topic that was created again.
             if mirrored.state != TopicState::Mirroring
                 || ![source.id, TopicId::default()].contains(&mirrored.source)

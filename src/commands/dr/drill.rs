@@ -17,7 +17,7 @@ use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::mirror::promote::promote;
 use crate::mirror::request;
-use crate::mirror::reverse::Reversal;
+use crate::mirror::reverse::{Reversal, acls_only_in};
 use crate::session::Interrupts;
 
 const READ_ONLY_REMEDY: &str =
@@ -122,7 +122,16 @@ impl<'a> Drill<'a> {
         recorder.not_measured(Step::PEOPLE, "confirm these yourself");
         if let Some(reversal) = reversal {
             let dry_run = async {
-                reversal.create(mirror, true, Vec::new()).await?;
+                // The failback would leave these on the primary, and make such topics read-only here.
+                if let Some(topic) = reversal.dry_run(mirror).await?.first() {
+                    return Err(failed(format!(
+                        "only this cluster has {}, which the mirror's pattern matches",
+                        topic.name
+                    )));
+                }
+                if mirror.copies_access && !acls_only_in(&reversal.new, &reversal.old).await?.is_empty() {
+                    return Err(failed("this cluster has ACLs that the primary lacks".to_owned()));
+                }
                 Ok("the primary can reach this cluster".to_owned())
             };
             recorder.step(Step::WAY_BACK, dry_run).await?;

@@ -36,7 +36,7 @@ pub(super) async fn run(command: &str, target: &str, broker: &str, prefix: &str)
     let mut running = Running(shell.spawn().map_err(|error| failed(error.to_string()))?);
     loop {
         match running.0.try_wait().map_err(|error| failed(error.to_string()))? {
-            Some(status) if status.success() => return Ok(format!("ran: {command}")),
+            Some(status) if status.success() => return Ok("the command succeeded".to_owned()),
             Some(status) => return Err(failed(status.to_string())),
             None => tokio::time::sleep(POLL_INTERVAL).await,
         }

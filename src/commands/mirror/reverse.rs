@@ -3,14 +3,16 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use clap::Args;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{
-    MirrorRequest, MirrorSpec, MirrorStatus, Source, TopicState, TopicStatus,
+    MirrorRequest, MirrorSpec, MirrorStatus, NAME_TAKEN, Source, TopicState, TopicStatus,
 };
+use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::plural::counted;
 use serde::Serialize;
 
@@ -134,6 +136,18 @@ fn default_address(brokers: &[String]) -> Result<String, Failure> {
     Ok(brokers.iter().map(native).collect::<Result<Vec<_>, Failure>>()?.join(","))
 }
 
+/// Returns a cluster's id in Kafka's format.
+async fn kafka_id(client: &Client) -> Result<String, Failure> {
+    Ok(BASE64_URL_SAFE_NO_PAD.encode(client.describe_cluster().await?.cluster_id))
+}
+
+/// Returns the ACLs that the cluster `one` has and `other` lacks.
+pub(crate) async fn acls_only_in(one: &Client, other: &Client) -> Result<Vec<AclEntry>, Failure> {
+    let key = |acl: &AclEntry| format!("{acl:?}");
+    let others: std::collections::BTreeSet<String> = other.list_acls().await?.acls.iter().map(key).collect();
+    Ok(one.list_acls().await?.acls.into_iter().filter(|acl| !others.contains(&key(acl))).collect())
+}
+
 impl Reversal {
     /// Connects to the source of a mirror of `new`, and makes sure that it is another cluster.
     pub(crate) async fn connect(
@@ -151,6 +165,10 @@ impl Reversal {
         if old.describe_cluster().await?.cluster_id == cluster.cluster_id {
             let message = format!("{old_address} is the cluster that has the mirror, not its source");
             return Err(Failure::failed("same_cluster", message).hint(remedy));
+        }
+        if kafka_id(&old).await? != status.source_cluster {
+            let message = format!("{old_address} is not the source of mirror {}", status.name);
+            return Err(Failure::failed("other_cluster", message).hint(remedy));
         }
         let advertised = cluster.nodes.into_iter().map(|node| node.kafka_address).filter(|it| !it.is_empty());
         let brokers = route.from.clone().map_or_else(|| advertised.collect(), |from| from.0);
@@ -174,8 +192,35 @@ impl Reversal {
         }
     }
 
-    /// Creates the reverse mirror of `status`, or only checks that the old primary can reach the new one.
-    pub(crate) async fn create(
+    /// Checks that the old primary can mirror the new one. Returns the topics that it would create.
+    pub(crate) async fn dry_run(&self, status: &MirrorStatus) -> Result<Vec<TopicStatus>, Failure> {
+        let planned = self.create(status, true, Vec::new()).await?;
+        if planned.source_cluster != kafka_id(&self.new).await? {
+            let message = format!("{} is not the promoted cluster", self.source.brokers.join(","));
+            return Err(Failure::failed("other_cluster", message)
+                .hint("give the promoted cluster's Kafka listeners with --from"));
+        }
+        let is_seen = |name: &String| {
+            planned.topics.iter().any(|it| it.name == *name)
+                || planned.problems.iter().any(|problem| problem.starts_with(&format!("topic {name:?} ")))
+        };
+        if let Some(topic) = status.topics.iter().find(|topic| !is_seen(&topic.name)) {
+            let message = format!("the reverse mirror's user cannot see topic {}", topic.name);
+            return Err(Failure::failed("not_reversible", message)
+                .hint("allow it to read the promoted cluster's topics"));
+        }
+        // The names of the promoted topics are in use until they are adopted or replaced.
+        match planned.problems.iter().find(|problem| !problem.ends_with(NAME_TAKEN)) {
+            Some(problem) => Err(Failure::failed(
+                "not_reversible",
+                format!("the reverse mirror would fail: {}", printable(problem)),
+            )),
+            None => Ok(planned.topics),
+        }
+    }
+
+    /// Creates the reverse mirror of `status`.
+    async fn create(
         &self,
         status: &MirrorStatus,
         is_dry_run: bool,
@@ -213,14 +258,37 @@ impl Reversal {
             )
             .hint(format!("run `ringmain mirror delete {name}` against the one that was promoted first")));
         }
-        // Creating the mirror of an earlier attempt again fails if it has another source.
-        self.create(status, earlier.is_none(), Vec::new()).await?;
+        self.dry_run(status).await?;
+        if earlier.is_some() {
+            // This fails if that mirror has another source.
+            self.create(status, false, Vec::new()).await?;
+        }
         // That attempt may have adopted only some topics.
         let done = earlier.map(|mirror| mirror.topics).unwrap_or_default();
         let left: Vec<_> =
             status.topics.iter().filter(|it| !done.iter().any(|done| done.name == it.name)).collect();
         let (topics, adopt) = self.prepare(&left, &existing, replaces_diverged, timeout, format).await?;
         let mirror = self.create(status, false, adopt).await?;
+        if let Some(topic) =
+            status.topics.iter().find(|it| !mirror.topics.iter().any(|copy| copy.name == it.name))
+        {
+            let message = format!(
+                "the reverse mirror does not copy {}: {}",
+                topic.name,
+                printable(&mirror.problems.join("; "))
+            );
+            return Err(
+                Failure::failed("not_reversed", message).hint("correct that, and run this command again")
+            );
+        }
+        // The new mirror removes only ACLs that it has copied, so one that was revoked since the promotion would return.
+        let remove =
+            if status.copies_access { acls_only_in(&self.old, &self.new).await? } else { Vec::new() };
+        if !remove.is_empty() {
+            let message = format!("removed {} that only the old primary had", counted(remove.len(), "ACL"));
+            self.old.alter_acls(AlterAclsRequest { remove, ..AlterAclsRequest::default() }).await?;
+            note(format, "acls_removed", &message);
+        }
         let is_known = |name: &String| status.topics.iter().chain(&mirror.topics).any(|it| it.name == *name);
         let untouched = existing.into_iter().map(|topic| topic.name).filter(|name| !is_known(name)).collect();
         request(&self.new, MirrorRequest::Delete(name.clone())).await?;

@@ -28,7 +28,7 @@ pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided
             match by_name.get(name) {
                 Some(old) if old.is_promoted || (&old.cluster, &old.scratch) != (cluster, scratch) => {
                     return refuse(format!(
-                        "mirror {name:?} is promoted or has another source; delete it, or use another name"
+                        "mirror {name:?} is promoted or has another source; use another name, or see `ringmain mirror reverse`"
                     ));
                 }
                 _ => true,

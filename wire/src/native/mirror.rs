@@ -66,6 +66,10 @@ impl MirrorRequest {
     }
 }
 
+/// The problem of a source's topic whose name is in use here.
+pub const NAME_TAKEN: &str =
+    "this cluster has another topic of that name; delete it, or leave it out with --topics";
+
 /// Text that is left out of debug output.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
 pub struct Secret(pub String);
@@ -145,6 +149,8 @@ bodies! {
         pub name: String,
         /// See [`Source::brokers`].
         pub brokers: Vec<String>,
+        /// The id of the source cluster, as its Kafka listeners report it.
+        pub source_cluster: String,
         /// See [`MirrorSpec::topics`].
         pub pattern: String,
         /// See [`MirrorSpec::throttle`].
