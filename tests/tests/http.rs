@@ -351,10 +351,6 @@ fn records_are_waited_for_and_followed() {
     let none = http.get(&format!("{path}?wait_ms=150")).json();
     assert_eq!(none["messages"], json!([]));
     assert!(now() - began >= Duration::from_millis(150));
-    let waiting = {
-        let http = http.clone();
-        std::thread::spawn(move || http.get(&format!("{path}?offset=end&wait_ms=10000")).json())
-    };
     let mut events = http.follow(path, &[]);
     // A comment line signals that the stream is established.
     assert_eq!((events.next_line(), events.next_line()), (":".to_owned(), "id: 0:0,1:0".to_owned()));
@@ -363,7 +359,6 @@ fn records_are_waited_for_and_followed() {
     }
     let (first, one) = events.next_event();
     assert_eq!((first.as_str(), &one["value"], &one["partition"]), ("0:0,1:1", &json!("one"), &json!(1)));
-    assert_eq!(waiting.join().unwrap()["messages"][0]["value"], "one");
     // A client that reconnects resumes after the last event that it saw.
     drop(events);
     let (_, two) = http.follow(path, &[("last-event-id", &first)]).next_event();
@@ -376,6 +371,15 @@ fn records_are_waited_for_and_followed() {
     assert_eq!(http.post(path, &json!({ "value": "three", "partition": 2 })).status, 201);
     assert_eq!(events.next_event().1["value"], "three");
 
+    // A poll from the end waits for a new record. Nothing shows when the poll has arrived, so records are produced until it returns.
+    let polled = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| http.get(&format!("{path}?offset=end&wait_ms=10000")).json());
+        while !waiting.is_finished() {
+            assert_eq!(http.post(path, &json!({ "value": "new", "partition": 1 })).status, 201);
+        }
+        waiting.join().unwrap()
+    });
+    assert_eq!(polled["messages"][0]["value"], "new");
     let (_, topics) = http.follow("/v1/topics", &[]).next_event();
     assert_eq!(topics["topics"][0]["name"], "orders");
     // A client that is still waiting does not keep the node from stopping.

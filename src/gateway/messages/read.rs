@@ -303,9 +303,13 @@ mod tests {
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
             let (filter, limits) = (Filter::of(&query), Limits::of(&query).unwrap());
             let mut reservation = stand.app.response_budget.place();
-            found.extend(
-                collect_records(&stand.app, &mut scan, &filter, limits, &mut reservation).await.unwrap(),
-            );
+            // On a slow host, one call ends at `SCAN_TIMEOUT` with only some of the records.
+            while found.len() < FOUND {
+                let more = collect_records(&stand.app, &mut scan, &filter, limits, &mut reservation).await;
+                let before = found.len();
+                found.extend(more.unwrap());
+                assert!(found.len() > before);
+            }
         };
         let held = allocation_counter::measure(|| stand.runtime.block_on(find));
         assert_eq!(found.len(), FOUND);

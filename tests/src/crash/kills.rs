@@ -155,11 +155,12 @@ impl Run {
         let mut broker = self.start()?;
         self.create_topic()?;
         let dialled = self.proxy.as_ref().map_or(self.broker_options.native, |proxy| proxy.address);
-        let mut producer = Producer::start(&ProducerOptions {
+        let options = ProducerOptions {
             broker: dialled,
             seed: self.report.options.seed,
             ends_with: std::process::id(),
-        })?;
+        };
+        let mut producer = Producer::start(&options, &mut self.ledger)?;
         self.churn = self.report.options.churn.then(|| Churn::start(self.broker_options.native));
         let mut kills = 0;
         while kills < self.report.options.kills || self.goes_on(kills) {

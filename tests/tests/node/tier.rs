@@ -203,8 +203,8 @@ fn a_copied_node_uploads_only_after_it_has_claimed_the_prefix() {
 
     let (node, client) = start(copy, settings(&tier));
     write(&client, "orders", 2..4);
-    let problems = client.tier_status().unwrap().remove(0).problems;
-    assert!(problems.concat().contains("tier claim"), "{problems:?}");
+    let problems = || client.tier_status().unwrap().remove(0).problems;
+    wait(problems, |problems| problems.concat().contains("tier claim"));
     assert_eq!(client.claim_tier().unwrap()[0].problems, [""; 0]);
     client.back_up().unwrap();
     client.restore_topic("orders", "restored", None).unwrap();

@@ -26,7 +26,11 @@ pub(in crate::crash) struct Producer {
 }
 
 impl Producer {
-    pub(in crate::crash) fn start(options: &ProducerOptions) -> Result<Self, CrashError> {
+    /// Starts the producer, and waits until it has its id: before that it reads no commands, so the broker must not be killed.
+    pub(in crate::crash) fn start(
+        options: &ProducerOptions,
+        ledger: &mut Ledger,
+    ) -> Result<Self, CrashError> {
         let program = std::env::current_exe().map_err(CrashError::io("looking for this program"))?;
         let mut process = Command::new(program)
             .args([MODE, "--broker", &options.broker.to_string(), "--seed", &options.seed.to_string()])
@@ -47,7 +51,9 @@ impl Producer {
                 }
             }
         });
-        Ok(Self { process, commands, events, marks: 0 })
+        let mut producer = Self { process, commands, events, marks: 0 };
+        producer.wait_until(ledger, |ledger| ledger.producer().is_some())?;
+        Ok(producer)
     }
 
     /// Lets the producer run for the given time.
