@@ -43,6 +43,8 @@ pub(super) struct Batch {
     /// Its index among the partition's sequenced batches; meaningless until it has a sequence.
     ordinal: u64,
     in_flight: bool,
+    /// Whether an earlier batch was in flight at the last attempt. A node that forwards both may send them along different routes.
+    may_have_overtaken: bool,
     /// Whether an earlier attempt with this sequence got no response, or an inconclusive one.
     may_be_stored: bool,
     /// Whether an earlier attempt was rejected by a node that may have replicated it before losing leadership. If it did, the next leader
@@ -171,6 +173,7 @@ impl Queue {
                 sequence: None,
                 ordinal: 0,
                 in_flight: false,
+                may_have_overtaken: false,
                 may_be_stored: false,
                 may_be_replicated: false,
                 tries: AttemptTracker::default(),
@@ -288,7 +291,7 @@ impl Queue {
             self.ordinal_next += 1;
             self.sequence_next = self.sequence_next.plus(batch.records.len() as u32);
         }
-        batch.in_flight = true;
+        (batch.in_flight, batch.may_have_overtaken) = (true, place > 0);
         batch.tries.handle_sent();
         self.in_flight_on = Some(connection);
         let Content::Sealed(bytes) = &batch.content else { unreachable!("sealed above") };
@@ -382,9 +385,12 @@ impl Queue {
         self.last_error.get_or_insert(ClientError::ConnectionLost { request: "produce" });
     }
 
-    /// Returns whether a gap before this batch is due to an earlier failed batch, so that resending closes it.
+    /// Returns whether a gap before this batch may be due to an earlier batch that failed or arrived later, so that resending closes it.
     pub(super) fn explains_gap(&self, serial: u64) -> bool {
-        self.place(serial).is_some_and(|place| place > 0 || self.batches[place].sequence.is_none())
+        self.place(serial).is_some_and(|place| {
+            let batch = &self.batches[place];
+            place > 0 || batch.may_have_overtaken || batch.sequence.is_none()
+        })
     }
 
     /// Removes a batch that failed permanently. Returns it and the batches that must fail with it.

@@ -85,3 +85,22 @@ fn batch_that_a_previous_leader_may_have_replicated_fails_with_its_successors() 
     assert_eq!(failed.map(|delivery| delivery.records[0].tag.0).collect::<Vec<_>>(), [1, 2]);
     assert_eq!(world.broker.values(partition(0)).len(), 1, "the second would be there twice");
 }
+
+/// While leadership moves, a node may forward two batches along different routes, so that the second reaches the leader first.
+#[test]
+fn batch_that_overtook_its_predecessor_is_resent_once() {
+    for (gaps, is_stored) in [(1, true), (2, false)] {
+        let mut world = World::with_topic(1, TOPIC, 1);
+        let producer = world.core.open_producer(one_by_one());
+        world.settle();
+        world.broker.produce_errors.push_back(None);
+        world.broker.produce_errors.extend(vec![Some(ErrorCode::OutOfOrderSequence); gaps]);
+        for tag in 0..2 {
+            world.append(producer, TOPIC, Some(0), None, "v", tag).unwrap();
+        }
+        world.settle();
+        let outcomes: Vec<bool> = world.deliveries(producer).iter().map(|it| it.outcome.is_ok()).collect();
+        assert_eq!(outcomes, [true, is_stored]);
+        assert_eq!(world.broker.values(partition(0)).len(), 1 + usize::from(is_stored));
+    }
+}
