@@ -31,6 +31,12 @@ jobs:
         run: |
           sudo apt-get --quiet update
           sudo apt-get --quiet --yes --no-install-recommends install iproute2 nftables e2fsprogs xfsprogs btrfs-progs
+      - name: Install the programs that ci/src/host.rs lists for the packages
+        if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+        # The runner has skopeo, buildah, podman, runc and jq.
+        run: |
+          sudo apt-get --quiet --yes --no-install-recommends install gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user \
+            debootstrap debian-archive-keyring lintian systemd-container umoci kcat dnsmasq-base
       - name: Install micromamba, with which the tests install MinIO
         uses: mamba-org/setup-micromamba@v2
       - if: github.event_name == 'push' || github.event_name == 'pull_request'

@@ -1,4 +1,5 @@
-//! `cargo ci`: the single command that runs all checks, both locally and on the CI server.
+//! `cargo ci`: the single command that runs all checks, both locally and on the CI server. Also `cargo packages`, which builds a
+//! release.
 //!
 //! Must never import another workspace member: it has to run and report the failure even if none of them compiles.
 
@@ -6,6 +7,7 @@ mod arguments;
 mod command;
 mod host;
 mod libtest;
+mod package;
 mod readme;
 mod report;
 mod rules;
@@ -21,6 +23,9 @@ use crate::report::Report;
 use crate::workspace::Workspace;
 
 fn main() -> ExitCode {
+    if std::env::args().nth(1).is_some_and(|word| word == "packages") {
+        return package::main(std::env::args().skip(2));
+    }
     let arguments = match Arguments::parse(std::env::args().skip(1)) {
         Ok(Request::Run(arguments)) => arguments,
         Ok(Request::Help) => {

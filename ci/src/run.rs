@@ -69,8 +69,8 @@ fn take(step: &Step, workspace: &Workspace, report: &Mutex<&mut Report>) -> io::
             }
             run_command(step, line, Counting::One, workspace, &mut on_line)
         }
-        Work::Host => {
-            let line = if command::is_ci_server() { host::installation() } else { words(&["true"]) };
+        Work::Host(programs) => {
+            let line = if command::is_ci_server() { host::installation(programs) } else { words(&["true"]) };
             run_command(step, line, Counting::One, workspace, &mut on_line)
         }
         Work::Rules => rules::check_tree(&workspace.root),

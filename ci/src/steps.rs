@@ -4,6 +4,7 @@ use core::fmt;
 use core::time::Duration;
 
 use crate::arguments::Arguments;
+use crate::host::{self, Programs};
 
 /// One row of the table.
 #[derive(Clone, Copy, Debug)]
@@ -58,7 +59,7 @@ pub(crate) enum Work {
     /// selects different dependency features for a single package.
     Proof(&'static [&'static str]),
     /// On a CI server, installs the host programs that tests need; counts as one check.
-    Host,
+    Host(Programs),
     /// Checks the tree against the house rules; each rule counts as one check.
     Rules,
     /// Runs the commands in the README and docs with the `ringmain` from the `build` step; each counts as one check.
@@ -71,7 +72,7 @@ pub(crate) enum Work {
 pub(crate) const STEPS: &[Step] = &[
     check("format", When::Always, 60, &["cargo", "fmt", "--all", "--check"]),
     step("rules", When::Always, 60, Work::Rules),
-    step("host", When::Whole, 300, Work::Host),
+    step("host", When::Whole, 300, Work::Host(host::PROGRAMS)),
     // Other runs lint as part of the build.
     check(
         "clippy",
@@ -193,6 +194,7 @@ pub(crate) const STEPS: &[Step] = &[
             "console",
         ],
     ),
+    Step { when: When::Full, ..proof("deploy", 2400, &["deploy"]) },
     Step { when: When::Full, ..proof("mirror-kafka", 300, &["mirror", "kafka"]) },
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
@@ -201,6 +203,12 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("interop-traces", 600, &["interop", "traces"]) },
     check("release", When::Full, 900, &["cargo", "build", "--release", "--package", "ringmain"]),
     Step { needs: Some("release"), ..step("benchmarks", When::Full, 720, Work::Benchmarks) },
+    step("packaging-host", When::Full, 600, Work::Host(host::PACKAGING)),
+    check("packages", When::Full, 5400, &["cargo", "packages", "--arch", "amd64", "--arch", "arm64"]),
+    package_check("package-debian", &["packaging/checks/debian"]),
+    package_check("package-image", &["packaging/checks/image"]),
+    package_check("package-aarch64", &["packaging/checks/aarch64"]),
+    tests("aarch64-tests", When::Full, 5400, AARCH64_TESTS),
     // Last, because it takes longest.
     Step { when: When::Full, ..proof("sim-mutations", 14_400, SIM_MUTATIONS) },
 ];
@@ -212,6 +220,23 @@ const BUILD: &[&str] =
 
 /// Uses the same compiler wrapper as the build, or everything would be rebuilt.
 const TESTS: &[&str] = &[LINTING, DENYING, "cargo", "test", "--workspace", "--no-fail-fast"];
+
+/// Runs under qemu-user, without the tests that need what it lacks: io_uring, `pwritev2` and a real `/proc/self/stat`.
+const AARCH64_TESTS: &[&str] = &[
+    "packaging/cargo-static",
+    "aarch64",
+    "test",
+    "--workspace",
+    "--exclude=ringmain-bench",
+    "--lib",
+    "--no-fail-fast",
+    "--",
+    "--skip=ring::engine::tests::",
+    "--skip=ring::uring::tests::",
+    "--skip=ring::uring::setup::tests::a_missing_operation_is_named",
+    "--skip=ring::uring::setup::tests::this_machine_has_all_that_is_needed",
+    "--skip=ring::epoll::disk::tests::without_durable_writes_each_is_synced",
+];
 
 const ALL_DOCS: &[&str] = &[DOCS_DENYING, "cargo", "doc", "--workspace", "--no-deps"];
 const CLIENT_DOCS: &[&str] =
@@ -359,7 +384,7 @@ impl fmt::Display for Step {
         write!(out, "{:<14} {:>4} s  ", self.name, self.budget.as_secs())?;
         match self.work {
             Work::Check(line) | Work::Tests(line) | Work::Proof(line) => out.write_str(&line.join(" ")),
-            Work::Host => out.write_str("on a server, installs what tests ask of the host"),
+            Work::Host(_) => out.write_str("on a server, installs what tests ask of the host"),
             Work::Rules => out.write_str("the house rules of ci/src/rules/"),
             Work::Readme => out.write_str("the commands of README.md and docs/"),
             Work::Benchmarks => out.write_str(
@@ -384,6 +409,10 @@ const fn tests(name: &'static str, when: When, budget_seconds: u64, line: &'stat
 
 const fn proof(name: &'static str, budget_seconds: u64, line: &'static [&'static str]) -> Step {
     Step { needs: Some("build"), ..step(name, When::Whole, budget_seconds, Work::Proof(line)) }
+}
+
+const fn package_check(name: &'static str, line: &'static [&'static str]) -> Step {
+    Step { needs: Some("packages"), ..check(name, When::Full, 900, line) }
 }
 
 impl Step {

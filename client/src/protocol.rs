@@ -1,6 +1,8 @@
 //! Request and response types for tools: those used by this crate's methods but not exported from the crate root.
 
 pub use ringmain_wire::native::cluster::NO_NODE;
+#[doc(hidden)]
+pub use ringmain_wire::native::drain::{DrainPartition, DrainRequest, DrainResponse};
 pub use ringmain_wire::native::errors::Blame;
 pub use ringmain_wire::native::frame::Api;
 pub use ringmain_wire::native::hot::{BusyPartition, FrequentKey, Heat, HotRequest, HotResponse, ShardHeat};

@@ -4,6 +4,7 @@ pub mod certificates;
 pub mod login;
 pub mod permissions;
 pub mod plain;
+pub mod published;
 pub mod quotas;
 pub mod scram;
 pub mod users;

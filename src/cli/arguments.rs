@@ -153,7 +153,7 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: TuneVerb,
     },
-    /// Print a dashboard, alerting rules or a scrape configuration for the tools around a broker.
+    /// Generate a dashboard, alerting rules, a scrape configuration, certificates or man pages.
     #[command(arg_required_else_help = true)]
     Generate {
         #[command(subcommand)]

@@ -3,6 +3,7 @@
 mod cluster;
 mod connections;
 mod groups;
+mod kafka;
 mod listeners;
 mod logins;
 mod made_directories;
@@ -21,7 +22,6 @@ use ringmain_commands::failure::Failure;
 use ringmain_commands::number::{parse_number, within};
 use ringmain_commands::session::check_descriptors;
 use ringmain_commands::size::{parse_byte_rate, parse_size};
-use ringmain_node::kafka::KafkaSettings;
 use ringmain_server::serve::{
     GroupLimits, SHARD_BYTES_MIN, ServeError, ServeOptions, Setup, shards_fitting_memory,
 };
@@ -31,16 +31,18 @@ use rustix::process::{Signal, getppid, set_parent_process_death_signal};
 
 use self::cluster::ClusterArguments;
 use self::groups::GroupArguments;
+use self::kafka::kafka;
 use self::logins::LoginArguments;
 use self::made_directories::CreatedDirectories;
 use self::tls::{CertificateRequirements, TlsArguments};
-use super::config::addresses::{parse_address, parse_address_or_off, parse_advertised};
+use super::config::addresses::{parse_address, parse_address_or_off};
 use super::config::keys::{
     find, parse_auto, parse_bool, parse_demand, parse_driver, parse_group_size, parse_groups_in_flight,
-    parse_partitions, parse_path, parse_rate, parse_shards, parse_spin,
+    parse_path, parse_rate, parse_shards, parse_spin,
 };
 use super::config::periods::parse_period;
 use super::config::{self, Values};
+use crate::cli::config::keys::deployment::{ADVERTISE_PUBLISHED, ADVERTISE_TLS};
 use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 
 pub(super) const NATIVE_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7092);
@@ -66,8 +68,8 @@ pub(super) struct ServeArguments {
     /// The data directory; created if it does not exist [default: ./ringmain-data].
     #[arg(long, value_name = "DIR", value_parser = checked("node.data_dir"))]
     data_dir: Option<String>,
-    /// Id of this node in its cluster [default: from the data directory, or assigned by --join, else 1].
-    #[arg(long, value_name = "N", value_parser = checked("node.id"))]
+    /// Id of this node in its cluster [default: from the data directory, or assigned by --join, else 1]; hostname takes the number that ends the host name.
+    #[arg(long, value_name = "N|hostname", value_parser = checked("node.id"))]
     node_id: Option<String>,
     /// Shards, one thread and one log each [default: as many as there are cores].
     #[arg(long, value_name = "N", value_parser = checked("node.shards"))]
@@ -85,6 +87,12 @@ pub(super) struct ServeArguments {
     /// The address advertised to Kafka clients [default: the one they connected to].
     #[arg(long, value_name = "HOST[:PORT]", value_parser = checked("listen.advertise"))]
     advertise: Option<String>,
+    /// The address advertised to Kafka clients with TLS [default: that of --advertise].
+    #[arg(long, value_name = "HOST[:PORT]", value_parser = checked(ADVERTISE_TLS.name))]
+    advertise_tls: Option<String>,
+    /// In a container: the address advertised to Kafka clients that come through a published port; +id adds each node's id to the port.
+    #[arg(long, value_name = "HOST[:PORT[+id]]", value_parser = checked(ADVERTISE_PUBLISHED.name))]
+    advertise_published: Option<String>,
     /// Whether to create a topic when a Kafka client requests one that does not exist [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("topics.auto_create"))]
     auto_create_topics: Option<String>,
@@ -179,7 +187,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     if let Some(parent) = arguments.ends_with {
         exit_with_parent(parent)?;
     }
-    let values = config::resolve(&arguments.flags(), arguments.config.as_deref())?;
+    let values = cluster::choose_role(config::resolve(&arguments.flags(), arguments.config.as_deref())?)?;
     let options = options(&values, cores(), format)?;
     check_descriptors()?;
     let made = CreatedDirectories::expect(&options.data_dir);
@@ -197,6 +205,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
         setup = setup.with_tls(settings);
     }
     setup = setup.with_logins(auth_mode(&values)?).with_user_rules(logins::user_rules(&values)?);
+    setup = setup.with_first_user(logins::first_user(&values)?);
     setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
@@ -248,6 +257,7 @@ fn exit_with_parent(parent: i32) -> Result<(), Failure> {
 /// # Errors
 /// Returns what is wrong with the settings.
 pub(super) fn check(values: &Values) -> Result<(), Failure> {
+    let values = &cluster::choose_role(values.clone())?;
     let options = options(values, cores(), Format::Text)?;
     http(values)?;
     cluster::of(values, options.node)?;
@@ -256,6 +266,7 @@ pub(super) fn check(values: &Values) -> Result<(), Failure> {
     auth_mode(values)?;
     logins::user_rules(values)?;
     logins::lifetime(values)?;
+    logins::first_user(values)?;
     traces::of(values)?;
     tier::TierArguments::default().settings(values)?;
     kafka(Setup::new(options), values).map(drop)
@@ -289,6 +300,8 @@ impl ServeArguments {
             ("listen.native_shards", &self.native_shards),
             ("listen.kafka", &self.kafka),
             ("listen.advertise", &self.advertise),
+            (ADVERTISE_TLS.name, &self.advertise_tls),
+            (ADVERTISE_PUBLISHED.name, &self.advertise_published),
             ("topics.auto_create", &self.auto_create_topics),
             ("topics.trash", &self.trash),
             ("topics.partitions", &self.topic_partitions),
@@ -392,40 +405,6 @@ fn http(values: &Values) -> Result<Option<Http>, Failure> {
 fn http_names(values: &Values) -> Vec<String> {
     let names = values.text("listen.http_names").unwrap_or_default().split(',').map(str::trim);
     names.filter(|name| !name.is_empty()).map(str::to_owned).collect()
-}
-
-/// Adds the Kafka listeners to the setup. If a port was not configured, another is used when it is taken.
-fn kafka(setup: Setup, values: &Values) -> Result<Setup, Failure> {
-    let (advertised_host, advertised_port) = values.get("listen.advertise", parse_advertised)?.unzip();
-    let address = values.get("listen.kafka", parse_address_or_off)?;
-    let node = tls::node(values)?;
-    let mut advertised = KafkaSettings::default();
-    advertised.advertised_host = match (advertised_host, address) {
-        (None, Some(address)) => cluster::kafka_host(values, node, address)?,
-        (host, _) => host,
-    };
-    advertised.advertised_port = advertised_port.flatten();
-    advertised.auto_create_topics = values.get("topics.auto_create", parse_bool)?;
-    advertised.partitions = values.get("topics.partitions", parse_partitions)?;
-    let setup = match tls::of(values)?.and(values.get("listen.kafka_tls", parse_address_or_off)?) {
-        Some(with_tls) => {
-            // The advertised port belongs to the plaintext listener, if there is one.
-            let advertised_port = advertised.advertised_port.filter(|_| address.is_none());
-            let advertised_host = match &advertised.advertised_host {
-                None => cluster::kafka_host(values, node, with_tls)?,
-                host => host.clone(),
-            };
-            let mut advertised = advertised.clone();
-            (advertised.advertised_host, advertised.advertised_port) = (advertised_host, advertised_port);
-            setup.with_kafka_tls(with_tls, !values.is_set("listen.kafka_tls"), advertised)
-        }
-        None => setup,
-    };
-    Ok(match address {
-        Some(address) if values.is_set("listen.kafka") => setup.with_kafka(address, advertised),
-        Some(address) => setup.with_kafka_preferably(address, advertised),
-        None => setup,
-    })
 }
 
 fn check_sizes(values: &Values, memory: Option<u64>, log_size: u64, scrub_rate: u64) -> Result<(), Failure> {

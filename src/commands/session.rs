@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use ringmain_client::{Client, ClientConfig, ClientError, ErrorCode, Security};
 use ringmain_tuning::live::signals::ignores_hang_up;
+use ringmain_wire::native::leaders::NodeEndpoints;
 use rustix::io::Errno;
 use tokio::runtime::{Builder, Handle};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -143,6 +144,18 @@ pub fn check_descriptors() -> Result<(), Failure> {
 
 pub(crate) async fn connect(arguments: &BrokerArguments) -> Result<Client, Failure> {
     connect_to(&arguments.broker, arguments.security()?, arguments.timeout.unwrap_or(TIMEOUT_DEFAULT)).await
+}
+
+/// Connects to one node of the cluster, with the security settings of `arguments`.
+pub(crate) async fn connect_to_node(
+    arguments: &BrokerArguments,
+    NodeEndpoints { node, host, ports }: &NodeEndpoints,
+) -> Result<Client, Failure> {
+    let port = ports
+        .first()
+        .ok_or_else(|| Failure::failed("no_address", format!("node {node} has no client port")))?;
+    let broker = if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+    connect(&BrokerArguments { broker, ..arguments.clone() }).await
 }
 
 /// Connects a client to `brokers`, a comma-separated list of addresses.

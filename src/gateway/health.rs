@@ -27,9 +27,9 @@ pub(super) async fn alive() -> Response {
 }
 
 /// `GET /readyz`: the shards respond, have joined their cluster, and are in contact with a majority of it. With `in_sync=true`, all nodes
-/// must also be up and all replicas in sync.
+/// must also be up and all replicas in sync. With `caught_up=true`, only this node's replicas must be.
 pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Response, Problem> {
-    let wants_in_sync = wants_in_sync(&uri)?;
+    let (wants_in_sync, wants_caught_up) = (switch(&uri, "in_sync")?, switch(&uri, "caught_up")?);
     let mut obstacle = None;
     let probe = async {
         let client = app.node.here.client().await?;
@@ -39,6 +39,7 @@ pub(super) async fn ready(State(app): State<Arc<App>>, uri: Uri) -> Result<Respo
                     "this node {obstacle}; `ringmain cluster health` says why, and other nodes may serve"
                 )),
                 None if wants_in_sync => rollout_blocker(&client.stats().await?),
+                None if wants_caught_up => catch_up_blocker(&client.stats().await?),
                 None => None,
             };
             if obstacle.is_none() {
@@ -83,15 +84,21 @@ async fn not_ready_reason(client: &Client) -> Result<Option<&'static str>, Clien
     Ok(is_cut_off.then_some("hears no majority of its cluster"))
 }
 
-/// Reads `in_sync`. Other parameters are ignored, as load balancers may add their own.
-fn wants_in_sync(uri: &Uri) -> Result<bool, Problem> {
+/// Reads a boolean parameter. Unknown parameters are ignored, as load balancers may add their own.
+fn switch(uri: &Uri, parameter: &str) -> Result<bool, Problem> {
     let pairs = uri.query().unwrap_or_default().split('&');
     let mut pairs = pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    match pairs.rfind(|(name, _)| *name == "in_sync") {
+    match pairs.rfind(|(name, _)| *name == parameter) {
         None | Some((_, "false")) => Ok(false),
         Some((_, "true")) => Ok(true),
-        Some((_, other)) => Err(Problem::invalid(format!("in_sync is true or false, not {other:?}"))),
+        Some((_, other)) => Err(Problem::invalid(format!("{parameter} is true or false, not {other:?}"))),
     }
+}
+
+/// Returns why the node's own replicas do not count yet. Partitions without a leader do not hold it back: they may wait for another node.
+fn catch_up_blocker(stats: &StatsResponse) -> Option<String> {
+    counts(stats, "partitions_catching_up")
+        .then(|| "the replicas on this node are still catching up".to_owned())
 }
 
 /// Returns why no node may be stopped now, if so.

@@ -415,7 +415,9 @@ impl Links {
             && let Some(link) = self.links.get_mut(&to)
         {
             link.handle_sent();
-            self.ready_links.push(to);
+            if link.held_bytes() > 0 {
+                self.ready_links.push(to);
+            }
         }
     }
 
@@ -452,6 +454,9 @@ impl Links {
     pub fn poll<M>(&mut self, now: Mono, effects: &mut Effects<M>) {
         if self.due.is_some_and(|due| due <= now) {
             self.handle_due(now, effects);
+        }
+        if self.ready_links.is_empty() {
+            return;
         }
         let mut ready_links = core::mem::take(&mut self.ready_links);
         // Sends run sequentially. Start with the smallest, so that a response does not wait behind old records for another node.

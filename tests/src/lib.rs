@@ -6,6 +6,7 @@ pub mod broker;
 pub mod commands;
 pub mod container;
 pub mod crash;
+pub mod deploy;
 pub mod ended_spans;
 pub mod failover;
 pub mod fixture;

@@ -192,6 +192,8 @@ fn a_rollout_waits_on_every_node_until_a_restarted_one_has_caught_up() {
     wait_for("plain readiness", || {
         (status(&http, "/readyz?in_sync=false&from=balancer") == 200).then_some(())
     });
+    wait_for("its own replicas", || (status(&http, "/readyz?caught_up=true") == 200).then_some(()));
+    assert_eq!(status(&http, "/readyz?caught_up=yes"), 400);
     write();
 
     // On an empty disk the node serves before its replicas vote. Stopping another node then would lose the majority permanently.

@@ -78,11 +78,15 @@ fn commands(text: &str) -> Vec<(usize, String)> {
 
 /// Returns the reason that a command's program does not accept it, if any.
 fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> {
+    let mut alias_arguments = Vec::new();
     let (program, words) = match words {
         ["cargo", words @ ..] => {
             let alias = words.first().map(|name| program_for_alias(workspace, name)).transpose()?.flatten();
             match alias {
-                Some(program) => (workspace.built().join(program), &words[1..]),
+                Some(mut line) => {
+                    alias_arguments = line.split_off(1);
+                    (workspace.built().join(&line[0]), &words[1..])
+                }
                 None => (PathBuf::from("cargo"), words),
             }
         }
@@ -91,7 +95,8 @@ fn refusal(workspace: &Workspace, words: &[&str]) -> io::Result<Option<String>> 
     };
     let subcommand = words.iter().take_while(|word| !word.starts_with('-'));
     let mut help_command = Command::new(&program);
-    help_command.args(subcommand).arg("-h").current_dir(&workspace.root).env("CARGO_TERM_COLOR", "never");
+    help_command.args(alias_arguments).args(subcommand).arg("-h");
+    help_command.current_dir(&workspace.root).env("CARGO_TERM_COLOR", "never");
     let help_output = help_command.output().map_err(|error| {
         io::Error::new(error.kind(), format!("{} did not start: {error}", program.display()))
     })?;
@@ -120,17 +125,18 @@ fn flags<'text>(words: &[&'text str]) -> impl Iterator<Item = &'text str> {
         .filter_map(|word| word.split('=').next())
 }
 
-/// Returns the program that `cargo NAME` runs, if `NAME` is one of this project's aliases.
-fn program_for_alias(workspace: &Workspace, name: &str) -> io::Result<Option<String>> {
+/// Returns the program that `cargo NAME` runs and its first arguments, if `NAME` is one of this project's aliases.
+fn program_for_alias(workspace: &Workspace, name: &str) -> io::Result<Option<Vec<String>>> {
     Ok(aliased(&fs::read_to_string(workspace.root.join(ALIASES))?, name))
 }
 
-fn aliased(config: &str, name: &str) -> Option<String> {
+fn aliased(config: &str, name: &str) -> Option<Vec<String>> {
     let config: Table = config.parse().ok()?;
     let line = config.get("alias")?.get(name)?.as_str()?;
-    let behind = |flag: &str| line.split_whitespace().skip_while(|word| *word != flag).nth(1);
+    let behind = |flag: &'static str| line.split_whitespace().skip_while(move |word| *word != flag).skip(1);
     // A package's only binary has the package's name.
-    behind("--bin").or_else(|| behind("--package")).map(str::to_owned)
+    let program = behind("--bin").chain(behind("--package")).take(1);
+    Some(program.chain(behind("--")).map(str::to_owned).collect())
 }
 
 #[cfg(test)]
@@ -156,10 +162,9 @@ mod tests {
 
     #[test]
     fn programs_are_found_behind_aliases() {
-        let config =
-            "[alias]\nci = \"run --package ours-ci --\"\nsim = \"run --package tests --bin simulator --\"\n";
-        let found = ["ci", "sim", "doc"].map(|name| aliased(config, name));
-        assert_eq!(found.each_ref().map(Option::as_deref), [Some("ours-ci"), Some("simulator"), None]);
+        let config = "[alias]\nci = \"run --package ours-ci -- all\"\nsim = \"run --package tests --bin simulator --\"\n";
+        let found = ["ci", "sim", "doc"].map(|name| aliased(config, name).map(|line| line.join(" ")));
+        assert_eq!(found.each_ref().map(Option::as_deref), [Some("ours-ci all"), Some("simulator"), None]);
     }
 
     /// Uses cargo itself as a program with known subcommands and flags.

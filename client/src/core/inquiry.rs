@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
+use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::hot::HotRequest;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, ReassignRequest, RecoverRequest};
@@ -63,6 +64,8 @@ pub(crate) enum Inquiry {
     Decommission(DecommissionRequest),
     /// Reports what continuing without lost disks would lose, or accepts that loss.
     Recover(RecoverRequest),
+    /// Starts, ends or inspects the drain of a node.
+    Drain(DrainRequest),
     /// Verifies the password of a gateway caller.
     CheckPassword(CheckPasswordRequest),
     /// Checks whether this client may write to a topic.
@@ -103,6 +106,7 @@ impl Inquiry {
                 | Self::Purge(_)
                 | Self::Decommission(_)
                 | Self::Recover(_)
+                | Self::Drain(DrainRequest { is_drained: Some(_), .. })
         )
     }
 
@@ -127,6 +131,7 @@ impl Inquiry {
             Self::Reassign(_) => Api::Reassign,
             Self::Decommission(_) => Api::Decommission,
             Self::Recover(_) => Api::Recover,
+            Self::Drain(_) => Api::Drain,
             Self::CheckPassword(_) => Api::CheckPassword,
             Self::CheckWrite(_) => Api::Produce,
             Self::Storage(request) if request.alters() => Api::AlterStorage,
@@ -205,6 +210,9 @@ impl Pending {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::Recover(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Drain(body) => {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::AlterQuota(body) => {

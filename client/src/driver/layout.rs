@@ -1,5 +1,6 @@
 //! Requests that query and change partition placement.
 
+use ringmain_wire::native::drain::{DrainRequest, DrainResponse};
 use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest, RecoverResponse,
 };
@@ -33,6 +34,15 @@ impl Client {
     /// As above.
     pub async fn decommission(&self, request: DecommissionRequest) -> Result<(), ClientError> {
         self.inquire(Inquiry::Decommission(request)).await
+    }
+
+    /// Starts, ends or inspects the drain of a node. Only the responding node acts, so `ringmain cluster drain` has a client for each.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn drain(&self, request: DrainRequest) -> Result<DrainResponse, ClientError> {
+        self.inquire(Inquiry::Drain(request)).await
     }
 
     /// Lists the partitions without a leader. If `cluster_id` is given, they continue with the remaining replicas, and data that only the

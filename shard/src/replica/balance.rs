@@ -11,6 +11,7 @@ use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
+use super::drain::{Availability, is_drained};
 use super::refill::LEADER_WARM_UP;
 use super::replica_state::Role;
 
@@ -21,7 +22,7 @@ const STABLE_TIME_MIN: Duration = Duration::from_secs(10);
 /// The maximum lag of the new leader, so that the transfer does not wait long for it to catch up.
 pub(super) const TRANSFER_LAG_MAX: Duration = Duration::from_millis(200);
 /// The maximum number of leadership transfers that a shard starts at a time.
-const TRANSFERS_MAX: usize = 128;
+pub(super) const TRANSFERS_MAX: usize = 128;
 
 impl Replicas {
     /// Records whether this leader should hand over to another replica.
@@ -41,7 +42,10 @@ impl Replicas {
 
     /// Transfers leadership back to the preferred replicas that are ready.
     pub(super) fn check_preferred_leaders(&mut self, now: Mono, store: &mut Store) {
-        if self.non_preferred.is_empty() || now < self.balanced_at + BALANCE_INTERVAL || self.is_leaving {
+        if self.non_preferred.is_empty()
+            || now < self.balanced_at + BALANCE_INTERVAL
+            || self.availability == Availability::Leaving
+        {
             return;
         }
         self.balanced_at = now;
@@ -64,6 +68,7 @@ impl Replicas {
             && leading.keeps_up(first, now, partition.end(), TRANSFER_LAG_MAX)
             && !replica.knows_damaged(now, first)
             && !self.has_full_disk(now, first.node)
+            && !is_drained(self, first.node)
         {
             self.hand_over(now, id, first, store);
         }
@@ -91,6 +96,7 @@ impl Replicas {
                 now >= leading.since + STABLE_TIME_MIN
                     && self.is_stable(now, first.node)
                     && !self.has_full_disk(now, first.node)
+                    && !is_drained(self, first.node)
             }
             None => false,
         };

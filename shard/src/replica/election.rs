@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use super::drain::Availability;
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
@@ -68,7 +69,7 @@ impl Replicas {
 
     /// Returns whether local replicas may lead: the log accepts their votes, and the node is not about to stop.
     pub(super) fn may_lead(&self) -> bool {
-        !self.is_stalled && !self.is_leaving
+        !self.is_stalled && self.availability != Availability::Leaving
     }
 
     /// Returns whether this replica can lead, which also requires that it is a voter and its log is intact. A sole voter may lead with
@@ -353,7 +354,7 @@ impl Replicas {
         self.successions.remove(&id);
         self.changing.insert(id);
         self.note_leading(id);
-        if self.is_leaving {
+        if self.availability == Availability::Leaving {
             self.transfer(now, id, None, store);
         }
     }

@@ -29,6 +29,7 @@
 //! `entries`, `following`, `backpressure`, `empty_batches`, `membership`, `moves`, `in_sync`, `status`, `transfer`, `stalls`, `full_disk`, `pause`,
 //! `balance`, `refill`, `deletions`, `log_starts`, `catching_up`, `throttle`, `uncommitted_reserve`, `loss`, `leadership_check`.
 
+pub mod drain;
 pub mod leadership_check;
 pub mod message;
 pub mod moves;
@@ -153,8 +154,7 @@ pub struct Replicas {
     balanced_at: Mono,
     /// The log is stalled, so nothing can be led here.
     is_stalled: bool,
-    /// This node is about to stop and no longer leads anything.
-    is_leaving: bool,
+    availability: drain::Availability,
     /// Local replicas that are damaged.
     damaged_replicas: BTreeSet<PartitionId>,
     damage_reported_at: Mono,
@@ -195,7 +195,7 @@ impl Replicas {
             non_preferred: BTreeSet::new(),
             balanced_at: Mono::default(),
             is_stalled: false,
-            is_leaving: false,
+            availability: drain::Availability::Serving,
             damaged_replicas: BTreeSet::new(),
             damage_reported_at: Mono::default(),
             catching_up: CatchUpReads::default(),
@@ -287,7 +287,7 @@ impl Replicas {
         if let Some(liveness) = self.liveness.get_mut(&peer) {
             liveness.last = now;
         } else {
-            let liveness = PeerLiveness { since: now, last: now, disk_full_at: None, abandoned_at: None };
+            let liveness = PeerLiveness::new(now);
             self.liveness.insert(peer, liveness);
             self.wake_leaderless_replicas(now);
             // Its replicas were sent nothing while it was considered lost.
@@ -433,6 +433,7 @@ impl Replicas {
             self.check_log_stall(now, store);
         }
         self.transfer_if_disk_full(now, store);
+        drain::transfer_leaderships(self, now, store);
         self.check_stuck_partitions(now, store);
         self.grant_uncommitted_reserve(now, store);
         self.check_overdue_responses(now, store);

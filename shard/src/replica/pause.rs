@@ -3,6 +3,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use super::drain::Availability;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::partition::Partition;
@@ -68,7 +69,7 @@ impl Replicas {
             liveness.last = now.min(liveness.last + missed);
         }
         // A node that is about to stop hands over its leaderships anyway.
-        if self.is_leaving || !is_considered_lost(span) {
+        if self.availability == Availability::Leaving || !is_considered_lost(span) {
             return;
         }
         for replica in self.local_replicas.values_mut() {
@@ -114,6 +115,14 @@ pub(super) struct PeerLiveness {
     pub(super) disk_full_at: Option<Mono>,
     /// When the peer last reported that its cluster has continued without its data directory.
     pub(super) abandoned_at: Option<Mono>,
+    /// When the peer last reported that it is drained.
+    pub(super) drained_at: Option<Mono>,
+}
+
+impl PeerLiveness {
+    pub(super) const fn new(now: Mono) -> Self {
+        Self { since: now, last: now, disk_full_at: None, abandoned_at: None, drained_at: None }
+    }
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ pub(in crate::cli) enum Origin {
 }
 
 /// The value of every setting, as validated text.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::cli) struct Values {
     values: BTreeMap<&'static str, (String, Origin)>,
 }
@@ -82,6 +82,12 @@ impl Values {
             values.insert(name, (text.clone(), Origin::Flag));
         }
         (Self { values }, problems)
+    }
+
+    /// Returns a setting to its default.
+    pub(in crate::cli) fn reset(&mut self, name: &str) {
+        let key = find(name).expect("only known settings are reset");
+        self.values.insert(key.name, (key.default.to_owned(), Origin::Default));
     }
 
     /// Iterates over all settings with their values and origins.

@@ -1,7 +1,8 @@
-//! `ringmain generate …`: generates monitoring configuration and TLS certificates for a broker.
+//! `ringmain generate …`: generates monitoring configuration, TLS certificates and man pages.
 
 mod certificates;
 mod dashboard;
+mod man;
 
 use std::path::{Path, PathBuf};
 
@@ -11,6 +12,7 @@ use ringmain_commands::failure::Failure;
 use ringmain_commands::output::write_text;
 
 use self::certificates::CertificatesArguments;
+use self::man::ManArguments;
 
 const RULES: &str = include_str!("rules.yaml");
 
@@ -26,6 +28,8 @@ pub(super) enum GenerateVerb {
     PrometheusConfig(ConfigArguments),
     /// Write certificates and keys for TLS.
     Certificates(CertificatesArguments),
+    /// Write a man page for each command.
+    Man(ManArguments),
 }
 
 #[derive(Debug, Args)]
@@ -52,6 +56,7 @@ pub(super) fn run(verb: &GenerateVerb, format: Format) -> Result<(), Failure> {
         GenerateVerb::PrometheusRules => write_text(RULES),
         GenerateVerb::PrometheusConfig(arguments) => write_text(&scrape_config(arguments)),
         GenerateVerb::Certificates(arguments) => certificates::run(arguments, format),
+        GenerateVerb::Man(arguments) => man::run(arguments),
     }
 }
 

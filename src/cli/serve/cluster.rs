@@ -28,7 +28,7 @@ pub(super) struct ClusterArguments {
     /// nodes that it cannot reach.
     #[arg(long, value_name = "ADDR,…", value_parser = checked("node.join"))]
     join: Option<String>,
-    /// Initial nodes of the cluster with their addresses; give all of them the same list.
+    /// Initial nodes of the cluster with their addresses; give all of them the same list. Together with --join, a node that is not listed joins.
     #[arg(long, value_name = "ID@ADDR,…", value_parser = checked("node.peers"))]
     peers: Option<String>,
     /// Failure domain of this node, such as a rack or a zone: replicas of a partition are placed in different ones.
@@ -118,6 +118,26 @@ impl Cluster {
     }
 }
 
+/// Resolves settings that have both `node.peers` and `node.join`, which lets all nodes share them: a node that is listed among the peers
+/// founds the cluster, and any other joins it.
+///
+/// # Errors
+/// Returns an error if the node has no id, which would leave its role to chance.
+pub(super) fn choose_role(mut values: Values) -> Result<Values, Failure> {
+    if values.text("node.peers").is_none() || values.text("node.join").is_none() {
+        return Ok(values);
+    }
+    if !values.is_set("node.id") {
+        let (join, peers) = (values.spoken("node.join"), values.spoken("node.peers"));
+        return Err(Failure::usage(format!("{join} and {peers} do not go together without --node-id"))
+            .hint("a node that is listed in --peers founds the cluster, and any other joins it"));
+    }
+    let node = tls::node(&values)?;
+    let is_founder = values.get("node.peers", parse_peers)?.iter().any(|peer| peer.node == node);
+    values.reset(if is_founder { "node.join" } else { "node.peers" });
+    Ok(values)
+}
+
 /// Returns the cluster configuration of `node`, or `None` if it has no RPC listener.
 ///
 /// # Errors
@@ -126,12 +146,6 @@ pub(super) fn of(values: &Values, node: NodeId) -> Result<Option<Cluster>, Failu
     let (own, peers): (Vec<_>, Vec<_>) =
         values.get("node.peers", parse_peers)?.into_iter().partition(|peer| peer.node == node);
     let (own, join) = (own.into_iter().next(), values.get("node.join", parse_join)?);
-    if (own.is_some() || !peers.is_empty()) && !join.is_empty() {
-        let message =
-            format!("{} and {} do not go together", values.spoken("node.join"), values.spoken("node.peers"));
-        return Err(Failure::usage(message)
-            .hint("a node founds a cluster with its peers, or joins one that is there"));
-    }
     let has_others = !peers.is_empty() || !join.is_empty();
     let given =
         values.text("listen.rpc").map(|_| values.get("listen.rpc", parse_address_or_off)).transpose()?;
@@ -310,5 +324,18 @@ mod tests {
         let reported =
             warnings(&Values::resolve(&flags, std::iter::empty(), None).unwrap(), NodeId(1)).unwrap();
         assert!(reported.len() == 1 && reported[0].starts_with("--rpc "), "{reported:?}");
+    }
+
+    #[test]
+    fn with_both_peers_and_join_only_listed_nodes_found_the_cluster() {
+        let role = |id: Option<&str>| {
+            let shared = [("node.peers", "0@broker-0,1@broker-1,2@broker-2"), ("node.join", "broker-0")];
+            let flags = shared.into_iter().chain(id.map(|id| ("node.id", id)));
+            let flags = flags.map(|(name, text)| (name, text.to_owned())).collect();
+            let values = choose_role(Values::resolve(&flags, std::iter::empty(), None).unwrap()).ok()?;
+            let cluster = of(&values, tls::node(&values).unwrap()).unwrap().unwrap();
+            Some((cluster.peers.len(), cluster.join.len()))
+        };
+        assert_eq!([Some("0"), Some("3"), None].map(role), [Some((2, 0)), Some((0, 1)), None]);
     }
 }

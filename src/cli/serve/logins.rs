@@ -5,11 +5,14 @@ use core::time::Duration;
 use clap::Args;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::login::Demand;
+use ringmain_access::users::AlterUser;
 use ringmain_commands::failure::Failure;
+use ringmain_commands::user::new_user;
 
 use super::checked;
 use crate::cli::config::Values;
 use crate::cli::config::addresses::parse_address_or_off;
+use crate::cli::config::keys::deployment::{SUPER_USER, SUPER_USER_PASSWORD_FILE};
 use crate::cli::config::keys::{find, parse_demand};
 use crate::cli::config::periods::parse_lifetime;
 
@@ -22,6 +25,12 @@ pub(super) struct LoginArguments {
     /// client ports must be on loopback.
     #[arg(long)]
     auth_bypass: bool,
+    /// A super user that is created if the cluster has no user, so that it can require authentication from its first start.
+    #[arg(long, value_name = "NAME", value_parser = checked(SUPER_USER.name))]
+    super_user: Option<String>,
+    /// File whose first line is the initial password of that user.
+    #[arg(long, value_name = "FILE")]
+    super_user_password_file: Option<String>,
     /// Time after which Kafka clients must reauthenticate, a minute or more [default: off].
     #[arg(long, value_name = "TIME|off", value_parser = checked("listen.login_lifetime"))]
     login_lifetime: Option<String>,
@@ -32,8 +41,13 @@ pub(super) struct LoginArguments {
 
 impl LoginArguments {
     /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 2] {
-        [("listen.auth", &self.auth), ("listen.login_lifetime", &self.login_lifetime)]
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 4] {
+        [
+            ("listen.auth", &self.auth),
+            ("listen.login_lifetime", &self.login_lifetime),
+            (SUPER_USER.name, &self.super_user),
+            (SUPER_USER_PASSWORD_FILE.name, &self.super_user_password_file),
+        ]
     }
 
     /// Returns the time after which Kafka clients must reauthenticate, if any.
@@ -55,6 +69,22 @@ impl LoginArguments {
             check_loopback(values)?;
         }
         Ok(self.auth_bypass)
+    }
+}
+
+/// Returns the user to create if the cluster has none.
+///
+/// # Errors
+/// Returns an error if the name or the password is missing, or nobody could log in.
+pub(super) fn first_user(values: &Values) -> Result<Option<AlterUser>, Failure> {
+    let [user, file] = [SUPER_USER, SUPER_USER_PASSWORD_FILE].map(|key| values.spoken(key.name));
+    match (values.text(SUPER_USER.name), values.text(SUPER_USER_PASSWORD_FILE.name)) {
+        (None, None) => Ok(None),
+        (Some(_), Some(_)) if values.get("listen.auth", parse_demand)? == Demand::Off => {
+            Err(Failure::usage(format!("{user}: authentication is off")).hint("add --auth required"))
+        }
+        (Some(name), Some(file)) => new_user(name, Some(file), true).map(Some),
+        _ => Err(Failure::usage(format!("{user} and {file} go together: set both or neither"))),
     }
 }
 

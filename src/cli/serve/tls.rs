@@ -1,10 +1,10 @@
 //! The TLS flags and settings of a broker.
 
+use crate::cli::config::keys::deployment::{ADVERTISE_TLS, parse_node_id};
 use clap::Args;
 use ringmain_access::login::Demand;
 use ringmain_commands::clock::now;
 use ringmain_commands::failure::{EXIT_FAILED, Failure};
-use ringmain_commands::number::parse_node;
 use ringmain_server::boot::disk::stored_node;
 use ringmain_tls::{Tls, TlsSettings, certified_node};
 use ringmain_wire::ids::NodeId;
@@ -125,12 +125,12 @@ pub(super) fn password_warning(values: &Values) -> Result<Option<String>, Failur
 /// Returns an error if a setting is invalid.
 pub(super) fn node(values: &Values) -> Result<NodeId, Failure> {
     if values.is_set("node.id") {
-        return values.get("node.id", parse_node);
+        return values.get("node.id", parse_node_id);
     }
     let stored = stored_node(&values.get("node.data_dir", parse_path)?);
     let certified = of(values)?.filter(|_| values.text("node.peers").is_none());
     let certified = certified.and_then(|settings| certified_node(&settings, now()));
-    certified.or(stored).map_or_else(|| values.get("node.id", parse_node), Ok)
+    certified.or(stored).map_or_else(|| values.get("node.id", parse_node_id), Ok)
 }
 
 /// Checks that the TLS files are usable on this host at the current time.
@@ -151,6 +151,9 @@ fn setting_needing_certificate(values: &Values) -> Result<Option<&'static str>, 
     }
     if values.get("listen.tls", parse_tls)? {
         return Ok(Some("listen.tls"));
+    }
+    if values.text(ADVERTISE_TLS.name).is_some() {
+        return Ok(Some(ADVERTISE_TLS.name));
     }
     // Compare with the default, which a generated configuration file also lists.
     let is_other = find("listen.kafka_tls").is_some_and(|key| values.text(key.name) != Some(key.default));

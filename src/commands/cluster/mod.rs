@@ -2,6 +2,7 @@
 
 mod balance;
 mod decommission;
+mod drain;
 mod health;
 mod info;
 mod moves;
@@ -15,6 +16,7 @@ use clap::Subcommand;
 
 use self::balance::BalanceArguments;
 use self::decommission::DecommissionArguments;
+use self::drain::DrainArguments;
 use self::health::HealthArguments;
 use self::info::InfoArguments;
 use self::reassign::ReassignArguments;
@@ -31,7 +33,9 @@ pub enum ClusterVerb {
     Health(HealthArguments),
     /// Move partitions to other nodes or change their number of replicas, and show the progress.
     Reassign(ReassignArguments),
-    /// Move all partitions off a node and remove it from the cluster.
+    /// Move leadership off a node before maintenance, and report when it can be stopped.
+    Drain(DrainArguments),
+    /// Move all partitions off nodes and remove them from the cluster.
     Decommission(DecommissionArguments),
     /// Spread replicas and leaders evenly over the nodes, by count and by load.
     Balance(BalanceArguments),
@@ -45,6 +49,7 @@ pub fn run(verb: &ClusterVerb, format: Format) -> Result<(), Failure> {
         ClusterVerb::Info(arguments) => info::run(arguments, format),
         ClusterVerb::Health(arguments) => health::run(arguments, format),
         ClusterVerb::Reassign(arguments) => reassign::run(arguments, format),
+        ClusterVerb::Drain(arguments) => drain::run(arguments, format),
         ClusterVerb::Decommission(arguments) => decommission::run(arguments, format),
         ClusterVerb::Balance(arguments) => balance::run(arguments, format),
         ClusterVerb::Recover(arguments) => recover::run(arguments, format),

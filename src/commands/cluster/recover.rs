@@ -17,7 +17,7 @@ use crate::clock::instant;
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
-use crate::session::{connect, with_client};
+use crate::session::{connect_to_node, with_client};
 use crate::time::parse_duration;
 
 #[derive(Debug, Args)]
@@ -60,12 +60,8 @@ impl Nodes {
         let mut others = Vec::new();
         for node in response.others.iter().filter(|node| !response.away.contains(node)) {
             let found = response.endpoints.iter().find(|found| found.node == *node);
-            let address = found.and_then(|found| Some((&found.host, found.ports.first()?)));
-            let address = address.map(|(host, port)| {
-                if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
-            });
-            let connected = match address {
-                Some(address) => connect(&BrokerArguments { broker: address, ..broker.clone() }).await.ok(),
+            let connected = match found {
+                Some(endpoints) => connect_to_node(broker, endpoints).await.ok(),
                 None => None,
             };
             if connected.is_none() {

@@ -70,26 +70,8 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
             Failure::usage(message).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
         );
     }
-    let login = |mechanism, password: &str| {
-        let seed: [u8; SALT_SEED_BYTES] = password::draw()?;
-        let kept = Credentials::of_password(mechanism, password, salt(seed), ITERATIONS_DEFAULT);
-        Ok((mechanism, Some(kept.expect("as many rounds are allowed"))))
-    };
-    let logins = match arguments.password_file.as_deref().map(password::read).transpose()? {
-        Some(password) => {
-            let logins = Mechanism::ALL.into_iter().map(|mechanism| login(mechanism, &password));
-            logins.collect::<Result<Vec<_>, Failure>>()?
-        }
-        None => Vec::new(),
-    };
-    let mechanisms: Vec<Mechanism> = logins.iter().map(|(mechanism, _)| *mechanism).collect();
-    let alter = AlterUser {
-        name: arguments.name.clone(),
-        is_new: true,
-        is_super: Some(arguments.is_super),
-        logins,
-        ..AlterUser::default()
-    };
+    let alter = new_user(&arguments.name, arguments.password_file.as_deref(), arguments.is_super)?;
+    let mechanisms: Vec<Mechanism> = alter.logins.iter().map(|(mechanism, _)| *mechanism).collect();
     let all_acls = with_client(&arguments.broker(), async |client| {
         client.alter_user(alter.request()).await?;
         Ok(acls::list_for_note(&client, format).await)
@@ -101,4 +83,26 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
         }
         Format::Text => write_text(&format!("created {}\n", arguments.name)),
     }
+}
+
+/// Returns the request that creates a user, with the password in `password_file` for all mechanisms.
+///
+/// # Errors
+/// Returns an error if the file has no password.
+pub fn new_user(name: &str, password_file: Option<&str>, is_super: bool) -> Result<AlterUser, Failure> {
+    let mut logins = Vec::new();
+    if let Some(password) = password_file.map(password::read).transpose()? {
+        for mechanism in Mechanism::ALL {
+            let seed: [u8; SALT_SEED_BYTES] = password::draw()?;
+            let credentials = Credentials::of_password(mechanism, &password, salt(seed), ITERATIONS_DEFAULT);
+            logins.push((mechanism, Some(credentials.expect("the default number of iterations is valid"))));
+        }
+    }
+    Ok(AlterUser {
+        name: name.to_owned(),
+        is_new: true,
+        is_super: Some(is_super),
+        logins,
+        ..AlterUser::default()
+    })
 }

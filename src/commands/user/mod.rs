@@ -8,6 +8,7 @@ mod list;
 use clap::Subcommand;
 
 use self::create::CreateArguments;
+pub use self::create::new_user;
 use self::delete::DeleteArguments;
 use self::list::ListArguments;
 use super::failure::Failure;

@@ -74,6 +74,7 @@ enum Condition {
     EndlessMoves,
     Clock(NodeId),
     SharedAddress(NodeId),
+    Drained(NodeId),
 }
 
 /// When a problem began, and when it was last logged.
@@ -190,7 +191,17 @@ impl ShardHost {
         let shared = self.shared_kafka_addresses().into_iter();
         let shared = shared.map(|(node, words)| (Condition::SharedAddress(node), words));
         let endless = self.state.endless_moves().map(|words| (Condition::EndlessMoves, words));
-        quorum.into_iter().chain(further).chain(in_sync).chain(endless).chain(clocks).chain(shared).collect()
+        let drained =
+            super::drain::problems(&self.state).map(|(node, words)| (Condition::Drained(node), words));
+        quorum
+            .into_iter()
+            .chain(further)
+            .chain(in_sync)
+            .chain(endless)
+            .chain(clocks)
+            .chain(shared)
+            .chain(drained)
+            .collect()
     }
 
     /// On shard 0: describes the nodes, and any problems between them.

@@ -17,6 +17,7 @@
 mod auth;
 mod clients;
 pub(crate) mod disk_rollback;
+pub(crate) mod drain;
 pub(crate) mod drivers;
 mod echoes;
 pub(crate) mod fence;
@@ -54,6 +55,7 @@ use ringmain_metadata::placement;
 use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_shard::replica::drain::{handle_drained, is_drained};
 use ringmain_shard::replica::message::Message;
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
 use ringmain_shard::time::{Mono, Now};
@@ -237,6 +239,7 @@ impl ShardHost {
             Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
             Kind::TransactionAnswered => self.handle_peer_transaction_response(frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
+            Kind::Drained => handle_drained(&mut cluster.replicas, now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_abandoned(now.mono, from),
             Kind::Reached => self.state.handle_disk_progress(from, frame),
             Kind::Remembered => self.handle_remembered_progress(from, frame),
@@ -389,11 +392,15 @@ impl ShardState {
         }
         cluster.last_heartbeat = Some(now);
         let is_full = self.store.lacks_disk_space();
+        let is_drained = is_drained(&cluster.replicas, self.identity.node);
         for peer in links.connected() {
             // A link whose queue is full has enough other traffic to act as a heartbeat.
             let _ = links.send(peer, encode(Kind::Alive, &(), []));
             if is_full {
                 let _ = links.send(peer, encode(Kind::DiskFull, &(), []));
+            }
+            if is_drained && links.version(peer.node) >= Kind::Drained.since() {
+                let _ = links.send(peer, encode(Kind::Drained, &(), []));
             }
             if cluster.is_given_up {
                 let _ = links.send(peer, encode(Kind::GivenUp, &(), []));

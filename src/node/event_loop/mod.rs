@@ -9,6 +9,7 @@ mod tasks;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::metadata::first_user;
 use ringmain_metadata::controller::{self, Controller};
 use ringmain_peer::Links;
 use ringmain_shard::effect::{Effect, Effects};
@@ -117,6 +118,7 @@ impl Host for ShardHost {
         self.poll_cluster(now.mono, effects);
         self.poll_growth(now, effects);
         trash::poll(self, now, effects);
+        first_user::poll(self, now.mono, effects);
         self.fail_changes_on_full_disk(now.mono, effects);
         // The controller decides based on the applied metadata, which may have just changed.
         self.poll_controller(now.wall, effects);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use crate::metadata::first_user::FirstUser;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Controller;
@@ -101,4 +102,5 @@ pub(crate) struct MetadataWork {
     pub(crate) adjustments: PendingAdjustments,
     pub(crate) leaving: Leaving,
     pub(crate) purger: Purger,
+    pub(crate) first_user: Option<Box<FirstUser>>,
 }

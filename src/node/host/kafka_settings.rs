@@ -1,9 +1,12 @@
 //! Settings for Kafka clients: what this broker advertises and whether topics are auto-created.
 
+use ringmain_access::published::Published;
 use ringmain_shard::event::Listener;
+use ringmain_wire::ids::NodeId;
 
 use super::ShardHost;
 use super::disk_space::DiskSpaceGauge;
+use super::requester::Requester;
 
 /// Settings of the Kafka listener.
 #[derive(Clone, Debug)]
@@ -24,6 +27,9 @@ pub struct KafkaSettings {
     /// The address that the listener is bound to, if it is bound to a single one.
     #[doc(hidden)]
     pub bound_host: Option<String>,
+    /// The address advertised to clients that come through a container's published port.
+    #[doc(hidden)]
+    pub published: Option<Published>,
     /// The total and free space of the data disk.
     #[doc(hidden)]
     pub disk: DiskSpaceGauge,
@@ -42,6 +48,7 @@ impl Default for KafkaSettings {
             auto_create_topics: true,
             partitions: 1,
             bound_host: None,
+            published: None,
             disk: DiskSpaceGauge::default(),
             tls: None,
         }
@@ -52,6 +59,20 @@ impl KafkaSettings {
     /// Returns the address that a listener is bound to, if it is bound to a single one.
     pub(crate) fn bound_host_of(&self, listener: Listener) -> Option<&str> {
         if listener == Listener::KafkaTls { self.tls.as_deref()? } else { self }.bound_host.as_deref()
+    }
+
+    /// Returns the published address of a node, if the client comes through a published port and one is configured for that node.
+    pub(crate) fn published_endpoint(
+        &self,
+        from: &Requester,
+        node: NodeId,
+        is_this: bool,
+    ) -> Option<(&str, u16)> {
+        let listener = if from.listener == Listener::KafkaTls { self.tls.as_deref()? } else { self };
+        let (published, client, broker) =
+            (listener.published.as_ref()?, from.address()?, from.broker_address()?);
+        let port = published.port_of(node, is_this.then(|| self.advertised_endpoint(from.listener)))?;
+        published.is_used_by(client, broker).then_some((&published.host, port))
     }
 
     /// Returns the advertised host and port of a listener. The host is `None` if clients should keep the one they connected to. The port is

@@ -7,8 +7,9 @@ pub use ringmain_metadata::controller::RequestNumber;
 use ringmain_scheduling::outbox::{ENVELOPES_MAX, MailEnvelope};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::{Offset, PartitionId, TopicId};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
@@ -60,6 +61,13 @@ pub enum Question {
     },
     /// The partitions without a leader.
     Loss,
+    /// The partitions that depend on a node.
+    Drain {
+        /// The node.
+        node: NodeId,
+        /// Whether that node first starts or ends its drain.
+        is_drained: Option<bool>,
+    },
     /// The partitions that cause most of the shard's work.
     Heat {
         /// Do not query other nodes.
@@ -88,6 +96,8 @@ pub enum ShardReport {
     Layout(Box<LayoutResponse>),
     /// The response to [`Question::Loss`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
     Loss(Box<RecoverResponse>, bool),
+    /// The response to [`Question::Drain`] for the shard's replicas, and whether it is the first shard, which supplies the remaining fields.
+    Drain(Box<DrainResponse>, bool),
     /// The response to [`Question::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
 }

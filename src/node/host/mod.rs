@@ -49,6 +49,7 @@ pub(crate) mod testing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+pub use crate::metadata::first_user::set_first_user;
 pub use crate::metadata::trash::enable_trash;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
@@ -195,6 +196,7 @@ impl ShardHost {
             former_logs: former_logs.map(|logs| OldLogRemoval::new(logs, identity.shards)),
             has_reported_old_logs: false,
             metadata_work: MetadataWork {
+                first_user: None,
                 producer_ids: ProducerIds::default(),
                 adjustments: PendingAdjustments::default(),
                 leaving: Leaving::default(),

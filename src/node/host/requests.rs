@@ -90,6 +90,8 @@ pub(crate) enum Waiting {
     UploadRead(crate::tier::UploadRead),
     /// The decision on purging a topic from the trash, and the line to log if it is purged.
     Purge(String),
+    /// The decision on creating the first user, who has this name.
+    FirstUser(String),
     /// Reports from other shards.
     Stats(StatsGather),
     /// A block of producer ids.

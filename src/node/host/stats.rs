@@ -6,6 +6,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::store::{MemoryOwner, StoreCounters};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, PartitionReplicas};
+use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
@@ -17,7 +18,7 @@ use super::protocol::Flow;
 use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use super::requests::Waiting;
-use crate::cluster::rollout;
+use crate::cluster::{drain, rollout};
 use crate::host::components::{Clients, ShardState};
 use crate::host::reply::Response;
 use crate::hot::{heat_counters, local_heat};
@@ -44,6 +45,7 @@ pub(crate) struct ShardReports {
     pub(crate) metadata: MetadataLog,
     pub(crate) layout: Box<LayoutResponse>,
     pub(crate) loss: Box<RecoverResponse>,
+    pub(crate) drain: Box<DrainResponse>,
     pub(crate) heat: Vec<ShardHeat>,
 }
 
@@ -141,6 +143,12 @@ impl ShardHost {
                 }
                 gather.reports.loss.partitions.append(&mut loss.partitions);
             }
+            ShardReport::Drain(mut drain, is_first) => {
+                if is_first {
+                    core::mem::swap(&mut gather.reports.drain, &mut drain);
+                }
+                gather.reports.drain.partitions.append(&mut drain.partitions);
+            }
         }
         gather.missing -= 1;
         if gather.missing > 0 {
@@ -155,7 +163,7 @@ impl ShardHost {
     }
 
     /// Returns this shard's report for a query.
-    pub(crate) fn report(&self, request: Question) -> ShardReport {
+    pub(crate) fn report(&mut self, request: Question) -> ShardReport {
         match request {
             Question::Stats => ShardReport::Stats(self.local_stats()),
             Question::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
@@ -170,6 +178,10 @@ impl ShardHost {
             Question::Layout { with_topics } => {
                 ShardReport::Layout(Box::new(self.state.describe_layout(with_topics)))
             }
+            Question::Drain { node, is_drained } => ShardReport::Drain(
+                Box::new(drain::handle_request(&mut self.state, node, is_drained)),
+                self.state.identity.shard == ShardId(0),
+            ),
             Question::Loss => ShardReport::Loss(
                 Box::new(self.state.describe_loss()),
                 self.state.identity.shard == ShardId(0),

@@ -6,7 +6,6 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Topic;
-use ringmain_shard::event::Listener;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
@@ -68,7 +67,15 @@ pub(super) fn broker_id(node: NodeId) -> i32 {
     i32::try_from(node.get()).unwrap_or(i32::MAX)
 }
 
-fn broker_at(state: &ShardState, node: NodeId, (host, port): (&str, u16)) -> Broker {
+/// Returns another node, which advertises `address`, as the client of a connection reaches it.
+fn broker_at(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+    node: NodeId,
+    address: (&str, u16),
+) -> Broker {
+    let (host, port) = kafka.published_endpoint(from, node, false).unwrap_or(address);
     Broker {
         id: broker_id(node),
         host: Cow::Owned(host.to_owned()),
@@ -83,7 +90,9 @@ fn advertised_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>
 
 /// Returns this broker as advertised to the client of a connection.
 pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Broker {
-    let (host, port) = kafka.advertised_endpoint(from.listener);
+    let published = kafka.published_endpoint(from, state.identity.node, true);
+    let (host, port) =
+        published.map_or_else(|| kafka.advertised_endpoint(from.listener), |(host, port)| (Some(host), port));
     let host = match (host, from.broker_address()) {
         (Some(host), _) => host.to_owned().into(),
         (None, Some(address)) => address.to_string().into(),
@@ -99,8 +108,9 @@ pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requ
 
 /// Returns all brokers that the client of a connection can reach, including this one.
 pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Brokers {
-    let other =
-        |node: NodeId| Some((node, broker_at(state, node, state.kafka_address(node, from.listener)?)));
+    let other = |node: NodeId| {
+        Some((node, broker_at(state, kafka, from, node, state.kafka_address(node, from.listener)?)))
+    };
     let this = (state.identity.node, this_broker(state, kafka, from));
     Brokers(other_members(state).filter_map(other).chain([this]).collect())
 }
@@ -109,9 +119,14 @@ pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requeste
 /// `None` otherwise, or if it has never heard of any.
 ///
 /// The Java client keeps querying the broker that it is connected to as long as that is listed, so it would stay until the others are back.
-pub(super) fn fallback_brokers(state: &ShardState, listener: Listener) -> Option<Brokers> {
-    let other =
-        |node: NodeId| Some((node, broker_at(state, node, state.last_kafka_address(node, listener)?)));
+pub(super) fn fallback_brokers(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+) -> Option<Brokers> {
+    let other = |node: NodeId| {
+        Some((node, broker_at(state, kafka, from, node, state.last_kafka_address(node, from.listener)?)))
+    };
     let is_left_out = state.is_outside_cluster();
     let others = || {
         // Without a cluster there are no members, so use the configured peers.

@@ -240,7 +240,7 @@ impl LongList for PartialResponse {
             rack: broker.rack.clone(),
         };
         let others = if reported.count() > 0 {
-            fallback_brokers(&host.state, self.from.listener).filter(|_| !self.leads_any)
+            fallback_brokers(&host.state, &host.kafka, &self.from).filter(|_| !self.leads_any)
         } else {
             // This node may still learn of topics from the other nodes. Given an empty list, a consumer that subscribes by pattern would
             // read nothing for minutes. Clients discard a response without brokers and retry. A client that is only looking for a broker

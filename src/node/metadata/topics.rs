@@ -122,6 +122,7 @@ impl ShardHost {
             Some(Waiting::TierDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
+            Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
             Some(Waiting::ProducerIds) => self.handle_producer_ids(decision, effects),
             Some(Waiting::OffsetsTopic) => self.handle_offsets_topic(&decision),
             Some(Waiting::TransactionsTopic) => self.handle_transactions_topic(&decision),

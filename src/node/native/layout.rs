@@ -5,6 +5,7 @@ use ringmain_metadata::layout::{LayoutChange, Move};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, PartitionMove, ReassignRequest, RecoverRequest,
@@ -112,6 +113,29 @@ pub(super) fn native_recover(
     }
     let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
     host.stats(from, NativeHeader::of(frame).into(), Question::Loss, &all, effects)
+}
+
+pub(super) fn native_drain(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(DrainRequest { node, is_drained }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    let flow =
+        host.stats(from, NativeHeader::of(frame).into(), Question::Drain { node, is_drained }, &all, effects);
+    if let Some(is_drained) =
+        is_drained.filter(|_| node == host.state.identity.node && matches!(flow, Flow::Next))
+    {
+        log_change(
+            from,
+            &format!("drain of node {node} {}", if is_drained { "started" } else { "canceled" }),
+        );
+    }
+    flow
 }
 
 fn change_layout(

@@ -46,7 +46,9 @@ use crate::native::fetch::native_fetch;
 use crate::native::groups::native_groups;
 use crate::native::hello::{native_hello, reject_foreign_protocol, reject_over_limit};
 use crate::native::hot::native_hot;
-use crate::native::layout::{native_decommission, native_layout, native_reassign, native_recover};
+use crate::native::layout::{
+    native_decommission, native_drain, native_layout, native_reassign, native_recover,
+};
 use crate::native::list_acls::native_list_acls;
 use crate::native::list_offsets::native_list_offsets;
 use crate::native::list_topics::native_list_topics;
@@ -192,6 +194,7 @@ fn handle_native_frame(
         Some(Api::Layout) => native_layout(host, from, frame, effects),
         Some(Api::Reassign) => native_reassign(host, from, frame, effects),
         Some(Api::Decommission) => native_decommission(host, from, frame, effects),
+        Some(Api::Drain) => native_drain(host, from, frame, effects),
         Some(Api::Recover) => native_recover(host, from, frame, effects),
         Some(Api::ListQuotas) => native_list_quotas(host, from, frame),
         Some(Api::InitTransactions) => native_init_transactions(host, from, frame),

@@ -9,6 +9,7 @@ use ringmain_metadata::catalog::Change;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::errors::NOT_PERMITTED;
 use ringmain_wire::native::frame::{Body, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::native::groups::{
@@ -294,6 +295,7 @@ fn about_the_cluster() -> Vec<Asked> {
             request(Api::AlterStorage, &StorageRequest::BackUp, &[]),
             Operation::Alter,
         ),
+        cluster(Api::Drain, request(Api::Drain, &DrainRequest::default(), &[]), Operation::Alter),
         cluster(Api::Recover, request(Api::Recover, &RecoverRequest::default(), &[]), Operation::Alter),
         cluster(Api::ListQuotas, request(Api::ListQuotas, &(), &[]), Operation::DescribeConfigs),
         cluster(

@@ -33,6 +33,7 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::Reassign
         | Api::Decommission
         | Api::Recover
+        | Api::Drain
         | Api::UndeleteTopic
         | Api::AlterStorage => (RequiredPermission::Cluster(Operation::Alter), Audited),
         Api::ListQuotas => (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly),

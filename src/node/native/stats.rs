@@ -131,6 +131,7 @@ pub(crate) fn native_reports(
         Question::Cluster => form.encode(&reports.cluster),
         Question::Drivers => form.encode(&reports.drivers),
         Question::Layout { .. } => form.encode(&*reports.layout),
+        Question::Drain { .. } => form.encode(&*reports.drain),
         Question::Loss => form.encode(&*reports.loss),
         Question::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
             Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),

@@ -1,6 +1,9 @@
-//! Prints the ready line.
+//! Reports that the broker is ready: on stdout, and to systemd.
 
-use std::io::Write;
+use std::io::{self, Write};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Instant;
 
 use super::{Addresses, DriverChoice, ServeOptions, now};
@@ -41,5 +44,19 @@ pub(super) fn announce(
         )
     };
     // The broker keeps serving even if stdout is closed.
-    let _ = writeln!(std::io::stdout(), "{line}");
+    let _ = writeln!(io::stdout(), "{line}");
+}
+
+/// Tells the service manager that the broker is ready, if it runs as a unit with `Type=notify`. See sd_notify(3).
+pub(super) fn notify_service_manager() {
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET") else { return };
+    let address = match socket.as_bytes().strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name),
+        None => SocketAddr::from_pathname(&socket),
+    };
+    if let Err(error) =
+        address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address))
+    {
+        tracing::warn!("the service manager was not notified at {}: {error}", socket.display());
+    }
 }

@@ -38,7 +38,7 @@ fn random_bytes() -> Result<[u8; 32], ServeError> {
 pub(super) fn warn_if_locked_out(demand: Demand, catalog: &Catalog) {
     if demand == Demand::Required && catalog.cluster().is_none() && catalog.users().count() == 0 {
         warn!(
-            "nobody can log in, for there is no user: start with --auth optional, and make one with `ringmain user create`"
+            "nobody can log in, for there is no user: name the first with --super-user and --super-user-password-file"
         );
     }
 }

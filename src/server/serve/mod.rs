@@ -292,7 +292,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let endpoints = ports.endpoints.clone();
 
     let user_rules = logins::user_rules(setup, tls.as_deref());
-    if user_rules.is_none() {
+    if user_rules.is_none() && setup.first_user.is_none() {
         logins::warn_if_locked_out(setup.logins, &booted.catalog);
     }
     let leader_epoch = booted.leader_epoch();
@@ -363,6 +363,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             groups: group_settings.clone().unwrap_or_default(),
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
+            first_user: setup.first_user.clone(),
             links,
             among: membership.among.clone(),
             history: history.clone(),

@@ -8,12 +8,14 @@ use std::time::Duration;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
+use ringmain_access::users::AlterUser;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_peer::{PeerAddress, host_of};
 use ringmain_shard::replica::CATCH_UP_RATE_DEFAULT;
 use ringmain_tls::TlsSettings;
 
+use super::announce::notify_service_manager;
 use super::ports::Addresses;
 use super::stop::StopRequests;
 use super::{Beside, Driver, ServeError, ServeOptions, TraceSettings, announce, logins, now, run};
@@ -28,6 +30,8 @@ pub struct Setup {
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    /// The user to create if the cluster has none.
+    pub(super) first_user: Option<AlterUser>,
     /// If `None`, io_uring is used where available.
     pub(super) driver: Option<Driver>,
     pub(super) tls: Option<TlsSettings>,
@@ -110,6 +114,7 @@ impl Setup {
             logins: Demand::Off,
             bypasses_auth: false,
             login_lifetime: None,
+            first_user: None,
             user_rules: None,
             kafka_tls: None,
             rack: None,
@@ -297,6 +302,13 @@ impl Setup {
         Self { bypasses_auth, ..self }
     }
 
+    /// Creates this user if the cluster has none.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_first_user(self, first_user: Option<AlterUser>) -> Self {
+        Self { first_user, ..self }
+    }
+
     /// Makes Kafka clients reauthenticate after this time, if set. Below a minute, some clients reauthenticate constantly.
     #[must_use]
     pub fn with_login_lifetime(self, login_lifetime: Option<Duration>) -> Self {
@@ -352,6 +364,7 @@ impl Setup {
         let started = now();
         run(self, &logins::generate_gateway_auth()?, StopRequests::signals, |addresses, driver| {
             announce(&self.options, addresses, driver, started);
+            notify_service_manager();
         })
     }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ringmain_access::connection_permits::ConnectionPermits;
 use ringmain_access::login::Logins;
+use ringmain_access::users::AlterUser;
 use ringmain_access::wrong_port::ClientPorts;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::host::mail::Mail;
@@ -39,6 +40,7 @@ pub(super) struct Shard {
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) first_user: Option<AlterUser>,
     /// The links to other nodes, if the node listens for any.
     pub(super) links: Option<Links>,
     pub(super) among: ClusterContext,
@@ -177,6 +179,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         groups,
         transaction_timeout_max,
         trash,
+        first_user,
         links,
         among,
         history,
@@ -242,6 +245,9 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
         ringmain_node::host::enable_trash(&mut host, trash);
+        if let Some(user) = first_user {
+            ringmain_node::host::set_first_user(&mut host, user);
+        }
         if let Some(port) = tier {
             ringmain_node::tier::attach(&mut host, port);
         }

@@ -47,7 +47,7 @@ struct Shared {
 type Outstanding = (Value, u64, PendingDelivery);
 
 /// The running client workload.
-pub(super) struct Load {
+pub(crate) struct Load {
     shared: Arc<Shared>,
     threads: Vec<JoinHandle<Result<(), ClientError>>>,
     has_group: bool,
@@ -72,6 +72,16 @@ impl Load {
         rate: u32,
         partitions: u32,
     ) -> Result<Self, ClientError> {
+        Self::through(&|| nodes.connect(brokers), writers, rate, partitions)
+    }
+
+    /// Starts a load whose clients come from `connect`.
+    pub(crate) fn through(
+        connect: &dyn Fn() -> Result<Client, ClientError>,
+        writers: u16,
+        rate: u32,
+        partitions: u32,
+    ) -> Result<Self, ClientError> {
         let shared = Arc::new(Shared {
             began: Stopwatch::start(),
             is_over: AtomicBool::new(false),
@@ -81,7 +91,6 @@ impl Load {
             latencies: Mutex::new(None),
             history: Mutex::new(History::default()),
         });
-        let connect = || nodes.connect(brokers);
         let mut threads = Vec::new();
         for writer in 0..writers {
             let producer = connect()?.producer(ProducerConfig::default());
@@ -121,19 +130,19 @@ impl Load {
     }
 
     /// Resets the gap measurement.
-    pub(super) fn begin_gap(&self) {
+    pub(crate) fn begin_gap(&self) {
         self.shared.longest_gap.store(0, Ordering::Relaxed);
     }
 
     /// Returns the longest time that any partition went without an acknowledgement since the reset, including the current gap.
-    pub(super) fn longest_gap(&self) -> Duration {
+    pub(crate) fn longest_gap(&self) -> Duration {
         // Read the open gap first: if it ends in between, it is already counted among the completed gaps.
         let open = self.open_gap();
         open.max(Duration::from_micros(self.shared.longest_gap.load(Ordering::Relaxed)))
     }
 
     /// Returns the longest time that any partition has currently been waiting for an acknowledgement.
-    pub(super) fn open_gap(&self) -> Duration {
+    pub(crate) fn open_gap(&self) -> Duration {
         let now = self.shared.now();
         let open =
             self.shared.acknowledged.iter().map(|last| now.saturating_sub(last.load(Ordering::Acquire)));
@@ -171,28 +180,45 @@ impl Load {
     /// Stops writing, reads every replica of every partition from the start, and returns the checked history.
     pub(super) fn finish(mut self, nodes: &Nodes) -> Result<History, FailoverError> {
         drop(nodes.wait_until_healthy(WHOLE_WITHIN)?);
-        self.shared.is_over.store(true, Ordering::Relaxed);
-        for thread in core::mem::take(&mut self.threads) {
-            thread.join().expect("clients do not panic")?;
-        }
+        self.stop()?;
         nodes.wait_until_replicas_in_sync(READ_WITHIN)?;
+        let members: Vec<_> = nodes.members.iter().map(|&node| (node + 1, nodes.broker(node))).collect();
+        let history = self.read_replicas(&|brokers| nodes.connect(brokers), &members)?;
+        nodes.check_for_panics()?;
+        Ok(history)
+    }
+
+    /// Stops writing, and waits until the readers have read everything.
+    pub(crate) fn stop(&mut self) -> Result<(), ClientError> {
+        self.shared.is_over.store(true, Ordering::Relaxed);
+        let threads = core::mem::take(&mut self.threads);
+        threads.into_iter().try_for_each(|thread| thread.join().expect("clients do not panic"))
+    }
+
+    /// Reads every replica on the `members`, which are node ids with addresses, and returns the checked history.
+    pub(crate) fn read_replicas(
+        self,
+        connect: &dyn Fn(&str) -> Result<Client, ClientError>,
+        members: &[(usize, String)],
+    ) -> Result<History, ClientError> {
         let partitions = self.shared.acknowledged.len() as u32;
         let mut history = self.shared.history();
         (0..partitions).for_each(|partition| history.check_tailing_reader(FOLLOWING, partition));
         for partition in (0..partitions).filter(|_| self.has_group) {
             history.check_tailing_reader(GROUP, partition);
         }
-        let places = nodes.connect(&nodes.brokers())?.describe_replicas(TOPIC)?;
+        let brokers: Vec<&str> = members.iter().map(|(_, address)| address.as_str()).collect();
+        let places = connect(&brokers.join(","))?.describe_replicas(TOPIC)?;
         let mut readers = vec![WHOLE; partitions as usize];
-        for &node in &nodes.members {
+        for (node, address) in members {
             // A node serves reads from its own replica.
-            let client = nodes.connect(&nodes.broker(node))?.through_one_node();
+            let client = connect(address)?.through_one_node();
             let consumer = client.consumer(ConsumerConfig::default());
             for (partition, reader) in (0..).zip(&mut readers) {
                 if !places.partitions[partition as usize]
                     .replicas
                     .iter()
-                    .any(|copy| copy.node.get() as usize == node + 1)
+                    .any(|copy| copy.node.get() as usize == *node)
                 {
                     continue;
                 }
@@ -205,7 +231,6 @@ impl Load {
                 *reader += 1;
             }
         }
-        nodes.check_for_panics()?;
         Ok(core::mem::take(&mut *history))
     }
 }

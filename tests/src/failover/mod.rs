@@ -30,21 +30,23 @@ use ringmain_client::CreateTopicRequest;
 use ringmain_client::blocking::Client;
 
 use crate::crash::clock::Stopwatch;
-use load::Load;
 
 pub use chaos::{ChaosOptions, run as run_chaos};
 pub use follower::run as run_follower;
 pub use groups::{GroupsReport, run as run_groups};
 pub use growth::run as run_growth;
 pub use idle::run as run_idle;
+pub(crate) use load::Load;
 pub use mishaps::run as run_mishaps;
 pub use network::{Network, OwnNetwork, obstacle};
 pub use node::be_node;
 pub(crate) use nodes::{Nodes, places};
 pub use partitions::run as run_partitions;
+pub(crate) use report::judge;
 pub use report::{FailoverError, FailoverReport};
 pub use secure::run as run_secure;
 pub use steady::run as run_steady;
+pub(crate) use sweeper::Sweeper;
 pub use upgrade::run as run_upgrade;
 pub use workers::{run as run_workers, run_if_worker};
 
@@ -53,7 +55,7 @@ pub(crate) const PROGRAM: &str = "ringmain";
 /// The environment variable with the path of another build, which a process with that name executes instead.
 const OTHER_BUILD: &str = "FAILOVER_OTHER_BUILD";
 const NODES: usize = 3;
-const TOPIC: &str = "orders";
+pub(crate) const TOPIC: &str = "orders";
 /// How long a cluster may take to become healthy again.
 pub(crate) const WHOLE_WITHIN: Duration = Duration::from_secs(30);
 /// How long records are sent before and after a node is lost.

@@ -17,8 +17,6 @@ use crate::container;
 use crate::fulldisk::image::Mounted;
 use crate::siege::process::Process;
 
-/// Shell script that removes a directory. It retries, because the nodes may still be exiting.
-const SWEEP: &str = r#"for _ in 1 2 3 4 5; do rm -rf -- "$0" && exit; sleep 1; done; exit 1"#;
 /// Environment variable that names a directory for the data of failed runs. The data is too large to keep by default.
 const KEPT_IN: &str = "FAILOVER_KEEP";
 /// Maximum number of nodes over the lifetime of a cluster that grows.
@@ -81,7 +79,7 @@ impl Nodes {
         let place = tempfile::Builder::new().prefix(&prefix).tempdir_in(places()?)?;
         let sweeper = match network {
             Some(_) => None,
-            None => Some(Sweeper::start(SWEEP, &[place.path().as_os_str()])?),
+            None => Some(Sweeper::removing(place.path())?),
         };
         // Invoked under this name, the binary acts as the CLI.
         std::os::unix::fs::symlink(std::env::current_exe()?, place.path().join(PROGRAM))?;

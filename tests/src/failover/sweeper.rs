@@ -3,13 +3,22 @@
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
+
+/// Shell script that removes a directory. It retries, because the nodes may still be exiting.
+const REMOVE: &str = r#"for _ in 1 2 3 4 5; do rm -rf -- "$0" && exit; sleep 1; done; exit 1"#;
 
 /// A shell that runs its script when this value is dropped or this process exits. A terminal's Ctrl-C does not reach it.
 #[derive(Debug)]
-pub(super) struct Sweeper(Child);
+pub(crate) struct Sweeper(Child);
 
 impl Sweeper {
+    /// Starts a shell that removes a directory.
+    pub(crate) fn removing(directory: &Path) -> io::Result<Self> {
+        Self::start(REMOVE, &[directory.as_os_str()])
+    }
+
     /// Starts the shell. The script receives `arguments`, the first of them as `$0`.
     pub(super) fn start(script: &str, arguments: &[&OsStr]) -> io::Result<Self> {
         let mut shell = Command::new("sh");

@@ -149,6 +149,14 @@ impl Package {
         script: "micromamba create --quiet --yes --prefix \"$PWD/env\" --override-channels --channel conda-forge \
                 --file \"$sources/minio/packages.txt\"",
     };
+    /// Helm, Compose and the Kubernetes control plane, from conda-forge.
+    const DEPLOY: Self = Self {
+        name: "deploy",
+        has: "env/bin/helm",
+        made_of: &["deploy/packages.txt"],
+        script: "micromamba create --quiet --yes --prefix \"$PWD/env\" --override-channels --channel conda-forge \
+                --file \"$sources/deploy/packages.txt\"",
+    };
 
     /// Installs the package into `packages`, unless it is already installed.
     pub(super) fn install(&self, packages: &Path) -> Result<(), InteropError> {
@@ -203,6 +211,14 @@ pub(crate) fn minio() -> Result<PathBuf, InteropError> {
     let packages = packages()?;
     Package::MINIO.install(&packages)?;
     Ok(packages.join(Package::MINIO.name).join(MINIO_PROGRAM))
+}
+
+/// Returns the directory with Helm, Compose and the Kubernetes programs, and installs them and kcat first if necessary.
+pub(crate) fn deploy_tools() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::KCAT.install(&packages)?;
+    Package::DEPLOY.install(&packages)?;
+    Ok(packages.join(Package::DEPLOY.name).join("env/bin"))
 }
 
 /// Installs Kafka and MirrorMaker 2 if necessary. Returns the directory for packages, and the class path of each.

@@ -6,6 +6,7 @@
 mod audit;
 mod cluster;
 mod cluster_logins;
+mod deployment;
 mod disaster_recovery;
 mod encryption;
 mod generator;

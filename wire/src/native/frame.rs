@@ -164,6 +164,8 @@ pub enum Api {
     UndeleteTopic = 54,
     /// Deletes a topic in the trash for good.
     PurgeTopic = 55,
+    /// Moves leaderships off a node, and reports the partitions that depend on it.
+    Drain = 56,
 }
 
 impl Api {
@@ -225,6 +227,7 @@ impl Api {
         Self::ListDeletedTopics,
         Self::UndeleteTopic,
         Self::PurgeTopic,
+        Self::Drain,
     ];
 
     /// Returns the wire encoding.
@@ -296,6 +299,7 @@ impl Api {
             Self::ListDeletedTopics => "list_deleted_topics",
             Self::UndeleteTopic => "undelete_topic",
             Self::PurgeTopic => "purge_topic",
+            Self::Drain => "drain",
         }
     }
 }

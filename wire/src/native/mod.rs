@@ -5,6 +5,7 @@
 //! requests with acks=0 get no response.
 
 pub mod cluster;
+pub mod drain;
 pub mod errors;
 pub mod frame;
 pub mod groups;

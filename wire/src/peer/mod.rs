@@ -63,7 +63,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 14;
+pub const VERSION: u16 = 15;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -96,6 +96,8 @@ pub const PACE_VERSION: u16 = 12;
 pub const SAFEGUARDS_VERSION: u16 = 13;
 /// The first version with the trash, the tier and backups.
 pub const STORAGE_VERSION: u16 = 14;
+/// The first version in which a node can be drained.
+pub const DRAIN_VERSION: u16 = 15;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -221,6 +223,8 @@ pub enum Kind {
     AuthMode = KINDS_FROM + 49,
     /// A message between the tier services of two nodes. It has no body; the payload is defined by that service.
     Tier = KINDS_FROM + 50,
+    /// The sender is drained and should not be made a leader. It has no body, and is repeated with every heartbeat.
+    Drained = KINDS_FROM + 51,
 }
 
 impl Kind {
@@ -277,6 +281,7 @@ impl Kind {
         Self::LeaseGrant,
         Self::AuthMode,
         Self::Tier,
+        Self::Drained,
     ];
 
     /// Returns the wire encoding.
@@ -333,6 +338,7 @@ impl Kind {
             }
             Self::SyncReport => SAFEGUARDS_VERSION,
             Self::Tier => STORAGE_VERSION,
+            Self::Drained => DRAIN_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

@@ -14,6 +14,8 @@ use crate::ring::error::RingError;
 pub(super) const BUFFER_GROUP: u16 = 0;
 
 const PAGE_BYTES: usize = 4096;
+/// The kernel requires page-aligned descriptors, and arm64 kernels have pages of 4, 16 or 64 KiB.
+const PAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// A ring of buffer descriptors, which the kernel reads, followed by the buffers, which it fills.
 #[derive(Debug)]
@@ -36,7 +38,7 @@ impl ReceiveBuffers {
         assert!(count.is_power_of_two(), "the kernel wants a power of two of receive buffers, not {count}");
         assert!(buffer_bytes > 0, "a receive buffer holds at least a byte");
         let bytes = descriptors_bytes(count) + usize::from(count) * buffer_bytes as usize;
-        let layout = Layout::from_size_align(bytes, PAGE_BYTES).expect("at most 32,768 buffers of 4 GiB");
+        let layout = Layout::from_size_align(bytes, PAGE_BYTES_MAX).expect("at most 32,768 buffers of 4 GiB");
         // SAFETY: the layout is not empty: `count` is at least one.
         let memory = unsafe { alloc_zeroed(layout) };
         if memory.is_null() {

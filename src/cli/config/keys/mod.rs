@@ -1,5 +1,6 @@
 //! The table of broker settings, with the name, flag, unit, default and parser of each.
 
+pub(in crate::cli) mod deployment;
 pub(in crate::cli) mod tier;
 pub(in crate::cli) mod traces;
 pub(in crate::cli) mod transactions;
@@ -10,7 +11,7 @@ use std::time::Duration;
 
 use ringmain_access::certificates::UserRules;
 use ringmain_access::login::Demand;
-use ringmain_commands::number::{parse_node, parse_number};
+use ringmain_commands::number::parse_number;
 use ringmain_commands::size::{parse_byte_rate, parse_size};
 use ringmain_commands::time::parse_duration;
 use ringmain_metadata::controller::PARTITIONS_MAX;
@@ -40,14 +41,7 @@ pub(in crate::cli) struct Key {
 
 /// All settings, ordered by section.
 pub(in crate::cli) const KEYS: &[Key] = &[
-    Key {
-        name: "node.id",
-        flag: "--node-id",
-        unit: "number",
-        default: "1",
-        what: "id of this node in its cluster; if unset, the id stored in the data directory or assigned by --join",
-        check: |text| parse_node(text).map(drop),
-    },
+    deployment::NODE_ID,
     Key {
         name: "node.data_dir",
         flag: "--data-dir",
@@ -144,6 +138,8 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "address advertised to Kafka clients, instead of the one that they connected to",
         check: |text| parse_advertised(text).map(drop),
     },
+    deployment::ADVERTISE_TLS,
+    deployment::ADVERTISE_PUBLISHED,
     Key {
         name: "listen.http",
         flag: "--http",
@@ -256,6 +252,8 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "whether clients can log in, or have to before they are served",
         check: |text| parse_demand(text).map(drop),
     },
+    deployment::SUPER_USER,
+    deployment::SUPER_USER_PASSWORD_FILE,
     Key {
         name: "listen.login_lifetime",
         flag: "--login-lifetime",

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
+use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, DeleteGroupRequest, DeleteOffsetsRequest, GroupCaller, GroupOffset, GroupPartition,
@@ -160,6 +161,8 @@ impl Audited {
         let stay = DecommissionRequest { node: NodeId(2), stays: true, throttle: None };
         self.expect(Api::Decommission, &stay, "node 2 stays");
         assert_eq!(self.lines(Api::Recover, &RecoverRequest { cluster_id: None }), [""; 0], "a dry run");
+        let drain = DrainRequest { node: NodeId(1), is_drained: Some(false) };
+        self.expect(Api::Drain, &drain, "drain of node 1 canceled");
         let recover = RecoverRequest { cluster_id: Some(CLUSTER) };
         self.expect(Api::Recover, &recover, "loss of replaced disks accepted");
     }

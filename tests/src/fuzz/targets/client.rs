@@ -289,6 +289,7 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::ListDeletedTopics
         | Api::UndeleteTopic
         | Api::PurgeTopic
+        | Api::Drain
         | Api::InitTransactions
         | Api::ProduceInTransaction
         | Api::CommitInTransaction

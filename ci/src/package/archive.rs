@@ -1,0 +1,23 @@
+//! The `.tar.gz`: one folder whose `bin/` and `share/` can be copied to `/usr/local`.
+
+use std::io;
+
+use super::binary::Payload;
+use super::tools::{copy, gzip, normalize, run, tar};
+use super::{Release, VERSION};
+
+/// Writes the archive.
+pub(super) fn pack(release: &Release, payload: &Payload) -> io::Result<()> {
+    let name = format!("ringmain-{VERSION}-linux-{}", payload.architecture.name);
+    let tree = payload.staging.join(&name);
+    copy(&payload.prefix, &tree)?;
+    // The README links to the others.
+    for document in ["README.md", "LICENSE", "CHANGELOG.md", "docs"] {
+        copy(&release.root.join(document), &tree.join(document))?;
+    }
+    copy(&release.root.join("packaging/debian/ringmain.service"), &tree.join("ringmain.service"))?;
+    normalize(&tree, release.epoch)?;
+    let file = release.out.join(format!("{name}.tar"));
+    run(tar(&file, &payload.staging, 0).args(["--create", &name]))?;
+    run(gzip().arg(file))
+}

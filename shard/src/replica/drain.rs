@@ -1,0 +1,106 @@
+//! Draining: a node that is going to be stopped hands over its leaderships, and other leaders hand none to it.
+//!
+//! Unlike a node that is shutting down, a drained node still stands in elections. If it has the only complete log, it leads until another
+//! replica has caught up, so a drain never makes a partition unavailable.
+
+use core::time::Duration;
+use std::collections::BTreeSet;
+
+use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::ids::{NodeId, PartitionId};
+use ringmain_wire::peer::Peer;
+
+use crate::partition::Partition;
+use crate::store::Store;
+use crate::time::Mono;
+
+use super::Replicas;
+use super::balance::{TRANSFER_LAG_MAX, TRANSFERS_MAX};
+use super::full_disk::REPORT_AGE_MAX;
+use super::replica_state::Role;
+use super::status::LagReason;
+
+/// How long a drained node leads a partition before it tries a transfer, also after one that has failed.
+const TRANSFER_BACKOFF: Duration = Duration::from_secs(1);
+
+/// Whether this node wants to lead partitions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Availability {
+    Serving,
+    /// It leads only what no other replica can.
+    Drained,
+    /// It is about to stop and no longer leads anything.
+    Leaving,
+}
+
+/// Starts or ends the drain of this node. It has no effect on a node that is shutting down.
+pub fn set_drained(replicas: &mut Replicas, is_drained: bool) {
+    if replicas.availability != Availability::Leaving {
+        replicas.availability = if is_drained { Availability::Drained } else { Availability::Serving };
+    }
+}
+
+/// Handles a peer's report that it is drained. The peer repeats it while that is so.
+pub fn handle_drained(replicas: &mut Replicas, now: Mono, peer: Peer) {
+    if let Some(liveness) = replicas.liveness.get_mut(&peer) {
+        liveness.drained_at = Some(now);
+    }
+}
+
+/// Returns whether a node, which may be this one, is drained. This one also counts as drained while it shuts down.
+pub fn is_drained(replicas: &Replicas, node: NodeId) -> bool {
+    if node == replicas.node {
+        return replicas.availability != Availability::Serving;
+    }
+    let shards = replicas.liveness.iter().filter(|(peer, _)| peer.node == node);
+    shards.filter_map(|(_, liveness)| liveness.drained_at).any(|at| replicas.checked_at < at + REPORT_AGE_MAX)
+}
+
+/// Returns the nodes of a partition's voters and, if it is led here, those of them that lack only what is in flight.
+pub fn voters(replicas: &Replicas, store: &Store, partition: &Partition) -> (Vec<NodeId>, BTreeSet<NodeId>) {
+    let Voters(voters) = replicas.voters(partition.id(), store);
+    let mut caught_up = BTreeSet::new();
+    if let Some(replica) = replicas.local_replicas.get(&partition.id())
+        && let Role::Leader(leading) = &replica.role
+    {
+        let is_caught_up = |voter: &&ReplicaId| {
+            **voter == replica.me
+                || replicas.is_heard(voter.node)
+                    && leading.is_whole(**voter, replicas.checked_at, partition.end())
+                    && !replica.knows_damaged(replicas.checked_at, **voter)
+                    && replicas.lag_reason(voter.node) == LagReason::Copying
+        };
+        caught_up.extend(voters.iter().filter(is_caught_up).map(|voter| voter.node));
+    }
+    (voters.iter().map(|voter| voter.node).collect(), caught_up)
+}
+
+/// On a drained node: hands over the partitions that another replica is ready to lead.
+pub(super) fn transfer_leaderships(replicas: &mut Replicas, now: Mono, store: &mut Store) {
+    if replicas.availability != Availability::Drained {
+        return;
+    }
+    let ready =
+        replicas.local_replicas.keys().filter_map(|&id| Some((id, successor(replicas, now, id, store)?)));
+    let room = TRANSFERS_MAX.saturating_sub(replicas.transfers.len() + replicas.successions.len());
+    for (id, next) in ready.take(room).collect::<Vec<_>>() {
+        replicas.hand_over(now, id, next, store);
+    }
+}
+
+/// Returns the replica that should take over a partition led here, if one is ready and no transfer is in progress.
+fn successor(replicas: &Replicas, now: Mono, id: PartitionId, store: &Store) -> Option<ReplicaId> {
+    let replica = replicas.local_replicas.get(&id)?;
+    let Role::Leader(leading) = &replica.role else { return None };
+    if !leading.is_confirmed || now < leading.since + TRANSFER_BACKOFF || replicas.transfers.contains_key(&id)
+    {
+        return None;
+    }
+    let end = store.partition(id)?.end();
+    replicas.successors(id, store).into_iter().find(|next| {
+        leading.keeps_up(*next, now, end, TRANSFER_LAG_MAX)
+            && !replica.knows_damaged(now, *next)
+            && !replicas.has_full_disk(now, next.node)
+            && !is_drained(replicas, next.node)
+    })
+}

@@ -1,0 +1,120 @@
+//! Tests what service managers and operators rely on: unattended first starts, readiness, and `cluster drain`.
+
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, Output, Stdio};
+use std::time::Duration;
+
+use ringmain_client::PartitionIndex;
+use ringmain_client::blocking::Client;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::native::messages::CreateTopicRequest;
+use serde_json::{Value, json};
+
+use super::cluster::{Cluster, create, wait};
+use super::directory;
+
+fn ringmain(line: &str) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+    command.arg0("ringmain").args(line.split(' '));
+    command
+}
+
+/// Runs `cluster drain` against the first node, and returns its document or its error.
+fn drain(cluster: &Cluster, arguments: &str) -> Result<Value, Value> {
+    let line = format!("cluster drain {arguments} --format json --broker {}", cluster.native(0));
+    let Output { status, stdout, stderr } = ringmain(&line).output().unwrap();
+    let last_line =
+        |bytes| serde_json::from_str(str::from_utf8(bytes).unwrap().lines().last().unwrap()).unwrap();
+    if status.success() { Ok(serde_json::from_slice(&stdout).unwrap()) } else { Err(last_line(&stderr)) }
+}
+
+/// Returns the partitions of `orders` that a node leads.
+fn led_by(client: &Client, node: u32) -> Vec<PartitionIndex> {
+    let partitions =
+        wait(|| client.describe_replicas("orders"), Result::is_ok).unwrap().partitions.into_iter();
+    partitions.filter(|partition| partition.leader == NodeId(node)).map(|partition| partition.index).collect()
+}
+
+#[test]
+fn a_drained_node_leads_nothing_and_no_second_node_may_stop() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client(0);
+    create(&client, "orders", 6, 3);
+    wait(|| (1..=3).map(|node| led_by(&client, node).len()).sum::<usize>(), |led| *led == 6);
+
+    assert_eq!(drain(&cluster, "2 --wait 30").unwrap()["drained"], true);
+    wait(|| led_by(&client, 2), Vec::is_empty);
+    let problems = || client.describe_cluster().unwrap().problems;
+    wait(problems, |problems| problems.iter().any(|problem| problem.starts_with("node 2 is drained")));
+    assert_eq!(drain(&cluster, "3").unwrap_err()["code"], "node_needed", "node 2 counts as stopped");
+
+    cluster.stop_node(1);
+    assert_eq!(drain(&cluster, "3").unwrap_err()["code"], "node_needed");
+    assert_eq!(drain(&cluster, "9").unwrap_err()["code"], "unknown_node");
+
+    cluster.start_node(1);
+    assert_eq!(drain(&cluster, "3 --wait 30").unwrap()["drained"], true, "a restart ends a drain");
+    assert_eq!(drain(&cluster, "3 --cancel").unwrap()["drained"], false);
+    wait(problems, Vec::is_empty);
+}
+
+#[test]
+fn a_node_with_the_only_replica_of_a_partition_is_drained_only_by_force() {
+    let cluster = Cluster::start();
+    let client = cluster.client(0);
+    create(&client, "orders", 3, 3);
+    let single = CreateTopicRequest { replication_factor: 1, ..CreateTopicRequest::new("single", 1) };
+    client.create_topic_with_replicas(single).unwrap();
+    let node = client.describe_replicas("single").unwrap().partitions[0].replicas[0].node.get();
+    // The other partitions need the node too, until their replicas have caught up.
+    let needed_by = || drain(&cluster, &format!("{node} --force")).unwrap()["needed_by"].take();
+    wait(needed_by, |names| *names == json!(["single/0"]));
+    wait(|| led_by(&client, node), Vec::is_empty);
+    assert_eq!(drain(&cluster, &node.to_string()).unwrap_err()["code"], "node_needed");
+}
+
+#[test]
+fn a_drained_node_leads_while_no_other_node_can() {
+    let mut cluster = Cluster::start();
+    let client = cluster.client(0);
+    create(&client, "orders", 3, 3);
+    drain(&cluster, "1 --wait 30").unwrap();
+    drain(&cluster, "2 --force").unwrap();
+    cluster.stop_node(2);
+    wait(|| led_by(&client, 1).len() + led_by(&client, 2).len(), |led| *led == 3);
+}
+
+#[test]
+fn the_first_user_is_created_once_and_the_service_manager_is_notified() {
+    let files = directory();
+    let socket = UnixDatagram::bind(files.path().join("notify")).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let ports = ringmain::serve::LoopbackPorts::reserve(1).unwrap();
+    let native = ports.addresses().next().unwrap();
+    let run =
+        |line: &str| ringmain(&format!("{line} --broker {native}")).current_dir(&files).output().unwrap();
+    for password in ["first", "second"] {
+        std::fs::write(files.path().join(password), password).unwrap();
+        let line = format!(
+            "serve --native {native} --kafka off --http off --shards 1 --memory 32MiB --auth required --super-user admin \
+             --super-user-password-file {password} --ends-with {}",
+            std::process::id()
+        );
+        let mut serve = ringmain(&line);
+        serve.current_dir(&files).env("NOTIFY_SOCKET", "notify").stdout(Stdio::null());
+        let mut broker = serve.spawn().unwrap();
+        let mut message = [0; 64];
+        let length = socket.recv(&mut message).unwrap();
+        assert_eq!(&message[..length], b"READY=1");
+
+        wait(|| run("user list --user admin --password-file first"), |listed| listed.status.success());
+        assert!(!run("user list").status.success());
+        assert_eq!(
+            run(&format!("user list --user admin --password-file {password}")).status.success(),
+            password == "first"
+        );
+        broker.kill().unwrap();
+        broker.wait().unwrap();
+    }
+}
