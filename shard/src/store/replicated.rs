@@ -222,7 +222,7 @@ impl Store {
         Ok(())
     }
 
-    /// Appends a batch from the leader, with the leader's offset and epoch. Its header has been checked.
+    /// Appends a batch from the leader, with the leader's offset and epoch. Its header and checksum have been checked.
     ///
     /// # Errors
     /// Returns an error if the partition is unknown, the batch does not start at its end, or there is no capacity now.
@@ -253,7 +253,7 @@ impl Store {
         // An unsynced batch must not make a preceding transaction count as durable.
         let flush =
             here.limits.flush_bound(true).filter(|_| here.synced_upto <= here.partition.durable().offset);
-        let options = AppendOptions { append_time: None, flush };
+        let options = AppendOptions { append_time: None, flush, is_verified: true };
         let (epoch, base_offset) = (header.leader_epoch, header.base_offset);
         let sequence = self
             .commit

@@ -46,6 +46,8 @@ pub struct AppendOptions {
     pub append_time: Option<TimestampMs>,
     /// With a bound, the batch counts as stored once it is written, and the sync may come later.
     pub flush: Option<FlushBound>,
+    /// The batch's own checksum is known to be valid, which saves a pass over it.
+    pub is_verified: bool,
 }
 
 /// Limits how much stored data may be unsynced. A power failure loses at most that much.

@@ -128,7 +128,7 @@ impl GroupBuffer {
         }
         head.position = u32::try_from(start).expect("groups are far below 4 GiB");
         head.length = u32::try_from(stored.len()).expect("groups are far below 4 GiB");
-        head.crc = crc32c::crc32c(stored);
+        head.crc = if options.is_verified { batch::whole_crc(stored) } else { crc32c::crc32c(stored) };
         self.durability = self.durability.with(self.heads.is_empty(), head.records, options.flush);
         self.heads.push(head);
     }

@@ -1,4 +1,23 @@
-//! Combines the CRC-32C of two parts, for when the first part is known only after the second.
+//! Combines the CRC-32C of two parts, so that the second need not be read again.
+
+use super::header::{CHECKED_FROM, CRC};
+
+/// Below this size, reading a batch again is faster than combining checksums.
+const JOIN_BYTES_MIN: usize = 8 << 10;
+
+/// Returns the CRC-32C of all bytes of a batch, including those before the part that its own checksum covers. That checksum must be valid.
+///
+/// # Panics
+/// Panics if `batch` is shorter than a header.
+pub fn whole_crc(batch: &[u8]) -> u32 {
+    if batch.len() < JOIN_BYTES_MIN {
+        return crc32c::crc32c(batch);
+    }
+    let own = u32::from_be_bytes(batch[CRC].try_into().expect("the field has four bytes"));
+    let crc = join(crc32c::crc32c(&batch[..CHECKED_FROM]), own, batch.len() - CHECKED_FROM);
+    debug_assert_eq!(crc, crc32c::crc32c(batch), "the batch's checksum is wrong");
+    crc
+}
 
 /// Returns the checksum of two concatenated parts, from the checksum of each and the length of the second (the method of zlib's
 /// `crc32_combine`).
@@ -46,9 +65,20 @@ mod tests {
 
     use super::*;
     use crate::batch::tests::generated::seeded;
+    use crate::batch::{BatchBuilder, Codec, stamp};
+    use crate::ids::{LeaderEpoch, Offset, TimestampMs};
 
     proptest! {
         #![proptest_config(seeded(500))]
+
+        #[test]
+        fn the_whole_crc_covers_the_offset_and_the_epoch(offset: i64, bytes in 0..4 * JOIN_BYTES_MIN) {
+            let mut builder = BatchBuilder::new(Codec::None);
+            builder.append(TimestampMs(1), None, Some(&vec![7; bytes]), &[]);
+            let mut batch = builder.finish().unwrap().to_vec();
+            stamp(&mut batch, Offset(offset), LeaderEpoch(3));
+            prop_assert_eq!(whole_crc(&batch), crc32c::crc32c(&batch));
+        }
 
         #[test]
         fn two_parts_have_the_checksum_of_the_whole(

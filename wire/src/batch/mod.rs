@@ -40,6 +40,7 @@ mod varint;
 pub use attributes::{Attributes, TimestampType};
 pub use batches::Batches;
 pub use builder::BatchBuilder;
+pub use checksum::whole_crc;
 pub use codec::{Codec, UnknownCodec};
 pub use error::BatchError;
 pub use header::{
