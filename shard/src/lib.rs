@@ -6,6 +6,7 @@
 pub mod background;
 pub mod compaction;
 pub mod computation;
+pub mod disk_space;
 pub mod effect;
 pub mod event;
 mod gathering;

@@ -131,7 +131,7 @@ pub struct Replicas {
     /// Partitions led here that cannot commit because full disks leave no majority.
     stuck: BTreeSet<PartitionId>,
     /// Nodes for which more data is queued than their connections accept.
-    congested: BTreeSet<NodeId>,
+    congested: Vec<NodeId>,
     changes: VecDeque<LeaderChange>,
     /// Peers that were silent for too long.
     silent: VecDeque<Peer>,
@@ -182,7 +182,7 @@ impl Replicas {
             unanswered: BTreeSet::new(),
             awaiting_capacity: BTreeMap::new(),
             stuck: BTreeSet::new(),
-            congested: BTreeSet::new(),
+            congested: Vec::new(),
             changes: VecDeque::new(),
             silent: VecDeque::new(),
             refilled: VecDeque::new(),
@@ -479,8 +479,8 @@ impl Replicas {
     }
 
     /// Sets the nodes whose connections are congested. Their replicas are sent nothing new until the backlog is sent.
-    pub fn note_congested(&mut self, nodes: BTreeSet<NodeId>) {
-        if !self.congested.is_subset(&nodes) {
+    pub fn note_congested(&mut self, nodes: Vec<NodeId>) {
+        if self.congested.iter().any(|node| !nodes.contains(node)) {
             self.due.extend(&self.open);
         }
         self.congested = nodes;

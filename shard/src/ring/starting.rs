@@ -20,6 +20,9 @@ use crate::mailbox::SendError;
 impl<H: Host, N: Engine> EventLoop<H, N> {
     /// Starts the host's effects in order. Effects after `Stop` are dropped.
     pub(super) fn start_effects(&mut self) {
+        if self.effects.is_empty() {
+            return;
+        }
         let mut effects: Effects<H::Mail> = core::mem::take(&mut self.effects);
         while !effects.is_empty() {
             for effect in effects.drain(..) {

@@ -68,7 +68,7 @@ impl Store {
     /// Returns the next partition in which a request has begun to wait for a deletion since the last call.
     pub fn poll_deleting(&mut self) -> Option<PartitionId> {
         loop {
-            let Slot(slot) = self.deleting.pop_first()?;
+            let Slot(slot) = self.deleting.pop()?;
             if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }

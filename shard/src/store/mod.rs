@@ -33,6 +33,7 @@ mod replicated;
 mod retention;
 pub mod settle;
 mod sharing;
+mod slot_queue;
 mod stages;
 mod token;
 mod uncommitted;
@@ -71,12 +72,14 @@ use disk_reserve::DiskReserve;
 use files::Preparation;
 use paced::Pauses;
 use pending::Pending;
+use pressure::Congestion;
+pub(crate) use pressure::{is_replication_busy, set_stalled_bytes};
 use reading::{Reading, ReadingConfig};
 use removal::Removal;
-use replicated::Advanced;
 use retention::Retention;
 use settle::{FlushState, SegmentFlushConfig};
 use sharing::{Sharing, Sparse};
+use slot_queue::SlotQueue;
 use token::StoreToken;
 use uncommitted::Uncommitted;
 use under_way::UnderWay;
@@ -193,15 +196,15 @@ pub struct Store {
     tail_bytes: usize,
     /// Bytes that a majority does not have yet, over all partitions led here.
     uncommitted_bytes: usize,
-    /// The batch count at which uncommitted bytes began to use the reserve for first batches. `None` while they do not.
-    congested_since: Option<u64>,
+    congestion: Congestion,
     completions: VecDeque<Completion>,
     woken: Vec<Ticket>,
-    advanced: Advanced,
+    /// Replicated partitions whose durable end has moved.
+    advanced: SlotQueue,
     /// Replicated partitions with batches whose log write has started.
-    frozen: Advanced,
+    frozen: SlotQueue,
     /// Partitions in which a request has begun to wait for a deletion to be committed.
-    deleting: Advanced,
+    deleting: SlotQueue,
     counters: StoreCounters,
     stages: StoreStages,
     faults: VecDeque<StorageFault>,
@@ -246,12 +249,12 @@ impl Store {
             under_way: UnderWay::default(),
             tail_bytes: 0,
             uncommitted_bytes: 0,
-            congested_since: None,
+            congestion: Congestion::default(),
             completions: VecDeque::new(),
             woken: Vec::new(),
-            advanced: Advanced::new(),
-            frozen: Advanced::new(),
-            deleting: Advanced::new(),
+            advanced: SlotQueue::default(),
+            frozen: SlotQueue::default(),
+            deleting: SlotQueue::default(),
             counters: StoreCounters::default(),
             stages: StoreStages::default(),
             faults: VecDeque::new(),

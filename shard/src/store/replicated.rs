@@ -1,7 +1,5 @@
 //! Applies replication to this shard's partitions: votes, leader epochs, replicated batches, truncations and commits.
 
-use std::collections::BTreeSet;
-
 use crate::reason::Reason;
 use ringmain_wal::commit::{AppendOptions, PartitionChange};
 use ringmain_wal::group::Sequence;
@@ -75,7 +73,7 @@ impl Store {
     /// Returns the next replicated partition whose durable end has moved.
     pub fn poll_advanced(&mut self) -> Option<PartitionId> {
         loop {
-            let Slot(slot) = self.advanced.pop_first()?;
+            let Slot(slot) = self.advanced.pop()?;
             if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }
@@ -85,7 +83,7 @@ impl Store {
     /// Returns the next replicated partition with batches whose log write has started since the last call.
     pub fn poll_frozen(&mut self) -> Option<PartitionId> {
         loop {
-            let Slot(slot) = self.frozen.pop_first()?;
+            let Slot(slot) = self.frozen.pop()?;
             if let Some(here) = &self.partition_entries[slot] {
                 return Some(here.partition.id());
             }
@@ -319,7 +317,7 @@ impl Store {
 
     /// Returns whether so many bytes are uncommitted that the remaining budget is only for partitions with responsive replicas.
     pub fn is_congested(&self) -> bool {
-        self.congested_since.is_some()
+        self.congestion.since.is_some()
     }
 
     /// Records that the partition's replicas are responsive, as far as can be known while it has no uncommitted batches.
@@ -393,6 +391,3 @@ impl Store {
         self.slots.get(&id).copied().ok_or(Reason::UnknownTopicOrPartition)
     }
 }
-
-/// Replicated partitions whose durable end has moved, by slot.
-pub(super) type Advanced = BTreeSet<Slot>;

@@ -15,6 +15,7 @@
 //! moving partitions).
 
 mod auth;
+mod backlog;
 mod clients;
 pub(crate) mod disk_rollback;
 pub(crate) mod drain;
@@ -48,7 +49,7 @@ pub(crate) mod testing;
 mod tombstone_horizon;
 mod watermarks;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringmain_metadata::placement;
@@ -56,7 +57,6 @@ use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_o
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::replica::drain::{handle_drained, is_drained};
-use ringmain_shard::replica::message::Message;
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::state::ReplicaId;
@@ -67,6 +67,7 @@ use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::hot::handle_peer_throttle_rate;
+use backlog::Backlog;
 use clients::Announcements;
 use disk_rollback::{PeerDisks, RollbackDetector};
 use echoes::Echoes;
@@ -86,7 +87,7 @@ pub(crate) struct Cluster {
     me: ReplicaId,
     pub(crate) replicas: Replicas,
     /// Messages that did not fit into their connection's queue yet.
-    backlog: BTreeMap<Peer, VecDeque<Message>>,
+    backlog: Backlog,
     pub(crate) leaders: Leaders,
     /// Outstanding requests to other nodes.
     pub(crate) remote: RemoteRequests,
@@ -145,7 +146,7 @@ impl Cluster {
         Self {
             me,
             replicas: Replicas::new(this.node, seed ^ u64::from(this.shard.get()) << 48),
-            backlog: BTreeMap::new(),
+            backlog: Backlog::default(),
             leaders: Leaders::default(),
             remote: RemoteRequests::new(seed, this.shard),
             forwarded: QueuedCommands::default(),
@@ -291,7 +292,7 @@ impl ShardHost {
                 self.report_auth_mode(peer);
             }
             LinkEvent::Lost { peer, loss } => {
-                cluster.backlog.remove(&peer);
+                cluster.backlog.retain(|other| other != peer);
                 cluster.past.handle_lost(peer.node, loss);
                 // A connection that merely closed is reopened immediately, which shows whether the process is gone.
                 if loss != Loss::Closed {

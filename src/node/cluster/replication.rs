@@ -1,6 +1,6 @@
 //! Converts replication messages to and from frames. A frame carries messages for many partitions, followed by their batches as slices.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_peer::{Kind, Peer, PeerFrame, QUEUE_BYTES_MAX, encode};
@@ -89,7 +89,7 @@ impl ShardState {
             if let Some(peer) = self.counterpart(node, message.partition)
                 && let Some(cluster) = self.cluster.as_mut().filter(|cluster| !cluster.is_given_up)
             {
-                cluster.backlog.entry(peer).or_default().push_back(message);
+                cluster.backlog.queue(peer).push_back(message);
             }
         }
     }
@@ -98,8 +98,8 @@ impl ShardState {
     /// process, and the new one may have forgotten more votes.
     pub(super) fn drop_queued_restarts(&mut self, peer: Peer) {
         self.queue_replication_messages();
-        if let Some(messages) = self.cluster.as_mut().and_then(|cluster| cluster.backlog.get_mut(&peer)) {
-            messages.retain(|message| !matches!(message.body, Body::Restart(_)));
+        if let Some(cluster) = &mut self.cluster {
+            cluster.backlog.queue(peer).retain(|message| !matches!(message.body, Body::Restart(_)));
         }
     }
 
@@ -107,11 +107,11 @@ impl ShardState {
     pub(super) fn send_replication_messages(&mut self) {
         self.queue_replication_messages();
         let (Some(cluster), Some(links)) = (&mut self.cluster, &mut self.links) else { return };
-        if cluster.backlog.is_empty() {
-            return cluster.replicas.note_congested(BTreeSet::new());
+        if cluster.backlog.queues.is_empty() {
+            return cluster.replicas.note_congested(Vec::new());
         }
         let may_begin = cluster.past.may_begin(cluster.now, links);
-        for (&peer, messages) in &mut cluster.backlog {
+        for &mut (peer, ref mut messages) in &mut cluster.backlog.queues {
             let may_send = may_begin && cluster.past.has_report_from(peer.node, links);
             if !may_send {
                 // The oldest messages have been repeated since.
@@ -128,8 +128,8 @@ impl ShardState {
             }
         }
         // Drop the backlog of a disconnected peer: when it returns, it is asked for its position.
-        cluster.backlog.retain(|peer, messages| !messages.is_empty() && links.connected().contains(peer));
-        cluster.replicas.note_congested(cluster.backlog.keys().map(|peer| peer.node).collect());
+        cluster.backlog.retain(|peer| links.connected().contains(&peer));
+        cluster.replicas.note_congested(cluster.backlog.queues.iter().map(|(peer, _)| peer.node).collect());
     }
 }
 
@@ -299,9 +299,10 @@ mod tests {
         let restart = Body::Restart(Restart { round: 1, state: Bytes::new(), replaces: true });
         let waiting = VecDeque::from([message(restart), message(Body::TimeoutNow)]);
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
-        host.state.cluster.as_mut().unwrap().backlog.insert(peer, waiting);
+        *host.state.cluster.as_mut().unwrap().backlog.queue(peer) = waiting;
         host.handle_link_event(Mono(1), LinkEvent::Up { peer, generation: 2 }, &mut Vec::new());
-        let left = host.state.cluster.as_ref().unwrap().backlog[&peer].iter().map(|message| &message.body);
+        let left =
+            host.state.cluster.as_mut().unwrap().backlog.queue(peer).iter().map(|message| &message.body);
         assert_eq!(left.collect::<Vec<_>>(), [&Body::TimeoutNow]);
     }
 
@@ -319,9 +320,9 @@ mod tests {
         };
         let peer = Peer { node: NodeId(2), shard: ShardId(0) };
         let last = i32::try_from(UNCONTACTED_MESSAGES_MAX).unwrap() + 5;
-        host.state.cluster.as_mut().unwrap().backlog.insert(peer, (0..=last).map(message).collect());
+        host.state.cluster.as_mut().unwrap().backlog.queue(peer).extend((0..=last).map(message));
         host.state.send_replication_messages();
-        let left = &host.state.cluster.as_ref().unwrap().backlog[&peer];
+        let left = host.state.cluster.as_mut().unwrap().backlog.queue(peer);
         assert_eq!((left.len(), left.back()), (UNCONTACTED_MESSAGES_MAX, Some(&message(last))));
     }
 }

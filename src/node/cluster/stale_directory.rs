@@ -53,7 +53,7 @@ impl ShardHost {
         self.poll_leaders();
         let Some(cluster) = &mut self.state.cluster else { return };
         cluster.is_given_up = true;
-        cluster.backlog.clear();
+        cluster.backlog.queues.clear();
         cluster.leaders = Leaders::default();
         for id in self.state.store.partitions().map(Partition::id).collect::<Vec<_>>() {
             cluster.replicas.remove(id);

@@ -43,6 +43,9 @@ impl ShardState {
 impl Clients {
     /// Starts the pending sends and receives of the touched connections.
     pub(crate) fn poll_touched(&mut self, now: Mono, effects: &mut Effects<Mail>) {
+        if self.touched.is_empty() {
+            return;
+        }
         let mut touched = core::mem::take(&mut self.touched);
         touched.sort_unstable();
         touched.dedup();

@@ -5,8 +5,8 @@ use ringmain_shard::event::Listener;
 use ringmain_wire::ids::NodeId;
 
 use super::ShardHost;
-use super::disk_space::DiskSpaceGauge;
 use super::requester::Requester;
+use ringmain_shard::disk_space::DiskSpaceGauge;
 
 /// Settings of the Kafka listener.
 #[derive(Clone, Debug)]

@@ -13,7 +13,6 @@ pub(crate) mod audit;
 pub(crate) mod components;
 pub(crate) mod congestion;
 pub(crate) mod connection_limiter;
-pub(crate) mod disk_space;
 pub(crate) mod early_submit;
 pub(crate) mod error_codes;
 pub(crate) mod faults;

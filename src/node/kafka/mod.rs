@@ -103,10 +103,10 @@ use crate::kafka::needs::is_permitted;
 use crate::kafka::sasl::handle_raw_sasl;
 use needs::RequiredAcls;
 
-pub use crate::host::disk_space::DiskSpaceGauge;
 pub use crate::host::kafka_settings::KafkaSettings;
 use client_authorizer::ClientAuthorizer;
 use response_context::ResponseContext;
+pub use ringmain_shard::disk_space::DiskSpaceGauge;
 
 /// A Kafka request that is being processed.
 struct IncomingRequest<'a> {

@@ -342,7 +342,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
                 leader_epoch,
                 tail_bytes_max,
                 gathered_bytes_max: BUFFERED_BYTES_MAX.min(tail_bytes_max / 4),
-                settle: flush_config(options, tail_bytes_max),
+                settle: flush_config(options, tail_bytes_max, &disk),
                 upkeep: options.upkeep.clone(),
             },
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,
@@ -534,10 +534,11 @@ impl Node {
 
 /// Returns the flush configuration for a shard with this much memory. A log file can be kept as a segment only if memory can hold it while
 /// the next file is filled.
-fn flush_config(options: &ServeOptions, tail_bytes_max: usize) -> SegmentFlushConfig {
+fn flush_config(options: &ServeOptions, tail_bytes_max: usize, disk: &DiskSpaceGauge) -> SegmentFlushConfig {
     let config = SegmentFlushConfig::within(tail_bytes_max, options.log_bytes_max);
     let can_share = options.writes_once && tail_bytes_max as u64 >= 3 * log_file_bytes(options.log_bytes_max);
-    SegmentFlushConfig { sharing: can_share.then(|| SharingConfig::within(config.start_bytes)), ..config }
+    let sharing = SharingConfig { disk: disk.clone(), ..SharingConfig::within(config.start_bytes) };
+    SegmentFlushConfig { sharing: can_share.then_some(sharing), ..config }
 }
 
 /// Returns the log file size: a fifth of the log, so that a file can always be released. It is bounded so that the largest commit group

@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use ringmain::host::LENT_BYTES_MAX_DEFAULT;
+use ringmain_shard::disk_space::DiskSpaceGauge;
 use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_shard::store::settle::SegmentFlushConfig;
@@ -189,5 +190,10 @@ pub(super) fn draw_sharing(seed: u64) -> Option<SharingConfig> {
         percent_min: *random.pick(&[0, 1, 1, 3, 10]),
         states_bytes_max: 64 << 10,
         sparse_scan_every: Duration::from_millis(*random.pick(&[3, 40, 300_000])),
+        disk: {
+            let disk = DiskSpaceGauge::default();
+            disk.tell(100, *random.pick(&[10, 90, 90]));
+            disk
+        },
     })
 }

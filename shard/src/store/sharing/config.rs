@@ -4,6 +4,8 @@ use core::time::Duration;
 
 use ringmain_wal::group::{EntryHead, EntryKind};
 
+use crate::disk_space::DiskSpaceGauge;
+
 /// The configuration for linking log files as segments.
 #[derive(Clone, Debug)]
 pub struct SharingConfig {
@@ -18,6 +20,8 @@ pub struct SharingConfig {
     /// Interval between scans for mostly unused files. Far longer than the retention interval, since retention deletes the parts of a file
     /// at about the same time.
     pub sparse_scan_every: Duration,
+    /// The free space of the disk. While it is low, a linked file has only one topic.
+    pub disk: DiskSpaceGauge,
 }
 
 impl SharingConfig {
@@ -30,6 +34,7 @@ impl SharingConfig {
             percent_min: 75,
             states_bytes_max: (start_bytes as u64 / 32).min(4 << 20),
             sparse_scan_every: Duration::from_secs(300),
+            disk: DiskSpaceGauge::default(),
         }
     }
 

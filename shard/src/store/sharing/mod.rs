@@ -1,4 +1,4 @@
-//! Links log files as segments, so that large batches are written only once. A log file that consists mostly of one topic's large batches
+//! Links log files as segments, so that large batches are written only once. A log file that consists mostly of large batches
 //! is kept and becomes a segment of each partition that has enough of them. Its other batches are flushed or relogged as usual.
 //!
 //! The path from a record to its acknowledgement is unchanged. A flush cycle that finds such a file appends a table to it (`listing`),

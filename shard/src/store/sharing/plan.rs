@@ -1,8 +1,8 @@
 //! Plans which log files are linked as segments, which partitions get a part of them, and which batches a flush cycle skips because their
 //! file may be linked later.
 //!
-//! All parts of a file belong to one topic. They therefore expire at about the same time, and deleting a topic frees all its space, even on
-//! a full disk where nothing can be copied.
+//! All parts of a file expire at about the same time, so that none of them keeps the space of the others in use. While disk space is low,
+//! they also belong to one topic. Deleting a topic therefore frees space even on a full disk, where nothing can be copied.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::listing::Listing;
 use super::{LogFile, SharingConfig};
 use crate::partition::Partition;
 use crate::partition::tail::{LogPosition, TailBatch};
-use crate::store::{PartitionEntry, Store};
+use crate::store::{PartitionEntry, PartitionLimits, Store};
 
 /// A flush cycle does not wait for a file in which more partitions than this have large batches.
 const PARTITIONS_MAX: usize = 256;
@@ -27,26 +27,50 @@ pub(super) struct PlannedPart {
     pub(super) end: Offset,
 }
 
+/// The partitions of one class may have parts of the same file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    /// Topics whose records expire only by age, and at the same age.
+    Age {
+        retention_ms: Option<u64>,
+        waits_for_upload: bool,
+    },
+    Topic(TopicId),
+}
+
+impl Class {
+    fn of(entry: &PartitionEntry, is_disk_low: bool) -> Self {
+        let PartitionLimits { retention_ms, retention_bytes, compaction, pin, .. } = entry.limits;
+        if is_disk_low || retention_bytes.is_some() || compaction.is_some() {
+            Self::Topic(entry.partition.id().topic)
+        } else {
+            Self::Age { retention_ms, waits_for_upload: pin.is_some() }
+        }
+    }
+}
+
 impl LogFile {
-    /// Returns the topic with the most bytes in large batches, and that byte count.
-    fn main_topic(&self) -> Option<(TopicId, u64)> {
-        let mut topics: Vec<(TopicId, u64)> = Vec::new();
+    /// Returns the partitions of the class with the most bytes in large batches, and that byte count.
+    fn main_class<'a>(&self, store: &'a Store, config: &SharingConfig) -> (u64, Vec<&'a PartitionEntry>) {
+        let is_disk_low = config.disk.is_low();
+        let mut classes: BTreeMap<Class, (u64, Vec<&PartitionEntry>)> = BTreeMap::new();
         for (id, &bytes) in &self.large {
-            match topics.last_mut() {
-                Some((topic, sum)) if *topic == id.topic => *sum += bytes,
-                _ => topics.push((id.topic, bytes)),
+            if let Some(entry) = store.slots.get(id).and_then(|slot| store.partition_entries[slot.0].as_ref())
+            {
+                let (sum, entries) = classes.entry(Class::of(entry, is_disk_low)).or_default();
+                *sum += bytes;
+                entries.push(entry);
             }
         }
-        topics.into_iter().max_by_key(|&(_, bytes)| bytes)
+        classes.into_values().max_by_key(|&(bytes, _)| bytes).unwrap_or_default()
     }
 
     /// Returns whether the file may get linked, judging by what is written so far. Its first commit groups are not representative.
-    fn is_link_candidate(&self, config: &SharingConfig, file_bytes: u64) -> bool {
-        let meets_percent_min =
-            || self.main_topic().is_some_and(|(_, bytes)| config.meets_percent_min(bytes, self.bytes));
+    fn is_link_candidate(&self, store: &Store, config: &SharingConfig) -> bool {
         self.parts.is_none()
             && self.large.len() <= PARTITIONS_MAX
-            && (self.bytes < file_bytes / 8 || meets_percent_min())
+            && (self.bytes < store.config.commit.file_bytes / 8
+                || config.meets_percent_min(self.main_class(store, config).0, self.bytes))
     }
 }
 
@@ -65,7 +89,7 @@ impl Store {
             let mut partitions = file.large.keys().filter_map(|&id| self.partition(id));
             partitions.all(|partition| partition.uncommitted_since(last).next().is_none())
         };
-        let mut files = self.sharing.files.iter().filter(|file| file.is_link_candidate(config, file_bytes));
+        let mut files = self.sharing.files.iter().filter(|file| file.is_link_candidate(self, config));
         files.find(|file| !self.is_complete(file) || !is_committed(file)).map(|file| file.first)
     }
 
@@ -135,15 +159,10 @@ impl Store {
     /// Returns the partitions' parts of a file, if they are large enough for it to be linked.
     fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, PlannedPart>> {
         let config = self.sharing.config.as_ref().filter(|config| self.states_allow_linking(config))?;
-        let (topic, _) = file.main_topic()?;
-        let parts: BTreeMap<PartitionId, PlannedPart> = file
-            .large
-            .keys()
-            .filter(|id| id.topic == topic)
-            .filter_map(|&id| {
-                let here = self.partition_entries[self.slots.get(&id)?.0].as_ref()?;
-                Some((id, self.part_of(here, file, config)?))
-            })
+        let (_, entries) = file.main_class(self, config);
+        let parts: BTreeMap<PartitionId, PlannedPart> = entries
+            .into_iter()
+            .filter_map(|entry| Some((entry.partition.id(), self.part_of(entry, file, config)?)))
             .collect();
         let bytes = parts.values().map(|planned| planned.part.bytes()).sum();
         config.meets_percent_min(bytes, self.config.commit.file_bytes).then_some(parts)

@@ -21,6 +21,7 @@ fn config(percent_min: u64, batch_bytes_min: usize) -> SegmentFlushConfig {
         percent_min,
         states_bytes_max: 1 << 20,
         sparse_scan_every,
+        ..SharingConfig::within(0)
     };
     SegmentFlushConfig { sharing: Some(sharing), ..flush_config() }
 }
@@ -163,10 +164,23 @@ fn mostly_needed_file_is_kept() {
 }
 
 #[test]
-fn two_topics_share_no_file_so_neither_delays_the_others_retention() {
-    let mut node = node_with(50);
-    load(&mut node, &[partition_id(0, 0), partition_id(0, 1)], 60);
-    assert_eq!(node.store.counters().shared_bytes, 0);
+fn topics_share_files_unless_disk_space_is_low_or_one_expires_by_size() {
+    let topics = [partition_id(0, 0), partition_id(0, 1)];
+    for (free_bytes, retention_bytes, are_linked) in
+        [(25, None, true), (24, None, false), (25, Some(1 << 30), false)]
+    {
+        let mut node = node_with(50);
+        node.store.config.settle.sharing.as_ref().unwrap().disk.tell(100, free_bytes);
+        load(&mut node, &topics, 1);
+        node.store.set_limits(topics[1], PartitionLimits { retention_bytes, ..PartitionLimits::default() });
+        load(&mut node, &topics, 60);
+        assert_eq!(topics.map(|id| !shared(&node, id).is_empty()), [are_linked; 2]);
+        node.check_at_rest();
+    }
+}
+
+#[test]
+fn a_topic_is_not_linked_beside_records_that_expire_earlier() {
     let (mut node, bulk, other) = (node_with(40), partition_id(0, 0), partition_id(0, 1));
     let mixed = [bulk, bulk, bulk, other];
     load(&mut node, &mixed, 1);
@@ -176,7 +190,7 @@ fn two_topics_share_no_file_so_neither_delays_the_others_retention() {
     assert_eq!(node.store.counters().shared_bytes, 0);
     node.store.set_limits(bulk, limits);
     load(&mut node, &mixed, 20);
-    assert!(!shared(&node, bulk).is_empty() && shared(&node, other).is_empty());
+    assert!(!shared(&node, bulk).is_empty());
     node.check_at_rest();
 }
 

@@ -274,12 +274,12 @@ fn silent_or_congested_replica_gets_the_records_it_missed() {
         if is_silent {
             leader.replicas.handle_lost(now, peer(2), &mut leader.store);
         } else {
-            leader.replicas.note_congested(BTreeSet::from([NodeId(2)]));
+            leader.replicas.note_congested(vec![NodeId(2)]);
         }
         cluster.produce(0);
         cluster.settle();
         assert_eq!(there(&cluster), Offset(0), "it is sent nothing");
-        cluster.members[0].replicas.note_congested(BTreeSet::new());
+        cluster.members[0].replicas.note_congested(Vec::new());
         for _ in 0..5 {
             cluster.pass(100);
             cluster.settle();

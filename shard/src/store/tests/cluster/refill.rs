@@ -78,12 +78,12 @@ fn replica_due_for_a_reset_continues_if_the_others_are_no_longer_enough() {
     let truncations = |cluster: &Cluster| cluster.members[1].store.partition(ID).unwrap().truncations();
     let before = truncations(&cluster);
     // The leader cannot send the replica its new start yet.
-    cluster.members[0].replicas.note_congested(BTreeSet::from([NodeId(1)]));
+    cluster.members[0].replicas.note_congested(vec![NodeId(1)]);
     cluster.members[1].replicas.handle_damage(ID);
     pass(&mut cluster);
     cluster.members[2].is_cut_off = true;
     pass(&mut cluster);
-    cluster.members[0].replicas.note_congested(BTreeSet::new());
+    cluster.members[0].replicas.note_congested(Vec::new());
     cluster.produce(0);
     pass(&mut cluster);
     assert_eq!(truncations(&cluster), before, "the leader would have been alone with its records");

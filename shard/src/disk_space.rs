@@ -18,8 +18,14 @@ impl DiskSpaceGauge {
         free.store(free_bytes, Ordering::Relaxed);
     }
 
+    /// Returns whether less than a quarter of the disk is free. False before the first sample.
+    pub(crate) fn is_low(&self) -> bool {
+        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        free < total / 4
+    }
+
     /// Returns both values as counters, on the first shard only so that a sum over all shards is correct. Empty before the first sample.
-    pub(crate) fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
+    pub fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let is_reported = shard == ShardId(0) && total > 0;
         let counters =
@@ -28,7 +34,7 @@ impl DiskSpaceGauge {
     }
 
     /// Returns the total and free space as Kafka reports them: -1 before the first sample.
-    pub(crate) fn told(&self) -> (i64, i64) {
+    pub fn told(&self) -> (i64, i64) {
         let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         if total == 0 { (-1, -1) } else { (bytes(total), bytes(free)) }
