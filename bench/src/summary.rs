@@ -1,5 +1,6 @@
 //! Renders results as newline-terminated lines for a terminal.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use crate::figures::{write_latency_header, write_latency_row};
@@ -8,8 +9,17 @@ use crate::result::{
 };
 use crate::scenario::Scenario;
 
-/// The columns of a comparison and how many decimals their figures have.
-const COMPARED: [(Figure, &str, usize); 5] = [
+/// The columns of a table, each with its title and number of decimals.
+type Columns = &'static [(Figure, &'static str, usize)];
+
+/// The second table of a comparison with consumers.
+const END_TO_END: Columns = &[
+    (Figure::EndToEndP50Us, "to consumer: p50 µs", 0),
+    (Figure::EndToEndP99Us, "p99 µs", 0),
+    (Figure::EndToEndP999Us, "p99.9 µs", 0),
+];
+
+const COMPARED: Columns = &[
     (Figure::AckP50Us, "p50 µs", 0),
     (Figure::AckP99Us, "p99 µs", 0),
     (Figure::AckP999Us, "p99.9 µs", 0),
@@ -103,16 +113,19 @@ impl Comparison {
             let run = self.slots.iter().map(|slot| &slot.run).find(|run| run.target.name == name);
             format!("{name} ({})", run.map_or("nothing measured", durability))
         };
-        write_head("median of the rounds", out)?;
-        for target in &self.targets {
-            write_row(&name(&target.target), |figure| target.figures.get(&figure), |decimals| decimals, out)?;
-        }
-        if !self.ratios.is_empty() {
-            write_head("ratio, round by round", out)?;
-        }
-        for ratio in &self.ratios {
-            let name = format!("{} / {}", ratio.target, ratio.to);
-            write_row(&name, |figure| ratio.figures.get(&figure), |_| 2, out)?;
+        let has_consumers =
+            self.targets.iter().any(|target| target.figures.contains_key(&Figure::EndToEndP50Us));
+        for columns in [COMPARED, END_TO_END].into_iter().take(1 + usize::from(has_consumers)) {
+            write_head("median of the rounds", columns, out)?;
+            for target in &self.targets {
+                write_row(&name(&target.target), columns, &target.figures, |decimals| decimals, out)?;
+            }
+            if !self.ratios.is_empty() {
+                write_head("ratio, round by round", columns, out)?;
+            }
+            for ratio in &self.ratios {
+                write_row(&format!("{} / {}", ratio.target, ratio.to), columns, &ratio.figures, |_| 2, out)?;
+            }
         }
         let repeated = self.slots.iter().filter(|slot| slot.attempts > 1).count();
         if repeated > 0 {
@@ -132,11 +145,11 @@ impl Sweep {
     /// Renders the sweep as text: one line per value and target, with its medians over the rounds.
     pub fn render_text(&self) -> String {
         rendered(|out| {
-            write_head(&format!("by {}", self.parameter), out)?;
+            write_head(&format!("by {}", self.parameter), COMPARED, out)?;
             for point in &self.points {
                 for target in TargetFigures::of(&point.slots) {
                     let name = format!("{:>9}  {}", point.value, target.target);
-                    write_row(&name, |figure| target.figures.get(&figure), |decimals| decimals, out)?;
+                    write_row(&name, COMPARED, &target.figures, |decimals| decimals, out)?;
                     write_missed(&target.target, &point.slots, out)?;
                 }
             }
@@ -152,22 +165,23 @@ fn rendered(write: impl FnOnce(&mut String) -> fmt::Result) -> String {
     text
 }
 
-fn write_head(name: &str, out: &mut String) -> fmt::Result {
+fn write_head(name: &str, columns: Columns, out: &mut String) -> fmt::Result {
     write!(out, "{name:<34}")?;
-    COMPARED.iter().try_for_each(|(_, title, _)| write!(out, " {title:>22}"))?;
+    columns.iter().try_for_each(|(_, title, _)| write!(out, " {title:>22}"))?;
     writeln!(out)
 }
 
-fn write_row<'a>(
+fn write_row(
     name: &str,
-    spread: impl Fn(Figure) -> Option<&'a Spread>,
+    columns: Columns,
+    figures: &BTreeMap<Figure, Spread>,
     decimals: impl Fn(usize) -> usize,
     out: &mut String,
 ) -> fmt::Result {
     write!(out, "{name:<34}")?;
-    for (figure, _, digits) in COMPARED {
+    for &(figure, _, digits) in columns {
         let digits = decimals(digits);
-        let cell = spread(figure).map_or("-".to_owned(), |spread| {
+        let cell = figures.get(&figure).map_or("-".to_owned(), |spread| {
             let Spread { median, lowest, highest, .. } = spread;
             format!("{median:.digits$} ({lowest:.digits$}-{highest:.digits$})")
         });

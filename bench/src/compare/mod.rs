@@ -199,7 +199,7 @@ fn measure_once(
     let pulse: &mut dyn FnMut(Pulse) = &mut |pulse| observer.pulse(pulse);
     match turn {
         Turn::Limit(limit) => {
-            measurement.scenario = echoed(&options.scenario);
+            measurement.scenario = EchoTarget::supported(&options.scenario);
             measurement.url = EchoTarget::url(&limit.directory);
             begin_slot();
             let mut echo = EchoTarget::start(limit, &measurement.scenario)?;
@@ -221,11 +221,6 @@ fn measure_once(
 /// Syncs the filesystems so that a slot starts with no pending writes from the previous one.
 fn begin_slot() {
     rustix::fs::sync();
-}
-
-/// Reduces a scenario to what the echo supports: it has no partitions and no consumers.
-fn echoed(scenario: &Scenario) -> Scenario {
-    Scenario { consumers: 0, fan_out: 1, catch_up_readers: 0, idle_connections: 0, ..scenario.clone() }
 }
 
 impl CompareOptions {

@@ -104,6 +104,7 @@ fn targets_take_turns_and_only_the_one_that_is_measured_runs() {
     assert_eq!(ratio("b", "a").rounds, 2);
     let text = comparison.render_text();
     assert!(text.contains("a (discarded)") && text.contains("b / a"), "{text}");
+    assert_eq!(text.matches("to consumer: p50").count(), 2, "{text}");
 }
 
 #[test]
@@ -116,6 +117,8 @@ fn what_has_several_copies_is_held_against_an_echo_that_has() {
     assert_eq!(echo.target.name, LIMIT_NAME);
     assert!(echo.target.acknowledgement.words.ends_with("by 2 of 3"), "{:?}", echo.target);
     assert_eq!((echo.requests.acknowledged, echo.requests.refused), (echo.requests.sent, 0));
+    let read = echo.end_to_end.as_ref().expect("the scenario has a consumer").summary.samples;
+    assert!(read > 0 && echo.integrity.as_ref().is_some_and(Integrity::holds), "{echo:?}");
 }
 
 #[test]

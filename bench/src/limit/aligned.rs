@@ -5,7 +5,7 @@ use std::ops::{Deref, DerefMut};
 /// The log's block size. Direct IO lengths and buffer addresses are multiples of it.
 pub(super) const BLOCK_BYTES: usize = 4096;
 
-/// Zeroed bytes aligned to [`BLOCK_BYTES`]. Their address does not change when this value is moved.
+/// Zeroed bytes aligned to a page, and so to [`BLOCK_BYTES`]. Their address does not change when this value is moved.
 #[derive(Debug)]
 pub(super) struct AlignedBuffer {
     bytes: Vec<u8>,
@@ -15,10 +15,11 @@ pub(super) struct AlignedBuffer {
 
 impl AlignedBuffer {
     pub(super) fn zeroed(length: usize) -> Self {
-        let mut bytes = vec![0; length + BLOCK_BYTES];
+        let page = rustix::param::page_size();
+        let mut bytes = vec![0; length + page];
         // Touch every page now, so that no page fault occurs during a measurement.
         bytes.fill(0);
-        let start = bytes.as_ptr().addr().next_multiple_of(BLOCK_BYTES) - bytes.as_ptr().addr();
+        let start = bytes.as_ptr().addr().next_multiple_of(page) - bytes.as_ptr().addr();
         Self { bytes, start, length }
     }
 }

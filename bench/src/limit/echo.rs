@@ -6,6 +6,8 @@
 //!
 //! A replicated echo also forwards every request unchanged to its followers, and responds once a majority has it on disk. The followers are
 //! bare echoes whose only client is the leader.
+//!
+//! A reader is sent every request when it is acknowledged. It sends no requests of its own.
 
 use std::collections::VecDeque;
 use std::io;
@@ -39,6 +41,8 @@ const CONNECTIONS_MAX: usize = 1 << 14;
 pub(super) struct EchoSettings {
     pub(super) driver: Driver,
     pub(super) connections: usize,
+    /// Whether the first of the connections is a reader.
+    pub(super) has_reader: bool,
     pub(super) payload_bytes: usize,
     pub(super) groups_in_flight: usize,
     pub(super) spin: Option<Duration>,
@@ -152,6 +156,7 @@ struct Echo {
     /// Client connections, then follower connections.
     connections: Vec<EchoConnection>,
     clients: usize,
+    has_reader: bool,
     /// The client most recently checked for pending requests after a group was submitted.
     last_served: usize,
     gathering: Group,
@@ -167,7 +172,7 @@ struct EchoConnection {
     socket: TcpStream,
     /// Received bytes that do not yet form a whole request, or that did not fit in a group.
     pending: Vec<u8>,
-    /// Bytes to send: responses to a client, or forwarded requests to a follower.
+    /// Bytes to send: responses to a client, or requests to a follower or the reader.
     answers: Vec<u8>,
     /// Response bytes received from a follower.
     responded_bytes: usize,
@@ -181,6 +186,8 @@ struct Group {
     buffer: Option<AlignedBuffer>,
     filled: usize,
     answers: Vec<(usize, [u8; RESPONSE_BYTES])>,
+    /// A copy of the requests for the reader, because followers may commit them while the kernel has the buffer.
+    unread: Vec<u8>,
     durable: bool,
     /// Total number of requests up to and including this group.
     requests: u64,
@@ -213,6 +220,7 @@ impl Echo {
             groups_in_flight_max: settings.groups_in_flight,
             connections: sockets.into_iter().map(EchoConnection::new).collect(),
             clients: client_count,
+            has_reader: settings.has_reader,
             last_served: 0,
             gathering: Group::new(group_bytes_max),
             in_flight: VecDeque::new(),
@@ -371,7 +379,12 @@ impl Echo {
             }
             let group = &mut self.in_flight[place];
             group.answered = true;
-            for (index, answer) in mem::take(&mut group.answers) {
+            let answers = mem::take(&mut group.answers);
+            if self.has_reader {
+                self.connections[0].answers.append(&mut group.unread);
+                self.send(0)?;
+            }
+            for (index, answer) in answers {
                 self.connections[index].answers.extend_from_slice(&answer);
                 self.send(index)?;
             }
@@ -410,6 +423,9 @@ impl Echo {
             let place = self.file.place(self.position, length);
             let token = self.oldest_in_flight.wrapping_add(self.in_flight.len() as u32);
             group.requests = self.served.requests;
+            if self.has_reader {
+                group.unread.extend_from_slice(&buffer[..group.filled]);
+            }
             for follower in self.clients..self.connections.len() {
                 self.connections[follower].answers.extend_from_slice(&buffer[..group.filled]);
                 self.send(follower)?;
@@ -476,7 +492,15 @@ impl EchoConnection {
 impl Group {
     fn new(bytes_max: usize) -> Self {
         let buffer = Some(AlignedBuffer::zeroed(bytes_max));
-        Self { buffer, filled: 0, answers: Vec::new(), durable: false, requests: 0, answered: false }
+        Self {
+            buffer,
+            filled: 0,
+            answers: Vec::new(),
+            unread: Vec::new(),
+            durable: false,
+            requests: 0,
+            answered: false,
+        }
     }
 
     fn add(&mut self, connection: usize, request: &[u8]) {

@@ -9,7 +9,7 @@ use super::echo::{EchoServer, EchoSettings, EchoStats, RESPONSE_BYTES};
 use super::error::LimitError;
 use super::probe_file::ProbeFile;
 use super::{CONNECTIONS_MAX, LimitOptions, replicated};
-use crate::scenario::Scenario;
+use crate::scenario::{RecordBytes, Scenario};
 use crate::target::{
     Acknowledgement, Answer, Answered, Broker, Consumer, Durability, Link, Partition, Producer,
     ProtocolError, Records, StatedBy, Target, TargetError,
@@ -26,12 +26,33 @@ pub(crate) struct EchoTarget {
     payload_bytes: usize,
     /// Connections not yet assigned to a producer.
     sockets: Vec<TcpStream>,
+    /// The reader's connection, until the consumer takes it.
+    reader: Option<TcpStream>,
     server: Option<EchoServer>,
     /// The followers, which exit when the leader does.
     following: Vec<EchoServer>,
 }
 
 impl EchoTarget {
+    /// Reduces a scenario to what the echo supports. It gets one consumer if the scenario has any, and its records have a rate and a fixed
+    /// size: the echo's requests have no framing, and it would buffer without limit for a reader that falls behind.
+    pub(crate) fn supported(scenario: &Scenario) -> Scenario {
+        let unread = Scenario {
+            consumers: 0,
+            fan_out: 1,
+            catch_up_readers: 0,
+            idle_connections: 0,
+            ..scenario.clone()
+        };
+        let is_fixed =
+            matches!(scenario.record_bytes, RecordBytes::Fixed(bytes) if bytes as usize >= RESPONSE_BYTES);
+        if scenario.consumers > 0 && scenario.rate.is_some() && is_fixed {
+            Scenario { consumers: 1, consumer_rate: None, topics: 1, partitions: 1, ..unread }
+        } else {
+            unread
+        }
+    }
+
     /// Rejects invalid options and scenarios that the echo does not support.
     ///
     /// # Errors
@@ -94,13 +115,21 @@ impl EchoTarget {
 
     /// Wraps a running echo, its client sockets and its followers.
     pub(super) fn of(
-        (server, sockets): (EchoServer, Vec<TcpStream>),
+        (server, mut sockets): (EchoServer, Vec<TcpStream>),
         following: Vec<EchoServer>,
         settings: EchoSettings,
     ) -> Self {
         let product = if following.is_empty() { "bare durable echo" } else { "bare replicated echo" };
         let broker = Broker { product: product.to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
-        Self { broker, payload_bytes: settings.payload_bytes, sockets, server: Some(server), following }
+        let reader = settings.has_reader.then(|| sockets.remove(0));
+        Self {
+            broker,
+            payload_bytes: settings.payload_bytes,
+            sockets,
+            reader,
+            server: Some(server),
+            following,
+        }
     }
 
     /// Takes an unused producer connection.
@@ -113,6 +142,7 @@ impl EchoTarget {
     /// Waits for the server to exit, which happens when all connections are closed.
     pub(super) fn join(&mut self) -> Result<EchoStats, LimitError> {
         self.sockets.clear();
+        self.reader = None;
         let served = self.server.take().map_or(Ok(EchoStats::default()), EchoServer::join);
         let followed: Result<Vec<EchoStats>, LimitError> =
             self.following.drain(..).map(EchoServer::join).collect();
@@ -130,7 +160,8 @@ impl EchoTarget {
 fn settings(options: &LimitOptions, scenario: &Scenario) -> EchoSettings {
     EchoSettings {
         driver: options.driver,
-        connections: scenario.producers as usize,
+        connections: scenario.producers as usize + usize::from(scenario.consumers > 0),
+        has_reader: scenario.consumers > 0,
         payload_bytes: payload_bytes(scenario),
         groups_in_flight: options.groups_in_flight,
         spin: options.spin,
@@ -181,9 +212,35 @@ impl Target for EchoTarget {
     fn connect_consumer(
         &mut self,
         _address: SocketAddr,
-        _partitions: &[Partition],
+        partitions: &[Partition],
     ) -> Result<Link<dyn Consumer>, TargetError> {
-        Err(TargetError::Unsupported { message: "the bare durable echo has nothing to read".to_owned() })
+        let (Some(socket), &[partition]) = (self.reader.take(), partitions) else {
+            let message = "the bare durable echo has at most one partition and one consumer".to_owned();
+            return Err(TargetError::Unsupported { message });
+        };
+        let protocol = Box::new(EchoConsumer { partition, payload_bytes: self.payload_bytes });
+        Ok(Link { socket: socket.into(), protocol })
+    }
+}
+
+/// Receives the acknowledged requests, each of which is one record.
+struct EchoConsumer {
+    partition: Partition,
+    payload_bytes: usize,
+}
+
+impl Consumer for EchoConsumer {
+    fn start(&mut self, _out: &mut Vec<u8>) {}
+
+    fn parse(
+        &mut self,
+        bytes: &[u8],
+        _out: &mut Vec<u8>,
+        take: &mut dyn FnMut(Partition, &[u8]),
+    ) -> Result<usize, ProtocolError> {
+        let Some(value) = bytes.get(..self.payload_bytes) else { return Ok(0) };
+        take(self.partition, value);
+        Ok(value.len())
     }
 }
 

@@ -335,6 +335,7 @@ fn run_on(
     let settings = EchoSettings {
         driver: options.driver,
         connections: scenario.producers as usize,
+        has_reader: false,
         payload_bytes: options.payload_bytes,
         groups_in_flight: options.groups_in_flight,
         spin,

@@ -47,7 +47,7 @@ pub(super) fn start(files: &[ProbeFile], settings: EchoSettings) -> Result<EchoT
     let (first, others) = files.split_first().expect("there is one copy at least");
     let (mut following, mut sockets) = (Vec::new(), Vec::new());
     for file in others {
-        let alone = EchoSettings { connections: 1, ..settings };
+        let alone = EchoSettings { connections: 1, has_reader: false, ..settings };
         let (server, mut clients) = EchoServer::start(alone, file.try_clone()?)?;
         following.push(server);
         sockets.append(&mut clients);
@@ -78,6 +78,7 @@ mod tests {
     const SETTINGS: EchoSettings = EchoSettings {
         driver: Driver::Uring,
         connections: 1,
+        has_reader: false,
         payload_bytes: 1024,
         groups_in_flight: 4,
         spin: None,

@@ -19,7 +19,15 @@ const DRIVERS: [Driver; 2] = [Driver::Uring, Driver::Epoll];
 
 fn settings(connections: usize) -> EchoSettings {
     let (driver, payload_bytes) = (Driver::Uring, 1024);
-    EchoSettings { driver, connections, payload_bytes, groups_in_flight: 4, spin: None, cpu: None }
+    EchoSettings {
+        driver,
+        connections,
+        has_reader: false,
+        payload_bytes,
+        groups_in_flight: 4,
+        spin: None,
+        cpu: None,
+    }
 }
 
 #[test]

@@ -98,6 +98,8 @@ pub enum Figure {
     EndToEndP50Us,
     /// 99th percentile from send to consumer.
     EndToEndP99Us,
+    /// 99.9th percentile from send to consumer.
+    EndToEndP999Us,
     /// Records acknowledged a second.
     RecordsPerSecond,
     /// Millions of bytes acknowledged a second.
@@ -106,13 +108,14 @@ pub enum Figure {
 
 impl Figure {
     /// All figures.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::AckP50Us,
         Self::AckP99Us,
         Self::AckP999Us,
         Self::AckMaxUs,
         Self::EndToEndP50Us,
         Self::EndToEndP99Us,
+        Self::EndToEndP999Us,
         Self::RecordsPerSecond,
         Self::MegabytesPerSecond,
     ];
@@ -127,6 +130,7 @@ impl Figure {
             Self::AckMaxUs => ack.max_us,
             Self::EndToEndP50Us => end_to_end?.p50_us,
             Self::EndToEndP99Us => end_to_end?.p99_us,
+            Self::EndToEndP999Us => end_to_end?.p999_us,
             Self::RecordsPerSecond => Some(run.produced.records_per_second),
             Self::MegabytesPerSecond => Some(run.produced.megabytes_per_second),
         }

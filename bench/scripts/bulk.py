@@ -5,16 +5,12 @@ Each round starts brokers on new directories, once for each value of --hot-share
 """
 
 import argparse
-import json
 import os
 import statistics
 import subprocess
-import tempfile
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
-from typing import Any
 
-NATIVE, KAFKA, RPC = 27100, 27200, 27300
+from brokers import Cluster, argument_parser, bench, brokers, result
+
 # The flags of `ringmain bench run`, and whether the load uses the Kafka port.
 LOADS = {
     "single": ("--producers 32 --in-flight 64 --record-bytes 200", False),
@@ -28,55 +24,27 @@ def on_cores(cores: str | None) -> list[str]:
     return ["taskset", "--cpu-list", cores] if cores else []
 
 
-@contextmanager
-def brokers(options: argparse.Namespace, hot_share: str) -> Iterator[None]:
-    nodes = range(1, options.nodes + 1)
-    peers = ",".join(f"{node}@127.0.0.1:{RPC + node}" for node in nodes)
-    with ExitStack() as stack:
-        directory = stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir))
-        for node in nodes:
-            flags = f"--shards {options.shards} --native 127.0.0.1:{NATIVE + node} --kafka 127.0.0.1:{KAFKA + node} --http off --log error"
-            flags += f" --hot-share {hot_share}"
-            flags += f" --node-id {node} --peers {peers} --no-pin" if options.nodes > 1 else " --rpc off"
-            command = [*on_cores(options.broker_cores), options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *flags.split()]
-            stack.callback(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)).kill)
-        for node in nodes:
-            health = [options.ringmain, "cluster", "health", "--wait", "30", "--broker", f"127.0.0.1:{NATIVE + node}"]
-            subprocess.run(health, check=True, stdout=subprocess.DEVNULL)
-        yield
-
-
-def start(options: argparse.Namespace, flags: str, is_kafka: bool, warm_up: float, seconds: float) -> "subprocess.Popen[bytes]":
-    addresses = ",".join(f"127.0.0.1:{(KAFKA if is_kafka else NATIVE) + node}" for node in range(1, options.nodes + 1))
-    target = f"kafka://{addresses}" if is_kafka else addresses
-    flags += f" --target {target} --replicas {options.nodes} --warm-up {warm_up} --duration {seconds} --format json"
+def start(options: argparse.Namespace, cluster: Cluster, flags: str, is_kafka: bool, warm_up: float) -> "subprocess.Popen[bytes]":
     # The small writes' generator shares cores with the rest, and must not measure its own wait for one.
     priority = ["chrt", "--fifo", "10"] if flags.startswith(SMALL) and os.geteuid() == 0 else []
-    return subprocess.Popen([*on_cores(options.client_cores), *priority, options.ringmain, "bench", "run", *flags.split()], stdout=subprocess.PIPE)
-
-
-def result(run: "subprocess.Popen[bytes]") -> Any:
-    output, _ = run.communicate()
-    if run.returncode != 0:
-        raise SystemExit(f"{run.args!r} failed")
-    return json.loads(output)
+    flags += f" --target {cluster.target(is_kafka)} --replicas {options.nodes} --warm-up {warm_up} --duration {options.seconds}"
+    return bench(options, f"run {flags}", [*on_cores(options.client_cores), *priority])
 
 
 def measure(options: argparse.Namespace, load: str, hot_share: str) -> tuple[float, float, float]:
     """The small writes' p99 in ms, idle and beside the bulk load, and that load's MB/s."""
     small = f"{SMALL} --partitions {options.nodes * options.shards}"
-    with brokers(options, hot_share):
-        idle = result(start(options, small, False, 0.5, options.seconds))
-        beside = start(options, small, False, 2, options.seconds)
-        bulk = start(options, *LOADS[load], 2, options.seconds)
+    flags = f"--shards {options.shards} --hot-share {hot_share}"
+    with brokers(options, options.nodes, flags, on_cores(options.broker_cores)) as cluster:
+        idle = result(start(options, cluster, small, False, 0.5))
+        beside = start(options, cluster, small, False, 2)
+        bulk = start(options, cluster, *LOADS[load], 2)
         loaded, rate = result(beside), result(bulk)["produced"]["megabytes_per_second"]
     return idle["send_to_ack"]["p99_us"] / 1000, loaded["send_to_ack"]["p99_us"] / 1000, rate
 
 
 def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("ringmain", help="a release build")
-    parser.add_argument("--dir", default=".", help="a directory on the disk to measure")
+    parser = argument_parser(__doc__)
     parser.add_argument("--nodes", type=int, default=1)
     parser.add_argument("--shards", type=int, default=1)
     parser.add_argument("--rounds", type=int, default=5)

@@ -1,0 +1,71 @@
+"""Starts brokers and load generators on loopback, for the scripts in this folder."""
+
+import argparse
+import json
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from typing import Any
+
+NATIVE, KAFKA, RPC = 27100, 27200, 27300
+
+
+@dataclass(frozen=True)
+class Cluster:
+    """Running nodes, numbered from 1."""
+
+    pids: list[int]
+
+    def target(self, is_kafka: bool = False) -> str:
+        """The URL for `--target`."""
+        addresses = ",".join(f"127.0.0.1:{(KAFKA if is_kafka else NATIVE) + 1 + index}" for index in range(len(self.pids)))
+        return f"{'kafka' if is_kafka else 'ringmain'}://{addresses}"
+
+
+def argument_parser(description: str | None) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(description=description)
+    parser.add_argument("ringmain", help="a release build")
+    parser.add_argument("--dir", default=".", help="a directory on the disk to measure")
+    return parser
+
+
+@contextmanager
+def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequence[str] = ()) -> Iterator[Cluster]:
+    """Starts nodes on new directories, and shuts them down cleanly at the end. `wrapper` is a command that runs each of them."""
+    numbers = range(1, nodes + 1)
+    peers = ",".join(f"{node}@127.0.0.1:{RPC + node}" for node in numbers)
+    with ExitStack() as stack:
+        directory = stack.enter_context(tempfile.TemporaryDirectory(dir=options.dir))
+        processes = []
+        for node in numbers:
+            line = f"--native 127.0.0.1:{NATIVE + node} --kafka 127.0.0.1:{KAFKA + node} --http off --log error {flags}"
+            line += f" --node-id {node} --peers {peers} --no-pin" if nodes > 1 else " --rpc off"
+            command = [*wrapper, options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *line.split()]
+            processes.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)))
+            stack.callback(processes[-1].terminate)
+        for node in numbers:
+            health = [options.ringmain, "cluster", "health", "--wait", "60", "--broker", f"127.0.0.1:{NATIVE + node}"]
+            subprocess.run(health, check=True, stdout=subprocess.DEVNULL)
+        yield Cluster([process.pid for process in processes])
+
+
+def bench(options: argparse.Namespace, arguments: str, wrapper: Sequence[str] = ()) -> "subprocess.Popen[bytes]":
+    """Starts `ringmain bench` with these arguments."""
+    command = [*wrapper, options.ringmain, "bench", *arguments.split(), "--dir", options.dir, "--format", "json"]
+    return subprocess.Popen(command, stdout=subprocess.PIPE)
+
+
+def result(run: "subprocess.Popen[bytes]") -> Any:
+    """Waits for a benchmark, and returns its JSON document."""
+    output, _ = run.communicate()
+    if run.returncode != 0:
+        raise SystemExit(f"{run.args!r} failed")
+    return json.loads(output)
+
+
+def proc_value(path: str, name: str) -> int:
+    """The number after `name:` in a file of /proc."""
+    with open(f"/proc/{path}", encoding="utf-8") as lines:
+        return next(int(line.split()[1]) for line in lines if line.startswith(f"{name}:"))
