@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Loads one node with 50 topics of mixed batch sizes, while retention, compaction, scrubbing and uploads go on.
 
-Prints a line each minute. Fails if a minute's p99.9 exceeds three times the first one's, or memory grows after the third minute.
+Prints a line each minute. Fails if a minute's p99.9 exceeds three times the first one's, memory grows after the third minute, or
+the load was not reached.
 """
 
 import os
@@ -23,7 +24,7 @@ LOADS = [
 ]
 # The fiftieth topic, whose latency is reported.
 PROBE = "--rate 1000 --warm-up 0 --duration 60"
-LATENCY_GROWTH_MAX, MEMORY_GROWTH_MAX = 3, 1.1
+LATENCY_GROWTH_MAX, MEMORY_GROWTH_MAX, RATE_FRACTION_MIN = 3, 1.1, 0.95
 
 
 def main() -> None:
@@ -57,7 +58,8 @@ def main() -> None:
         rate = sum(result(run)["produced"]["megabytes_per_second"] for run in runs)
     latency_growth, memory_growth = max(tails) / tails[0], max(memory) / max(memory[:3])
     print(f"{rate:.0f} MB/s produced; highest p99.9 {latency_growth:.2f} x the first; highest memory {memory_growth:.2f} x the first minutes'")
-    raise SystemExit(latency_growth > LATENCY_GROWTH_MAX or memory_growth > MEMORY_GROWTH_MAX)
+    is_flat = latency_growth <= LATENCY_GROWTH_MAX and memory_growth <= MEMORY_GROWTH_MAX
+    raise SystemExit(not is_flat or rate < RATE_FRACTION_MIN * options.megabytes)
 
 
 if __name__ == "__main__":

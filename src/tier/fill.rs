@@ -16,7 +16,7 @@ use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
 use ringmain_shard::reason::Reason;
-use ringmain_wire::batch::{Batches, Marker, blanks, stamp, strip_producer};
+use ringmain_wire::batch::{Batches, Marker, blanks, check, stamp, strip_producer};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -253,6 +253,11 @@ fn resolve(
         if header.records == 0 || header.is_control() || is_aborted || header.base_offset < end {
             continue;
         }
+        // The log relies on the checksum of every batch that is appended.
+        if let Err(error) = check(batch) {
+            tracing::error!("a restore skips the batch at offset {}: {error}", header.base_offset);
+            continue;
+        }
         out.extend(blanks(end..header.base_offset));
         let position = out.len();
         match is_offsets.then(|| record::without_leader_epochs(batch)).flatten() {
@@ -270,7 +275,7 @@ fn resolve(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_wire::batch::{BatchBuilder, Codec, check};
+    use ringmain_wire::batch::{BatchBuilder, Codec};
     use ringmain_wire::ids::{ProducerEpoch, ProducerSequence};
 
     use super::*;

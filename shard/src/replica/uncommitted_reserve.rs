@@ -1,8 +1,6 @@
 //! Lets idle partitions use the reserve of the budget for uncommitted batches. Many partitions with unresponsive replicas can fill that
 //! budget, and the remainder is reserved for partitions whose replicas respond. An idle partition's replicas have had nothing to respond
 //! to, so it is judged by how their nodes respond for other partitions.
-//!
-//! Also tells the store which uncommitted bytes are stalled, so that producers wait only for those that replicas are still acknowledging.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -10,34 +8,18 @@ use std::collections::BTreeSet;
 use ringmain_wal::state::Voters;
 use ringmain_wire::ids::{NodeId, PartitionId};
 
-use crate::store::{Store, is_replication_busy, set_stalled_bytes};
+use crate::store::Store;
 use crate::time::Mono;
 
 use super::Replicas;
-use super::replica_state::{LocalReplica, Role};
+use super::replica_state::Role;
 
 /// A node is considered unresponsive if its replicas lag for this long while a majority is waiting for it.
 const UNRESPONSIVE_AFTER: Duration = Duration::from_secs(1);
 
-/// Returns the uncommitted bytes of the partitions whose majority lags.
-fn stalled_bytes(replicas: &Replicas, now: Mono, store: &Store) -> u64 {
-    let bytes = |(&id, replica): (&PartitionId, &LocalReplica)| {
-        let Role::Leader(leading) = &replica.role else { return None };
-        let partition = store.partition(id)?;
-        let Voters(voters) = partition.voters().unwrap_or(&replica.initial);
-        let responsive = voters.iter().filter(|&&voter| {
-            voter == replica.me || leading.keeps_up(voter, now, partition.end(), UNRESPONSIVE_AFTER)
-        });
-        (responsive.count() * 2 <= voters.len()).then(|| store.uncommitted_bytes(id))
-    };
-    replicas.local_replicas.iter().filter_map(bytes).sum()
-}
-
 impl Replicas {
-    /// Updates the store's stalled bytes. While the budget is nearly full, also grants the reserve to idle partitions that have a majority of replicas on responsive nodes.
+    /// While the budget is nearly full, grants the reserve to idle partitions that have a majority of replicas on responsive nodes.
     pub(super) fn grant_uncommitted_reserve(&self, now: Mono, store: &mut Store) {
-        let stalled = if is_replication_busy(store) { stalled_bytes(self, now, store) } else { 0 };
-        set_stalled_bytes(store, stalled);
         if !store.is_congested() {
             return;
         }
@@ -83,6 +65,7 @@ mod tests {
     use super::*;
     use crate::replica::leading::LeaderState;
     use crate::replica::position::Position;
+    use crate::replica::replica_state::LocalReplica;
     use crate::replica::testing::store;
     use crate::store::ProduceOutcome;
 
@@ -113,9 +96,7 @@ mod tests {
         let taken = (1..99).take_while(|&index| produce(&mut store, index) != refused).count();
         assert!((30..50).contains(&taken), "{taken}");
         assert_eq!(produce(&mut store, 0), refused, "nobody knows that its copies answer");
-        assert!(!store.has_capacity_for(batch.len()), "producers wait while replication is behind");
         replicas.grant_uncommitted_reserve(Mono(1) + 2 * UNRESPONSIVE_AFTER, &mut store);
-        assert!(store.has_capacity_for(batch.len()), "but not for stalled partitions");
         assert_eq!(produce(&mut store, 99), refused);
         assert_eq!(produce(&mut store, 0), ProduceOutcome::Waiting);
     }

@@ -72,8 +72,6 @@ use disk_reserve::DiskReserve;
 use files::Preparation;
 use paced::Pauses;
 use pending::Pending;
-use pressure::Congestion;
-pub(crate) use pressure::{is_replication_busy, set_stalled_bytes};
 use reading::{Reading, ReadingConfig};
 use removal::Removal;
 use retention::Retention;
@@ -196,7 +194,8 @@ pub struct Store {
     tail_bytes: usize,
     /// Bytes that a majority does not have yet, over all partitions led here.
     uncommitted_bytes: usize,
-    congestion: Congestion,
+    /// The batch count at which uncommitted bytes began to use the reserve for first batches. `None` while they do not.
+    congested_since: Option<u64>,
     completions: VecDeque<Completion>,
     woken: Vec<Ticket>,
     /// Replicated partitions whose durable end has moved.
@@ -249,7 +248,7 @@ impl Store {
             under_way: UnderWay::default(),
             tail_bytes: 0,
             uncommitted_bytes: 0,
-            congestion: Congestion::default(),
+            congested_since: None,
             completions: VecDeque::new(),
             woken: Vec::new(),
             advanced: SlotQueue::default(),

@@ -10,33 +10,6 @@ const FOLLOWER_MEMORY_DIVISOR: usize = 8;
 /// The budget for uncommitted bytes, divided by this, is reserved for partitions that have none yet.
 const FIRST_BATCH_RESERVE_DIVISOR: usize = 4;
 
-/// Producers wait while the batches that are being replicated exceed the budget for uncommitted bytes divided by this. Until then, the budget
-/// refuses none of them.
-const REPLICATION_WINDOW_DIVISOR: usize = 4;
-
-/// How much of the budget for uncommitted bytes is blocked.
-#[derive(Debug, Default)]
-pub(super) struct Congestion {
-    /// The batch count at which uncommitted bytes began to use the reserve for first batches. `None` while they do not.
-    pub(super) since: Option<u64>,
-    /// The uncommitted bytes of partitions without a responsive majority, as of the last check. No producer waits for those.
-    stalled_bytes: usize,
-}
-
-/// Returns whether there are enough uncommitted bytes that stalled partitions could make producers wait.
-pub(crate) fn is_replication_busy(store: &Store) -> bool {
-    store.uncommitted_bytes > replication_window(store) / 2
-}
-
-/// Sets the uncommitted bytes of partitions without a responsive majority.
-pub(crate) fn set_stalled_bytes(store: &mut Store, bytes: u64) {
-    store.congestion.stalled_bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
-}
-
-fn replication_window(store: &Store) -> usize {
-    store.uncommitted_budget().0 / REPLICATION_WINDOW_DIVISOR
-}
-
 impl Store {
     /// Returns whether the disk has no space for the next write. Records are refused until it has.
     pub fn is_disk_full(&self) -> bool {
@@ -72,18 +45,14 @@ impl Store {
 
     /// Returns whether batches of `bytes` fit, or waiting would be pointless, as on a full disk, where they are refused immediately. Speeds
     /// up flushing if it has to free space. A caller that checks this before appending is throttled to the flush rate before memory or the
-    /// log fills up, and so does not stall for a whole flush cycle. It is likewise throttled to the rate of replication.
+    /// log fills up, and so does not stall for a whole flush cycle.
     pub fn has_capacity_for(&mut self, bytes: usize) -> bool {
         if bytes > self.config.gathered_bytes_max {
             // Some of these batches will be refused however long they wait.
             return true;
         }
         match self.pressure(false, bytes) {
-            None => {
-                let in_flight = self.uncommitted_bytes.saturating_sub(self.congestion.stalled_bytes);
-                in_flight <= replication_window(self)
-                    && !self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle)
-            }
+            None => !self.flushing.falls_behind(self.counters.flushed_bytes, &self.config.settle),
             Some(Reason::OverBudget) => {
                 self.request_flush_for(false, bytes);
                 false
@@ -179,7 +148,7 @@ impl Store {
     pub(super) fn may_wait_for_majority(&self, here: &PartitionEntry, bytes: usize) -> bool {
         let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_responsive =
-            self.congestion.since.is_some_and(|since| here.uncommitted.has_responded_since(since));
+            self.congested_since.is_some_and(|since| here.uncommitted.has_responded_since(since));
         let first_max = if is_responsive { bytes_max } else { bytes_max - kept_bytes / 2 };
         let fits = self.uncommitted_bytes == 0 || self.uncommitted_bytes + bytes <= first_max;
         let others_bytes = self.uncommitted_bytes - here.uncommitted.bytes();
@@ -195,11 +164,11 @@ impl Store {
         (bytes_max, bytes_max / FIRST_BATCH_RESERVE_DIVISOR)
     }
 
-    /// Updates [`Congestion::since`] after the number of uncommitted bytes has changed.
+    /// Updates `congested_since` after the number of uncommitted bytes has changed.
     pub(super) fn update_congested_since(&mut self) {
         let (bytes_max, kept_bytes) = self.uncommitted_budget();
         let is_crowded = self.uncommitted_bytes > bytes_max - kept_bytes;
-        self.congestion.since = is_crowded.then(|| self.congestion.since.unwrap_or(self.counters.batches));
+        self.congested_since = is_crowded.then(|| self.congested_since.unwrap_or(self.counters.batches));
     }
 
     /// Stops tracking a partition's uncommitted batches, whose outcome this node will not learn. Returns the waiting tickets.

@@ -317,7 +317,7 @@ impl Store {
 
     /// Returns whether so many bytes are uncommitted that the remaining budget is only for partitions with responsive replicas.
     pub fn is_congested(&self) -> bool {
-        self.congestion.since.is_some()
+        self.congested_since.is_some()
     }
 
     /// Records that the partition's replicas are responsive, as far as can be known while it has no uncommitted batches.

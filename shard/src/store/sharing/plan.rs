@@ -1,8 +1,8 @@
 //! Plans which log files are linked as segments, which partitions get a part of them, and which batches a flush cycle skips because their
 //! file may be linked later.
 //!
-//! All parts of a file expire at about the same time, so that none of them keeps the space of the others in use. While disk space is low,
-//! they also belong to one topic. Deleting a topic therefore frees space even on a full disk, where nothing can be copied.
+//! All parts of a file expire at about the same time, so that none of them keeps the space of the others in use. Files that are written
+//! while disk space is low have only one topic. Deleting the topic that filled a disk therefore frees space, although nothing can be copied.
 
 use std::collections::BTreeMap;
 
@@ -30,21 +30,20 @@ pub(super) struct PlannedPart {
 /// The partitions of one class may have parts of the same file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Class {
-    /// Topics whose records expire only by age, and at the same age.
-    Age {
-        retention_ms: Option<u64>,
-        waits_for_upload: bool,
-    },
+    /// Topics whose records expire only by age, after this many milliseconds.
+    Age(u64),
     Topic(TopicId),
 }
 
 impl Class {
     fn of(entry: &PartitionEntry, is_disk_low: bool) -> Self {
-        let PartitionLimits { retention_ms, retention_bytes, compaction, pin, .. } = entry.limits;
-        if is_disk_low || retention_bytes.is_some() || compaction.is_some() {
-            Self::Topic(entry.partition.id().topic)
-        } else {
-            Self::Age { retention_ms, waits_for_upload: pin.is_some() }
+        match entry.limits {
+            PartitionLimits { retention_ms: Some(age), retention_bytes: None, compaction: None, .. }
+                if !is_disk_low =>
+            {
+                Self::Age(age)
+            }
+            _ => Self::Topic(entry.partition.id().topic),
         }
     }
 }

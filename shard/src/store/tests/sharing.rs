@@ -164,15 +164,22 @@ fn mostly_needed_file_is_kept() {
 }
 
 #[test]
-fn topics_share_files_unless_disk_space_is_low_or_one_expires_by_size() {
+fn topics_share_files_only_if_they_expire_at_the_same_age_and_disk_space_is_not_low() {
     let topics = [partition_id(0, 0), partition_id(0, 1)];
-    for (free_bytes, retention_bytes, are_linked) in
-        [(25, None, true), (24, None, false), (25, Some(1 << 30), false)]
-    {
+    let by_age =
+        PartitionLimits { retention_ms: Some(u64::from(u32::MAX) << 12), ..PartitionLimits::default() };
+    for (free_bytes, limits, are_linked) in [
+        (25, by_age, true),
+        (24, by_age, false),
+        (25, PartitionLimits { retention_bytes: Some(1 << 30), ..by_age }, false),
+        (25, PartitionLimits { retention_ms: None, ..by_age }, false),
+    ] {
         let mut node = node_with(50);
         node.store.config.settle.sharing.as_ref().unwrap().disk.tell(100, free_bytes);
         load(&mut node, &topics, 1);
-        node.store.set_limits(topics[1], PartitionLimits { retention_bytes, ..PartitionLimits::default() });
+        for topic in topics {
+            node.store.set_limits(topic, limits);
+        }
         load(&mut node, &topics, 60);
         assert_eq!(topics.map(|id| !shared(&node, id).is_empty()), [are_linked; 2]);
         node.check_at_rest();
