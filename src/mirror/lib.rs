@@ -1,4 +1,4 @@
-//! Mirrors: copies topics, groups' offsets, ACLs and quotas from a Kafka or Ringmain cluster. No IO: it runs as a future over a [`Host`].
+//! Mirrors: copies topics, groups' offsets, ACLs and quotas from a Kafka or Ringmain cluster. No IO: it is a future over [`host::Host`].
 //!
 //! Each partition's leader fetches its records from the source. The controller copies everything else, and serves requests. Three rules
 //! keep a mirrored partition a prefix of its source:
