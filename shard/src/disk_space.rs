@@ -6,27 +6,32 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
 
-/// Total and free disk space in bytes, shared by all shards of a node.
+/// Total, free and reserved disk space in bytes, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
-pub struct DiskSpaceGauge(Arc<[AtomicU64; 2]>);
+pub struct DiskSpaceGauge(Arc<[AtomicU64; 3]>);
 
 impl DiskSpaceGauge {
     /// Updates the total and free space.
     pub fn tell(&self, total_bytes: u64, free_bytes: u64) {
-        let [total, free] = &*self.0;
+        let [total, free, _] = &*self.0;
         total.store(total_bytes, Ordering::Relaxed);
         free.store(free_bytes, Ordering::Relaxed);
     }
 
-    /// Returns whether less than a quarter of the disk is free. False before the first sample.
+    /// Updates the space that is unused but reserved for other users.
+    pub fn set_reserved(&self, bytes: u64) {
+        self.0[2].store(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns whether the disk is more than 75 % full, as `df` computes it. False before the first sample.
     pub(crate) fn is_low(&self) -> bool {
-        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
-        free < total / 4
+        let [total, free, reserved] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        free < total.saturating_sub(reserved) / 4
     }
 
     /// Returns both values as counters, on the first shard only so that a sum over all shards is correct. Empty before the first sample.
     pub fn counters(&self, shard: ShardId) -> impl Iterator<Item = Counter> {
-        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        let [total, free, _] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let is_reported = shard == ShardId(0) && total > 0;
         let counters =
             [("disk_bytes", total), ("disk_free_bytes", free)].into_iter().filter(move |_| is_reported);
@@ -35,8 +40,17 @@ impl DiskSpaceGauge {
 
     /// Returns the total and free space as Kafka reports them: -1 before the first sample.
     pub fn told(&self) -> (i64, i64) {
-        let [total, free] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        let [total, free, _] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         let bytes = |bytes| i64::try_from(bytes).unwrap_or(i64::MAX);
         if total == 0 { (-1, -1) } else { (bytes(total), bytes(free)) }
     }
+}
+
+#[test]
+fn reserved_space_does_not_count_as_used() {
+    let gauge = DiskSpaceGauge::default();
+    gauge.tell(250, 60);
+    assert!(gauge.is_low());
+    gauge.set_reserved(160);
+    assert!(!gauge.is_low());
 }

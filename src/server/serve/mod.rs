@@ -517,6 +517,7 @@ impl Node {
                 _ = disk_check.tick() => {
                     if let Ok(found) = rustix::fs::statvfs(self.directory.root()) {
                         self.disk.tell(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize);
+                        self.disk.set_reserved(found.f_bfree.saturating_sub(found.f_bavail) * found.f_frsize);
                     }
                 }
                 _ = renewing.tick(), if self.tls.is_some() => {
