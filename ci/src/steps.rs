@@ -196,6 +196,7 @@ pub(crate) const STEPS: &[Step] = &[
     ),
     Step { when: When::Full, ..proof("deploy", 2400, &["deploy"]) },
     Step { when: When::Full, ..proof("mirror-kafka", 300, &["mirror", "kafka"]) },
+    Step { when: When::Full, ..proof("interop-tokens", 300, &["interop", "tokens"]) },
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
     Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },

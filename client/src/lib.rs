@@ -102,7 +102,9 @@ pub use self::driver::{
 pub use self::error::{ClientError, Fault};
 pub use self::progress::Progress;
 #[doc(hidden)]
-pub use self::security::text_of;
+pub use self::security::{
+    KeyStoreFormat, crypto_provider, is_ca_as_end_entity, is_version_1, pem_text_of, text_of,
+};
 pub use self::security::{Login, Security, Tls, TlsProblem};
 #[doc(no_inline)]
 pub use bytes::Bytes;

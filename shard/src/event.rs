@@ -136,6 +136,8 @@ pub enum Listener {
 pub struct Encryption {
     /// The peer's certificate chain in DER, its own certificate first. Empty if it presented none.
     pub certificates: Vec<Bytes>,
+    /// The host name that the client asked for (SNI).
+    pub server_name: Option<String>,
 }
 
 /// The addresses of a connection.

@@ -8,6 +8,7 @@ pub mod compaction;
 pub mod computation;
 pub mod disk_space;
 pub mod effect;
+pub mod encryption;
 pub mod event;
 mod gathering;
 pub mod host;

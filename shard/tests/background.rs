@@ -96,6 +96,7 @@ fn compaction(inspection: &InspectionRequest) -> Box<CompactionRequest> {
         now: TimestampMs(8),
         delete_retention_ms: 1_000,
         keys_max: 1_000,
+        keyring: Default::default(),
         secret: LogSalt(7),
         bytes_per_second,
     })

@@ -40,7 +40,7 @@ impl ImpersonationAuth {
     }
 
     /// Returns what the gateway sends to impersonate a caller: the secret, followed by the stamp of the caller's password if one was
-    /// presented.
+    /// presented, or by the roles of its token.
     pub fn proof(&self, stamp: Option<&[u8]>) -> Vec<u8> {
         [self.secret(), stamp.unwrap_or_default()].concat()
     }

@@ -16,6 +16,7 @@ pub mod gateway_auth;
 pub mod internal_topics;
 pub mod session;
 pub mod throttle;
+pub mod tokens;
 pub mod wrong_port;
 
 mod distinguished_name;

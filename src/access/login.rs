@@ -11,6 +11,7 @@ use super::gateway_auth::ImpersonationAuth;
 use super::plain::PlainLogin;
 use super::scram::{Challenge, Credentials, Opening, Refusal};
 use super::throttle::LoginThrottle;
+use super::tokens::{TokenError, TokenVerifier};
 use super::users::Users;
 
 /// The authentication mode, ordered from the most lenient to the strictest.
@@ -55,6 +56,8 @@ pub enum Way {
     Scram(Mechanism),
     /// PLAIN, which sends the password in plaintext.
     Plain,
+    /// OAUTHBEARER, which sends a token of the identity provider.
+    Token,
 }
 
 /// The maximum size of an authentication message, in bytes.
@@ -74,6 +77,7 @@ impl Way {
         match self {
             Self::Scram(mechanism) => mechanism.name(),
             Self::Plain => PLAIN,
+            Self::Token => "OAUTHBEARER",
         }
     }
 }
@@ -98,6 +102,8 @@ pub struct Logins {
     pub voucher: Option<ImpersonationAuth>,
     /// Shared with the other shards and the gateway through the voucher.
     pub throttle: Arc<LoginThrottle>,
+    /// Set if clients may authenticate with tokens.
+    pub tokens: Option<Arc<TokenVerifier>>,
 }
 
 impl Logins {
@@ -112,6 +118,7 @@ impl Logins {
             lifetime: None,
             voucher: None,
             throttle: Arc::default(),
+            tokens: None,
         }
     }
 
@@ -123,6 +130,11 @@ impl Logins {
     /// Requires Kafka clients to re-authenticate after `lifetime`.
     pub fn with_lifetime(self, lifetime: Option<Duration>) -> Self {
         Self { lifetime, ..self }
+    }
+
+    /// Accepts the tokens that `tokens` accepts.
+    pub fn with_tokens(self, tokens: Option<Arc<TokenVerifier>>) -> Self {
+        Self { tokens, ..self }
     }
 
     /// Sets whether the node runs with `--auth-bypass`.
@@ -156,6 +168,8 @@ pub enum Login {
     Challenged(Mechanism, Arc<str>, Box<(Challenge, Credentials)>),
     /// The client's password is being verified.
     Checking(Arc<str>, Credentials),
+    /// The client has to acknowledge that its token is refused.
+    TokenRefused(TokenError),
 }
 
 /// The next step of an authentication exchange.
@@ -199,18 +213,19 @@ impl Login {
             Self::Begun(way) => Some(*way),
             Self::Challenged(mechanism, ..) => Some(Way::Scram(*mechanism)),
             Self::Checking(..) => Some(Way::Plain),
+            Self::TokenRefused(_) => Some(Way::Token),
         }
     }
 
     /// Returns the user that the client claims to be, once it has named one.
     pub fn user(&self) -> Option<Arc<str>> {
         match self {
-            Self::None | Self::Begun(_) => None,
+            Self::None | Self::Begun(_) | Self::TokenRefused(_) => None,
             Self::Challenged(_, user, _) | Self::Checking(user, _) => Some(Arc::clone(user)),
         }
     }
 
-    /// Handles the client's next message. An error ends the exchange.
+    /// Handles the client's next message of a password mechanism. An error ends the exchange.
     ///
     /// # Errors
     /// Returns the reason for the rejection. The client is only told that it was rejected.
@@ -244,7 +259,9 @@ impl Login {
                 *self = Self::Checking(user.into(), credentials.clone());
                 Ok(Step::Check(PasswordCheck { credentials, password: password.to_owned() }))
             }
-            Self::None | Self::Checking(..) => Err(Refusal::Malformed),
+            Self::None | Self::Checking(..) | Self::Begun(Way::Token) | Self::TokenRefused(_) => {
+                Err(Refusal::Malformed)
+            }
         }
     }
 

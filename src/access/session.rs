@@ -75,9 +75,16 @@ impl Session {
         Self { user, way, since, lifetime }
     }
 
-    /// Returns whether the client may re-authenticate now: only with the same mechanism, only if the session expires, and not too often.
+    /// Returns how long the session is valid, or `None` if there is no limit.
+    pub const fn lifetime(&self) -> Option<Duration> {
+        self.lifetime
+    }
+
+    /// Returns whether the client may re-authenticate now: only with the same mechanism, only if the session expires, and not too often
+    /// with a password. A token may be replaced just after it was used.
     fn may_reauthenticate(&self, now: Mono, way: Way) -> bool {
-        self.lifetime.is_some() && way == self.way && now.since(self.since) >= REAUTH_INTERVAL_MIN
+        let is_due = way == Way::Token || now.since(self.since) >= REAUTH_INTERVAL_MIN;
+        self.lifetime.is_some() && way == self.way && is_due
     }
 
     /// Returns whether the session has expired.

@@ -10,6 +10,10 @@ use ringmain_wire::native::users::{
 
 use super::scram::{Credentials, SALT_BYTES_MAX};
 
+/// The wildcard that matches any user, address or name.
+pub const ANY: &str = "*";
+/// The user name of unauthenticated clients.
+pub const ANONYMOUS: &str = "ANONYMOUS";
 /// Maximum length of a user name, in bytes. Certificate subjects can be long.
 #[doc(hidden)]
 pub const NAME_BYTES_MAX: usize = 1_024;
@@ -153,13 +157,16 @@ impl AlterUser {
         if self.logins.iter().any(replaces) {
             user.logins.clear();
         }
-        user.is_super = self.is_super.unwrap_or(user.is_super);
+        let had_password = !user.logins.is_empty();
         for (mechanism, credentials) in &self.logins {
             match credentials {
                 Some(credentials) => user.logins.insert(*mechanism, credentials.clone()),
                 None => user.logins.remove(mechanism),
             };
         }
+        // Kafka's tools delete a user by removing its passwords. A super user without one would be open to tokens of that name.
+        let is_deleted = had_password && user.logins.is_empty();
+        user.is_super = self.is_super.unwrap_or(user.is_super && !is_deleted);
         user
     }
 }
@@ -274,6 +281,9 @@ mod tests {
         change(&mut users, &asked);
         assert!(users.get("ann").is_some_and(|ann| ann.is_super), "it stays what it was");
         assert!(users.credentials("ann", Mechanism::Sha256).accept("two"));
+        change(&mut users, &alter(None, None));
+        assert_eq!(users.count(), 0, "its last password takes its rights along");
+        change(&mut users, &alter(Some(true), None));
         change(&mut users, &alter(None, None));
         assert_eq!(users.get("ann").map(User::is_gone), Some(false));
         change(&mut users, &alter(Some(false), None));

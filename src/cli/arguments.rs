@@ -11,6 +11,7 @@ use ringmain_commands::group::GroupVerb;
 use ringmain_commands::mirror::MirrorVerb;
 use ringmain_commands::plan::PlanVerb;
 use ringmain_commands::quota::QuotaVerb;
+use ringmain_commands::role::RoleVerb;
 use ringmain_commands::tier::TierVerb;
 use ringmain_commands::topic::TopicVerb;
 use ringmain_commands::txn::TxnVerb;
@@ -80,6 +81,12 @@ pub(super) enum Command {
     User {
         #[command(subcommand)]
         verb: UserVerb,
+    },
+    /// Roles: groups of users that ACLs can name.
+    #[command(arg_required_else_help = true)]
+    Role {
+        #[command(subcommand)]
+        verb: RoleVerb,
     },
     /// ACLs: who may do what.
     #[command(arg_required_else_help = true)]

@@ -50,6 +50,7 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Group { verb } => group::run(&verb, output.format),
         Command::Txn { verb } => txn::run(&verb, output.format),
         Command::User { verb } => user::run(&verb, output.format),
+        Command::Role { verb } => ringmain_commands::role::run(&verb, output.format),
         Command::Acl { verb } => acl::run(&verb, output.format),
         Command::Quota { verb } => quota::run(&verb, output.format),
         Command::Backup { verb } => backup::run(&verb, output.format),

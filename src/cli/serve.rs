@@ -7,6 +7,8 @@ mod kafka;
 mod listeners;
 mod logins;
 mod made_directories;
+mod master_keys;
+mod oidc;
 mod tier;
 mod tls;
 mod traces;
@@ -43,6 +45,7 @@ use super::config::keys::{
 use super::config::periods::parse_period;
 use super::config::{self, Values};
 use crate::cli::config::keys::deployment::{ADVERTISE_PUBLISHED, ADVERTISE_TLS};
+use crate::cli::config::keys::security::MASTER_KEY_FILE;
 use crate::cli::config::keys::transactions::{TIMEOUT_MAX, parse_timeout_max};
 
 pub(super) const NATIVE_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7092);
@@ -137,6 +140,9 @@ pub(super) struct ServeArguments {
     /// Whether log files full of large batches are kept as segments instead of being copied [default: true].
     #[arg(long, value_name = "true|false", value_parser = checked("storage.write_once"))]
     write_once: Option<String>,
+    /// The keys for topics with encryption=on, one per line, as `openssl rand -base64 32` prints them; the first encrypts.
+    #[arg(long, value_name = "FILE", value_parser = checked(MASTER_KEY_FILE.name))]
+    master_key_file: Option<String>,
     /// Throttle a hot partition that shares its shard down to this percentage of its rate; auto only bounds its queue, 100 does neither [default: auto].
     #[arg(long, value_name = "PERCENT|auto", value_parser = checked("storage.hot_share"))]
     hot_share: Option<String>,
@@ -157,6 +163,8 @@ pub(super) struct ServeArguments {
     tls: TlsArguments,
     #[command(flatten)]
     logins: LoginArguments,
+    #[command(flatten)]
+    oidc: oidc::OidcArguments,
     #[command(flatten)]
     connections: connections::ConnectionArguments,
     #[command(flatten)]
@@ -206,6 +214,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
     }
     setup = setup.with_logins(auth_mode(&values)?).with_user_rules(logins::user_rules(&values)?);
     setup = setup.with_first_user(logins::first_user(&values)?);
+    setup = setup.with_oidc(oidc::of(&values)?).with_master_keys(master_keys::of(&values)?);
     setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);
     setup = setup.with_login_lifetime(arguments.logins.lifetime(&values)?);
     setup = traces::export(connections::limit(setup, &values)?, &values)?;
@@ -267,6 +276,8 @@ pub(super) fn check(values: &Values) -> Result<(), Failure> {
     logins::user_rules(values)?;
     logins::lifetime(values)?;
     logins::first_user(values)?;
+    oidc::of(values)?;
+    master_keys::of(values)?;
     traces::of(values)?;
     tier::TierArguments::default().settings(values)?;
     kafka(Setup::new(options), values).map(drop)
@@ -314,6 +325,7 @@ impl ServeArguments {
             ("storage.log_size", &self.log_size),
             ("storage.groups_in_flight", &self.groups_in_flight),
             ("storage.group_size", &self.group_size),
+            (MASTER_KEY_FILE.name, &self.master_key_file),
             ("storage.write_once", &self.write_once),
             ("storage.hot_share", &self.hot_share),
             ("storage.scrub_rate", &self.scrub_rate),
@@ -325,6 +337,7 @@ impl ServeArguments {
             .chain(self.groups.flags())
             .chain(self.tls.flags())
             .chain(self.logins.flags())
+            .chain(self.oidc.flags())
             .chain(self.connections.flags())
             .chain(self.traces.flags())
             .chain(self.tier.flags())

@@ -17,6 +17,7 @@ pub mod output;
 pub mod password;
 pub mod plan;
 pub mod quota;
+pub mod role;
 pub mod session;
 pub mod size;
 pub mod suggest;

@@ -15,7 +15,7 @@ const BYTES_MAX: u64 = 4_096;
 ///
 /// # Errors
 /// Returns an error if the line is empty or the file cannot be read.
-pub(crate) fn read(path: &str) -> Result<String, Failure> {
+pub fn read(path: &str) -> Result<String, Failure> {
     let (name, contents) = if path == "-" {
         ("stdin".to_owned(), first_line_of_stdin())
     } else {

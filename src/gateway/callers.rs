@@ -9,12 +9,15 @@ use std::time::Duration;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use ringmain_access::gateway_auth::ImpersonationAuth;
+use ringmain_access::tokens::{Identity, encode_roles};
 use ringmain_client::{Security, Tls};
+use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::native::vouching::{Hidden, VouchRequest, VouchedCaller};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::broker::Broker;
+use super::clock::now_ms;
 use super::connections::ConnectionOwner;
 use super::messages::{DedicatedConnections, Producers};
 use super::problem::Problem;
@@ -32,9 +35,25 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct CallerIdentity {
     /// The authenticated user.
     pub(super) user: Option<Arc<str>>,
-    /// Identifies the password used; `None` with a certificate. The shards reject the caller once the password has changed.
+    /// Identifies the password used; `None` with a certificate or a token. The shards reject the caller once the password has changed.
     pub(super) password_stamp: Option<Vec<u8>>,
+    /// What the caller's token says, if it has used one.
+    pub(super) token: Option<Identity>,
     pub(super) address: IpAddr,
+}
+
+impl CallerIdentity {
+    pub(super) const fn anonymous(address: IpAddr) -> Self {
+        Self { user: None, password_stamp: None, token: None, address }
+    }
+
+    pub(super) fn of_password(user: Arc<str>, stamp: Hidden, address: IpAddr) -> Self {
+        Self { user: Some(user), password_stamp: Some(stamp.0), token: None, address }
+    }
+
+    pub(super) fn of_token(identity: Identity, address: IpAddr) -> Self {
+        Self { user: Some(Arc::clone(&identity.user)), password_stamp: None, token: Some(identity), address }
+    }
 }
 
 /// A caller with its own connections to the broker, which authorizes its requests.
@@ -49,6 +68,8 @@ pub(super) struct Caller {
     pub(super) producers: Producers,
     pub(super) dedicated: DedicatedConnections,
     is_rejected: watch::Sender<bool>,
+    /// When its token expires.
+    expires: Option<Instant>,
 }
 
 /// The address and credentials for connecting to the shards.
@@ -63,10 +84,7 @@ pub(super) struct ShardConnector {
 impl ShardConnector {
     /// Creates the caller for the node's own health checks and journals. It never executes a client's request.
     pub(super) fn open_for_node(&self) -> Caller {
-        self.open(
-            None,
-            &CallerIdentity { user: None, password_stamp: None, address: Ipv4Addr::LOCALHOST.into() },
-        )
+        self.open(None, &CallerIdentity::anonymous(Ipv4Addr::LOCALHOST.into()))
     }
 
     fn open_for(&self, who: &CallerIdentity) -> Caller {
@@ -81,10 +99,12 @@ impl ShardConnector {
     fn open(
         &self,
         caller: Option<VouchedCaller>,
-        CallerIdentity { user, password_stamp, address }: &CallerIdentity,
+        CallerIdentity { user, password_stamp, token, address }: &CallerIdentity,
     ) -> Caller {
         let is_rejected = watch::Sender::new(false);
-        let request = VouchRequest { secret: Hidden(self.voucher.proof(password_stamp.as_deref())), caller };
+        let roles = token.as_ref().map(|token| encode_roles(&token.roles).into_bytes());
+        let stamp = password_stamp.as_deref().or(roles.as_deref());
+        let request = VouchRequest { secret: Hidden(self.voucher.proof(stamp)), caller };
         let security = self.tls.clone().map(Security::from).unwrap_or_default();
         let security = security.speaking_for(request, is_rejected.clone());
         Caller {
@@ -95,20 +115,26 @@ impl ShardConnector {
             producers: Producers::default(),
             dedicated: DedicatedConnections::default(),
             is_rejected,
+            expires: token.as_ref().map(|token| now() + token.lifetime(TimestampMs(now_ms()))),
         }
     }
 }
 
 impl Caller {
-    /// Returns whether the broker has rejected this caller.
+    /// Returns whether the broker has rejected this caller, or its token has expired.
     pub(super) fn is_rejected(&self) -> bool {
-        *self.is_rejected.borrow()
+        *self.is_rejected.borrow() || self.expires.is_some_and(|expires| expires <= now())
     }
 
-    /// Waits until the broker rejects this caller.
+    /// Waits until the broker rejects this caller, or its token expires.
     pub(super) async fn rejected(&self) {
         // Cannot fail: `self` holds the sender.
-        drop(self.is_rejected.subscribe().wait_for(|is_rejected| *is_rejected).await);
+        let rejected =
+            async { drop(self.is_rejected.subscribe().wait_for(|is_rejected| *is_rejected).await) };
+        match self.expires {
+            Some(expires) => timeout_at(expires, rejected).await.unwrap_or_default(),
+            None => rejected.await,
+        }
     }
 }
 
@@ -205,6 +231,7 @@ mod tests {
     fn who(user: Option<&str>, number: u32) -> CallerIdentity {
         CallerIdentity {
             user: user.map(Arc::from),
+            token: None,
             password_stamp: None,
             address: Ipv4Addr::from(number).into(),
         }

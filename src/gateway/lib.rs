@@ -60,6 +60,7 @@ use self::protocol_detection::Acceptor;
 use ringmain_access::certificates::UserRules;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
+use ringmain_oidc::Provider;
 use ringmain_tls::Tls;
 
 use self::rate::Rate;
@@ -94,6 +95,8 @@ pub struct GatewayOptions {
     pub user_rules: Option<UserRules>,
     /// Proves to the shards that the gateway may impersonate callers.
     pub voucher: ImpersonationAuth,
+    /// Set if callers may authenticate with tokens.
+    pub provider: Option<Arc<Provider>>,
 }
 
 /// The node's handle to the gateway's thread.
@@ -132,7 +135,16 @@ struct App {
 impl App {
     fn new(options: GatewayOptions, closing: watch::Receiver<bool>) -> Self {
         let GatewayOptions {
-            native, data_dir, names, rate, connections_max, tls, user_rules, voucher, ..
+            native,
+            data_dir,
+            names,
+            rate,
+            connections_max,
+            tls,
+            user_rules,
+            voucher,
+            provider,
+            ..
         } = options;
         let tls =
             tls.filter(|tls| tls.is_required()).map(|tls| ringmain_client::Tls::from_rustls(tls.itself()));
@@ -141,7 +153,7 @@ impl App {
             node: door.open_for_node(),
             auth_caller: door.open_for_node(),
             callers: Callers::new(door),
-            logins: Logins::new(user_rules.is_some(), voucher),
+            logins: Logins::new(user_rules.is_some(), voucher, provider),
             traffic: Traffic::default(),
             scrapes: Scrapes::default(),
             sizes: Sizes::default(),
@@ -255,6 +267,7 @@ mod tests {
             ports: ClientPorts::default(),
             tls: None,
             user_rules: None,
+            provider: None,
             voucher: ImpersonationAuth::new([0; 32]),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

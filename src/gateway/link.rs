@@ -32,6 +32,14 @@ impl Link {
         Self::Encrypted(Arc::new(Mutex::new(Encrypted { stream, ahead: None })))
     }
 
+    /// Returns the client's certificate chain, leaf first.
+    pub(super) fn certificates(&self) -> Option<Vec<Vec<u8>>> {
+        let Self::Encrypted(encrypted) = self else { return None };
+        let encrypted = lock(encrypted);
+        let chain = encrypted.stream.get_ref().1.peer_certificates()?;
+        Some(chain.iter().map(|certificate| certificate.to_vec()).collect())
+    }
+
     /// Waits until a client that awaits its response stops sending. It may be gone, or just have no further request.
     pub(super) async fn wait_for_eof(&self) {
         match self {

@@ -1,25 +1,37 @@
 //! Authenticates each request before it is processed.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::Arc;
+use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use axum::extract::Request;
-use axum::http::header::WWW_AUTHENTICATE;
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use ringmain_access::failure_log::FailureLog;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::login::Demand;
+use ringmain_access::tokens::TokenError;
+use ringmain_access::tokens::sasl::bearer;
+use ringmain_oidc::Provider;
+use ringmain_wire::ids::TimestampMs;
 
 use super::App;
 use super::callers::{Caller, CallerIdentity, RequestCaller};
+use super::clock::{monotonic, now_ms};
 use super::connections::ConnectionOwner;
-use super::console::{Sessions, is_public_route};
+use super::console::{Proof, Sessions, is_public_route};
 use super::guard::is_from_console;
 use super::passwords::{BasicCredentials, Passwords, VerifiedPassword, refusal};
 use super::problem::Problem;
+use super::rate::Rate;
 use super::server::Sender;
 use super::traffic::{is_probe, now};
+
+/// How many requests to the identity provider one unauthenticated address may cause.
+const PROVIDER_REQUESTS_PER_SECOND: NonZeroU32 = NonZeroU32::new(10).unwrap();
 
 /// The gateway's authentication state.
 #[derive(Debug)]
@@ -31,17 +43,65 @@ pub(super) struct Logins {
     passwords: Passwords,
     /// The sessions of console users.
     pub(super) sessions: Sessions,
+    /// Set if callers may authenticate with tokens.
+    pub(super) provider: Option<Arc<Provider>>,
+    token_failures: Mutex<FailureLog>,
+    provider_requests: Mutex<Rate>,
 }
 
 impl Logins {
-    pub(super) fn new(requests_certificates: bool, voucher: ImpersonationAuth) -> Self {
+    pub(super) fn new(
+        requests_certificates: bool,
+        voucher: ImpersonationAuth,
+        provider: Option<Arc<Provider>>,
+    ) -> Self {
         let sessions = Sessions::new(&voucher);
-        Self { requests_certificates, sessions, passwords: Passwords::new(voucher.clone()), voucher }
+        Self {
+            requests_certificates,
+            sessions,
+            passwords: Passwords::new(voucher.clone()),
+            voucher,
+            provider,
+            token_failures: Mutex::default(),
+            provider_requests: Mutex::new(Rate::of(PROVIDER_REQUESTS_PER_SECOND)),
+        }
     }
 
     /// Returns whether authentication is enabled.
     pub(super) fn is_enabled(&self) -> bool {
         self.voucher.demand() != Demand::Off
+    }
+
+    /// Records a refused token in the audit log, and returns the response.
+    pub(super) fn refuse_token(&self, sender: &Sender, error: TokenError) -> Problem {
+        let why = error.message();
+        self.log_failure(sender, why);
+        if error.is_transient() { Problem::unavailable(why) } else { refusal(why) }
+    }
+
+    /// Counts a login step that makes this node send a request to the provider.
+    ///
+    /// # Errors
+    /// Returns an error if the sender takes such steps too often.
+    pub(super) fn admit_provider_request(&self, sender: &Sender) -> Result<(), Problem> {
+        let mut rate = self.provider_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        rate.take(now(), sender.address.to_canonical()).map_err(|_| {
+            Problem::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", "this address starts too many logins")
+                .retry_after(Duration::from_secs(1))
+        })
+    }
+
+    /// Records a failed login through the provider in the audit log.
+    pub(super) fn log_failure(&self, sender: &Sender, why: &str) {
+        let (now, client) = (monotonic(), sender.address.to_canonical());
+        let mut failures = self.token_failures.lock().unwrap_or_else(PoisonError::into_inner);
+        for (source, repeats) in failures.poll_repeats(now) {
+            let client = source.address.map(tracing::field::display);
+            tracing::warn!(target: "ringmain::audit", client, repeats, "more logins have failed");
+        }
+        if failures.handle_failure(now, Some(client), None).is_some() {
+            tracing::warn!(target: "ringmain::audit", %client, way = "Bearer", "a login has failed: {why}");
+        }
     }
 
     /// Checks a user's password with a request to the broker in the node's own name.
@@ -66,9 +126,14 @@ pub(super) async fn answer(app: &App, request: Request, next: Next) -> Response 
     } else {
         serve_caller(app, request, next).await
     };
-    if is_from_console && response.status() == StatusCode::UNAUTHORIZED {
+    let is_unauthorized = response.status() == StatusCode::UNAUTHORIZED;
+    if is_unauthorized && is_from_console {
         // The console has its own login page, and the browser would prompt as well.
         response.headers_mut().remove(WWW_AUTHENTICATE);
+    } else if is_unauthorized && app.logins.provider.is_some() {
+        response
+            .headers_mut()
+            .append(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"ringmain\""));
     }
     response
 }
@@ -93,7 +158,7 @@ async fn serve_caller(app: &App, mut request: Request, next: Next) -> Response {
     {
         return response;
     }
-    refusal("this user was deleted, or its password has changed").into_response()
+    refusal("this user was deleted, its password has changed, or its token has expired").into_response()
 }
 
 /// Returns the identity of a request's sender.
@@ -107,23 +172,26 @@ async fn identify(
     headers: &HeaderMap,
 ) -> Result<CallerIdentity, Problem> {
     let address = sender.address.to_canonical();
-    let anonymous = CallerIdentity { user: None, password_stamp: None, address };
+    let anonymous = CallerIdentity::anonymous(address);
     if !app.logins.is_enabled() {
         // Without authentication, all callers share the same connections.
         return Ok(CallerIdentity { address: IpAddr::V4(Ipv4Addr::UNSPECIFIED), ..anonymous });
     }
     if is_from_console(method, headers)
-        && let Some((user, right)) = find_session(app, address, headers).await?
+        && let Some(who) = find_session(app, address, headers).await?
     {
-        return Ok(CallerIdentity { user: Some(user), password_stamp: Some(right.stamp.0), address });
+        return Ok(who);
+    }
+    if let Some((provider, token)) = app.logins.provider.as_ref().zip(bearer_token(headers)) {
+        let identity = provider.verifier().verify(token, TimestampMs(now_ms()));
+        return Ok(CallerIdentity::of_token(
+            identity.map_err(|error| app.logins.refuse_token(sender, error))?,
+            address,
+        ));
     }
     if let Some(login) = BasicCredentials::of(headers)? {
         let right = app.logins.check(&app.auth_caller, sender, &login).await?;
-        return Ok(CallerIdentity {
-            user: Some(login.user.into()),
-            password_stamp: Some(right.stamp.0),
-            address,
-        });
+        return Ok(CallerIdentity::of_password(login.user.into(), right.stamp, address));
     }
     if sender.user.is_some() {
         return Ok(CallerIdentity { user: sender.user.clone(), ..anonymous });
@@ -136,6 +204,12 @@ async fn identify(
     Ok(anonymous)
 }
 
+/// Returns the token in the request's only `Authorization` header.
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    bearer(values.next().filter(|_| values.next().is_none())?.to_str().ok()?)
+}
+
 /// Returns the user of the request's console session, if any.
 ///
 /// # Errors
@@ -144,12 +218,16 @@ async fn find_session(
     app: &App,
     address: IpAddr,
     headers: &HeaderMap,
-) -> Result<Option<(Arc<str>, VerifiedPassword)>, Problem> {
+) -> Result<Option<CallerIdentity>, Problem> {
     let Some(session) = app.logins.sessions.find(now(), headers) else { return Ok(None) };
+    let password = match session.proof {
+        Proof::Password(password) => password,
+        Proof::Token(identity) => return Ok(Some(CallerIdentity::of_token(identity, address))),
+    };
     let auth_caller = app.auth_caller.broker.client().await?;
-    let mut cached = session.password.lock().await;
+    let mut cached = password.lock().await;
     match app.logins.passwords.confirm(auth_caller, address, (&session.user, ""), &mut cached).await {
-        Ok(right) => Ok(Some((Arc::clone(&session.user), right))),
+        Ok(right) => Ok(Some(CallerIdentity::of_password(Arc::clone(&session.user), right.stamp, address))),
         Err(problem) => {
             if !problem.is_transient() {
                 app.logins.sessions.end(headers);

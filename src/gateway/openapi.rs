@@ -35,10 +35,13 @@ fn describe() -> Value {
         },
         "paths": paths,
         // Whether authentication is required depends on the broker's settings.
-        "security": [{ "basic": [] }, {}],
+        "security": [{ "basic": [] }, { "bearer": [] }, {}],
         "components": {
             "schemas": { "Problem": problem::schema() },
-            "securitySchemes": { "basic": { "type": "http", "scheme": "basic" } },
+            "securitySchemes": {
+                "basic": { "type": "http", "scheme": "basic" },
+                "bearer": { "type": "http", "scheme": "bearer", "bearerFormat": "JWT" },
+            },
         },
     })
 }

@@ -8,7 +8,7 @@ use ringmain_access::wrong_port::{ClientProtocol, PROTOCOL_PREFIX_BYTES, WrongPo
 use ringmain_tls::Tls;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
 use super::link::Link;
@@ -18,6 +18,8 @@ use super::traffic;
 
 /// The timeout of the TLS handshake, from the client's first byte.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Interval at which a connection with a client certificate looks for new revocation lists.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 /// The first byte of a TLS connection in any version.
 const TLS_FIRST_BYTE: u8 = 0x16;
 /// The response to a plaintext client if TLS is required.
@@ -41,6 +43,22 @@ impl Acceptor {
     /// Sets the rules that map a client certificate's name to a user.
     pub(super) fn with_user_rules(self, user_rules: Option<UserRules>) -> Self {
         Self { user_rules, ..self }
+    }
+
+    /// Waits until the client's certificate is revoked, which may be never.
+    pub(super) async fn wait_for_revocation(&self, link: Link) {
+        let lists = self.tls.as_ref().and_then(|tls| tls.revocations());
+        let Some((lists, chain)) = lists.and_then(|lists| Some((lists, link.certificates()?))) else {
+            return core::future::pending().await;
+        };
+        let mut checked = None;
+        loop {
+            let generation = lists.generation();
+            if checked.replace(generation) != Some(generation) && lists.is_revoked(&chain) {
+                return;
+            }
+            sleep(REVOCATION_INTERVAL).await;
+        }
     }
 
     /// Waits for a client's first bytes. If its requests are to be served, returns the link and what is known about the sender.
@@ -115,7 +133,7 @@ mod tests {
     use axum::extract::Extension;
     use axum::routing::get;
     use ringmain_tls::TlsSettings;
-    use ringmain_tls::testing::{Desk, now, someone};
+    use ringmain_tls::testing::{Desk, now, revocation_list, someone};
     use ringmain_wire::ids::NodeId;
     use rustls::ClientConfig;
     use rustls::pki_types::ServerName;
@@ -130,8 +148,11 @@ mod tests {
 
     /// Runs `client` against a server that responds with what it knows about the client.
     fn converse<F: Future<Output = ()>>(settings: &TlsSettings, client: impl FnOnce(SocketAddr) -> F) {
-        let tls = Tls::load(settings, NodeId(1), now()).unwrap();
-        let entrance = Acceptor::new(WrongPorts::default(), Some(Arc::new(tls)));
+        converse_with(Arc::new(Tls::load(settings, NodeId(1), now()).unwrap()), client);
+    }
+
+    fn converse_with<F: Future<Output = ()>>(tls: Arc<Tls>, client: impl FnOnce(SocketAddr) -> F) {
+        let entrance = Acceptor::new(WrongPorts::default(), Some(tls));
         let entrance = entrance.with_user_rules(Some(UserRules::default()));
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -225,6 +246,28 @@ mod tests {
             let mut client = connect(address, desk.client(None)).await;
             client.write_all(ASKED).await.unwrap();
             read_until(&mut client, "encrypted true, lacking false").await;
+        });
+    }
+
+    #[test]
+    fn revocation_closes_only_the_connections_of_that_certificate() {
+        let desk = Desk::new();
+        let mut settings = desk.settings("localhost", None);
+        settings.client_authorities = Some(desk.path("ca.pem"));
+        settings.revocation_lists = Some(desk.put("crl.pem", revocation_list(&desk.ca(), &[]).as_bytes()));
+        let tls = Arc::new(Tls::load(&settings, NodeId(1), now()).unwrap());
+        converse_with(Arc::clone(&tls), async |address| {
+            let issued = desk.issue(&someone());
+            let mut valid = connect(address, desk.client(Some(&desk.issue(&someone())))).await;
+            let mut revoked = connect(address, desk.client(Some(&issued))).await;
+            revoked.write_all(ASKED).await.unwrap();
+            read_until(&mut revoked, "lacking false").await;
+            desk.put("crl.pem", revocation_list(&desk.ca(), &[&issued]).as_bytes());
+            tls.look(now());
+            let ended = timeout(HEAD_TIMEOUT / 2, revoked.read_u8()).await.expect("it is closed");
+            assert!(ended.is_err());
+            valid.write_all(ASKED).await.unwrap();
+            read_until(&mut valid, "lacking false").await;
         });
     }
 

@@ -86,7 +86,13 @@ pub(super) async fn serve(
                     let _ = stream.set_nodelay(true);
                     let stream = Arc::new(stream);
                     if let Some((link, sender)) = entrance.admit(&stream, sender, &mut closing).await {
-                        handle_connection(&stream, link, sender, router, closing).await;
+                        tokio::select! {
+                            biased;
+                            () = entrance.wait_for_revocation(link.clone()) => {
+                                tracing::info!(%address, "an HTTP connection is closed, because its certificate has been revoked");
+                            }
+                            () = handle_connection(&stream, link, sender, router, closing) => {}
+                        }
                     }
                 };
                 tokio::spawn(async move {

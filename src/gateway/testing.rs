@@ -41,11 +41,13 @@ impl Stand {
             ports: ClientPorts::default(),
             tls: None,
             user_rules: None,
+            provider: None,
             voucher: node.voucher.clone(),
         };
         let app = Arc::new(App::new(options, is_closing));
         let caller = app.callers.find(CallerIdentity {
             user: None,
+            token: None,
             password_stamp: None,
             address: node.native().ip(),
         });

@@ -17,7 +17,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::auth::AUTH_SETTINGS;
-use super::config::has_empty_policy;
+use super::config::{has_empty_policy, has_encryption};
 use super::layout::LayoutChange;
 use super::layout::availability::UNAVAILABLE;
 use super::level::Level;
@@ -170,6 +170,8 @@ const KIND_UNAVAILABLE: u8 = 8;
 const KIND_EMPTY_POLICY: u8 = 9;
 /// A [`StorageChange`].
 const KIND_STORAGE: u8 = 10;
+/// The creation of an encrypted topic. Encoded as in format 1, under a kind that is rejected by releases that would not encrypt it.
+const KIND_ENCRYPTED: u8 = 11;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -211,16 +213,21 @@ impl Change {
     pub fn level(&self) -> Level {
         match self {
             Self::AlterGroups { level, .. } => *level,
+            Self::AlterAcls(alter) if alter.adds_member() => Level::SECURITY,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
             Self::AlterQuota(alter) if alter.names_percentage() => Level::SAFEGUARDS,
             Self::AlterQuota(_) => Level::QUOTAS,
+            Self::CreateTopic { configs, .. } if has_encryption(configs) => Level::SECURITY,
             Self::CreateTopic { configs, .. } | Self::AlterTopic { configs, .. }
                 if has_empty_policy(configs) =>
             {
                 Level::SAFEGUARDS
             }
             Self::Layout(_) => Level::LAYOUT,
-            Self::AlterTopic { id: STORAGE_CHANGE, .. } => Level::STORAGE,
+            Self::AlterTopic { id: STORAGE_CHANGE, .. } => match StorageChange::of_change(self) {
+                Some(change) if change.creates_encrypted_topic() => Level::SECURITY,
+                _ => Level::STORAGE,
+            },
             Self::AlterTopic { id: AUTH_SETTINGS | UNAVAILABLE, .. } => Level::SAFEGUARDS,
             Self::CreateTopic { name, .. } if name == TRANSACTIONS_TOPIC => Level::TRANSACTIONS,
             Self::CreateTopic { .. }
@@ -236,14 +243,18 @@ impl Change {
     pub fn encode(&self) -> Vec<u8> {
         match self.clone() {
             Self::AlterTopic { id: STORAGE_CHANGE, configs } => {
-                [vec![FORMAT_KINDS, KIND_STORAGE, 1], storage::payload(&configs)].concat()
+                // Version 2 has the same layout, and creates an encrypted topic.
+                let version = if self.level() == Level::SECURITY { 2 } else { 1 };
+                [vec![FORMAT_KINDS, KIND_STORAGE, version], storage::payload(&configs)].concat()
             }
             Self::AlterTopic { id, configs } if has_empty_policy(&configs) => record(
                 &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1],
                 rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }),
             ),
             Self::CreateTopic { id, name, partitions, replication_factor, configs } => {
-                let head: &[u8] = if has_empty_policy(&configs) {
+                let head: &[u8] = if has_encryption(&configs) {
+                    &[FORMAT_KINDS, KIND_ENCRYPTED, 1]
+                } else if has_empty_policy(&configs) {
                     &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1]
                 } else if name == TRANSACTIONS_TOPIC {
                     &[FORMAT_KINDS, KIND_TRANSACTIONS, 1]
@@ -277,7 +288,11 @@ impl Change {
                 let user = UserChange { name, is_super, logins, secret: secret.0 };
                 record(&[FORMAT_KINDS, KIND_USER, 1], rkyv::to_bytes(&user))
             }
-            Self::AlterAcls(alter) => record(&[FORMAT_KINDS, KIND_ACLS, 1], rkyv::to_bytes(&alter.request())),
+            Self::AlterAcls(alter) => {
+                // Version 2 has the same layout. It is rejected by releases that would ignore what is denied to a role.
+                let version = if alter.adds_member() { 2 } else { 1 };
+                record(&[FORMAT_KINDS, KIND_ACLS, version], rkyv::to_bytes(&alter.request()))
+            }
             Self::Layout(change) => record(&[FORMAT_KINDS, KIND_LAYOUT, 1], rkyv::to_bytes(&change)),
             Self::AlterQuota(alter) => {
                 // Version 2 has the same layout, and may name `request_percentage`.
@@ -311,7 +326,7 @@ impl Change {
             [FORMAT_TOPICS, body @ ..]
             | [
                 FORMAT_KINDS,
-                KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY,
+                KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY | KIND_ENCRYPTED,
                 1,
                 body @ ..,
             ] => rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed),
@@ -325,7 +340,7 @@ impl Change {
             [FORMAT_KINDS, KIND_USER, 1, body @ ..] => {
                 rkyv::from_bytes::<UserChange, _>(body).map_err(malformed)?.try_into()
             }
-            [FORMAT_KINDS, KIND_ACLS, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_ACLS, 1 | 2, body @ ..] => {
                 let request = rkyv::from_bytes::<AlterAclsRequest, _>(body).map_err(malformed)?;
                 AlterAcls::parse(request).map(Self::AlterAcls).map_err(|_| UnreadableChange::Malformed)
             }
@@ -336,7 +351,7 @@ impl Change {
                 let request = rkyv::from_bytes::<QuotaEntry, _>(body).map_err(malformed)?;
                 AlterQuota::parse(&request).map(Self::AlterQuota).map_err(|_| UnreadableChange::Malformed)
             }
-            [FORMAT_KINDS, KIND_STORAGE, 1, body @ ..] => {
+            [FORMAT_KINDS, KIND_STORAGE, 1 | 2, body @ ..] => {
                 rkyv::from_bytes(body).map(StorageChange::into_change).map_err(malformed)
             }
             &[FORMAT_KINDS, kind, version, ..] => Err(UnreadableChange::Kind { kind, version }),

@@ -54,6 +54,9 @@ pub struct SettingsInForce {
     /// `read.only`: producers are refused.
     #[doc(hidden)]
     pub is_read_only: bool,
+    /// `encryption`: records are stored encrypted.
+    #[doc(hidden)]
+    pub is_encrypted: bool,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -101,6 +104,9 @@ pub const INTERNAL_SEGMENT_BYTES: &str = "internal.segment.bytes";
 /// The key of the setting that refuses producers. Kafka has none.
 #[doc(hidden)]
 pub const READ_ONLY: &str = "read.only";
+/// The key of the setting that encrypts records. Kafka has none.
+#[doc(hidden)]
+pub const ENCRYPTION: &str = "encryption";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// Kafka's keys for the minimum and maximum age at which records are compacted.
@@ -140,6 +146,7 @@ impl Default for SettingsInForce {
             keeps_everything: false,
             tier: TierSettings::default(),
             is_read_only: false,
+            is_encrypted: false,
         }
     }
 }
@@ -221,7 +228,11 @@ impl SettingsInForce {
 
     /// Returns every setting that has an effect, by Kafka's key, with its effective value.
     pub fn values(&self) -> impl Iterator<Item = (&'static str, String)> {
-        let listed = SETTINGS.iter().filter(|setting| setting.key != READ_ONLY || self.is_read_only);
+        let listed = SETTINGS.iter().filter(|setting| match setting.key {
+            READ_ONLY => self.is_read_only,
+            ENCRYPTION => self.is_encrypted,
+            _ => true,
+        });
         listed.map(|setting| (setting.key, (setting.show)(self)))
     }
 }
@@ -277,6 +288,11 @@ pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
 /// records.
 pub(super) fn has_empty_policy(configs: &[ConfigEntry]) -> bool {
     configs.iter().any(|entry| entry.key == CLEANUP_POLICY && entry.value.is_empty())
+}
+
+/// Returns whether these settings encrypt records. Releases before metadata level 8 would store them in plaintext.
+pub(crate) fn has_encryption(configs: &[ConfigEntry]) -> bool {
+    configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on")
 }
 
 /// Checks that individually valid settings are consistent with each other.

@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::config::{self, INTERNAL_SEGMENT_BYTES, READ_ONLY};
+use crate::config::{self, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
@@ -140,6 +140,7 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known("segment.ms", Kind::Long, "604800000", None, "Age at which a segment is closed."),
     known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Maximum size of an index."),
     known(READ_ONLY, Kind::Boolean, "false", None, "Whether producers are refused."),
+    known(ENCRYPTION, Kind::Text, "off", None, "Whether records are stored encrypted."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
@@ -196,7 +197,8 @@ fn trim(value: &str) -> &str {
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed = |known: &&SettingDefinition| {
-        ![INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key) || configs.contains_key(known.key)
+        ![ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
+            || configs.contains_key(known.key)
     };
     let known = TOPIC_SETTINGS
         .iter()
@@ -367,8 +369,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 1,
-            "one more of another version, and neither the internal one nor read.only"
+            TOPIC_SETTINGS.len() - 2,
+            "one more of another version, and none of the three that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

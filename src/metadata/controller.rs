@@ -197,6 +197,8 @@ pub struct Controller {
     paused_until: Option<Mono>,
     /// The current time, if deleted topics go to the trash.
     trash_at: Option<TimestampMs>,
+    /// Whether this node could encrypt a topic.
+    has_master_key: bool,
 }
 
 #[derive(Debug)]
@@ -220,7 +222,14 @@ impl Controller {
             outdated: Vec::new(),
             paused_until: None,
             trash_at: None,
+            has_master_key: false,
         }
+    }
+
+    /// Sets whether this node has a master key. Without one, it creates no encrypted topics.
+    #[doc(hidden)]
+    pub const fn set_has_master_key(&mut self, has_master_key: bool) {
+        self.has_master_key = has_master_key;
     }
 
     /// Returns whether no command is queued or in progress.
@@ -344,6 +353,10 @@ impl Controller {
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
         if let Some(change) = StorageChange::of_command(&command) {
+            // A restore copies ciphertext, and so needs no key.
+            if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
+                self.check_master_key()?;
+            }
             return storage::decide(catalog, change, self.level);
         }
         match command {
@@ -407,6 +420,9 @@ impl Controller {
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
         let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
+        if config::has_encryption(&configs) {
+            self.check_master_key()?;
+        }
         let set = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone()));
         let set = set.collect();
         config::check_together(&set).map_err(refuse_config)?;
@@ -421,6 +437,11 @@ impl Controller {
         let id = self.make_topic_id();
         let change = Change::CreateTopic { id, name, partitions, replication_factor, configs };
         Ok((Decided::Topic(id), Some(change)))
+    }
+
+    fn check_master_key(&self) -> Result<(), Refusal> {
+        let message = "encryption=on needs a key; start every node with the same --master-key-file";
+        if self.has_master_key { Ok(()) } else { Err(refuse_config(message.to_owned())) }
     }
 
     /// Generates a UUID (RFC 9562, version 4) that is as random as `seed`.

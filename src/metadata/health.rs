@@ -7,6 +7,9 @@ use ringmain_shard::replica::status::{LagReason, NodeBehind};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::messages::Counter;
 
+/// The name prefix of the counter for an advertised host that the node's certificate lacks. The host follows.
+pub const CERTIFICATE_LACKS_PREFIX: &str = "certificate_lacks_host_";
+
 /// The prefix of these counter names; the node and the reason follow.
 const PREFIX: &str = "partitions_behind_on_node_";
 const REASONS: [(LagReason, &str); 4] = [

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ringmain_access::permissions::{ACLS_MAX, Acl, AlterAcls};
+use ringmain_access::permissions::{ACLS_MAX, ANY, Acl, AlterAcls, ROLE};
 use ringmain_shard::reason::Reason;
 
 use super::catalog::{Catalog, Change};
@@ -23,9 +23,19 @@ pub(super) fn alter(
     if level < Level::USERS {
         return Err(too_early());
     }
+    if level < Level::SECURITY && request.adds_member() {
+        let message = "roles can have members once every node of the cluster runs this release";
+        return refuse(Reason::Unsupported, message.to_owned());
+    }
     let permissions = catalog.permissions();
     if let Some(problem) = request.add.iter().find_map(|acl| acl.check().err()) {
         return refuse(Reason::InvalidRequest, problem);
+    }
+    if request.add.iter().any(|acl| acl.principal.strip_prefix(ROLE) == Some(ANY)) {
+        return refuse(
+            Reason::InvalidRequest,
+            "Role:* matches nobody; write User:* for everybody".to_owned(),
+        );
     }
     if request.add.len() + request.remove.len() > CHANGED_MAX {
         let message =
@@ -97,6 +107,16 @@ mod tests {
         let may = |operation| catalog.permissions().judge(ann, operation, Resource::topic("orders")).0;
         assert_eq!((may(Operation::Read), may(Operation::Write)), (false, true));
         assert_eq!(catalog.level(), Level::USERS);
+    }
+
+    #[test]
+    fn roles_have_no_wildcard_and_no_members_before_the_upgrade() {
+        let add = |acl| ask(&mut Catalog::default(), AlterAcls { add: vec![acl], ..AlterAcls::default() });
+        assert_eq!(
+            add(Acl { principal: "Role:*".to_owned(), ..acl(Operation::Read) }),
+            Err(Reason::InvalidRequest)
+        );
+        assert_eq!(add(Acl::of_membership("ops", "ann")), Err(Reason::Unsupported));
     }
 
     #[test]

@@ -4,9 +4,11 @@ use core::fmt::Display;
 use std::collections::BTreeMap;
 
 use ringmain_client::scram::Mechanism;
-use ringmain_metadata::controller::check_name;
+use ringmain_metadata::config::ENCRYPTION;
+use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
+use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{
     MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, TopicState, TopicStatus,
 };
@@ -152,7 +154,12 @@ impl Service<'_> {
         mirror: &Mirror,
         metadata: &Metadata,
     ) -> Result<MirrorStatus> {
-        let (plan, mut status) = (self.plan_topics(client, mirror, metadata).await?, outline(mirror));
+        let (mut plan, mut status) = (self.plan_topics(client, mirror, metadata).await?, outline(mirror));
+        if !plan.encrypted.is_empty()
+            && let Err(problem) = self.check_encryption().await
+        {
+            plan.problems.extend(plan.encrypted.iter().map(|topic| (topic.clone(), problem.clone())));
+        }
         status.notes.extend(plan.notes());
         status.problems.extend(
             plan.problems.iter().map(|(topic, problem)| format!("topic {topic:?} is not copied: {problem}")),
@@ -183,6 +190,18 @@ impl Service<'_> {
             status.topics.push(TopicStatus { name: topic.to_string(), partitions, ..TopicStatus::default() });
         }
         Ok(status)
+    }
+
+    /// Asks the controller whether it would create an encrypted topic.
+    async fn check_encryption(&self) -> Result<()> {
+        let request = CreateTopic {
+            name: format!("dry-run-{}", self.host.random()),
+            partitions: 1,
+            replication_factor: 0,
+            configs: vec![ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }],
+            validate_only: true,
+        };
+        self.host.submit(Command::Create(request)).await
     }
 
     pub(crate) fn status(

@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_shard::encryption::KeyError;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchHeader, Batches};
@@ -195,16 +196,25 @@ impl Service<'_> {
         if log.local_start >= log.end {
             return Ok(None);
         }
-        let unreadable = |reason: Reason| format!("the last local batch cannot be read: {reason}");
-        let pieces = self.host.read(log, Offset(log.end.get() - 1)).await.map_err(unreadable)?;
+        let unreadable = |reason: String| format!("the last local batch cannot be read: {reason}");
+        let pieces = match self.host.read(log, Offset(log.end.get() - 1)).await {
+            Ok(pieces) => pieces,
+            Err(reason) => return Err(unreadable(self.explain(log.partition, reason).await)),
+        };
         let mut batches =
             pieces.iter().flat_map(|piece| Batches::new(piece).map_while(core::result::Result::ok));
         let (header, batch) = batches
             .find(|(header, _)| header.next_offset() == log.end)
-            .ok_or_else(|| unreadable(Reason::TimedOut))?;
+            .ok_or_else(|| unreadable(Reason::TimedOut.to_string()))?;
         // An adopted topic's batches still have their producers.
         let converted = crate::batches::convert(batch, Vec::new(), log.end);
         Ok(converted.ok().and_then(|converted| converted.overlap).or(Some(header)))
+    }
+
+    /// Describes why a partition cannot be read or appended to. A shard reports a missing key as [`Reason::NotLeader`].
+    async fn explain(&self, id: PartitionId, reason: Reason) -> String {
+        let lacks_key = reason == Reason::NotLeader && self.host.has_missed_key(id).await;
+        if lacks_key { KeyError::Missing.to_string() } else { reason.to_string() }
     }
 
     /// Waits until the bytes that were fetched are within the mirror's rate.
@@ -325,6 +335,7 @@ impl Service<'_> {
                         self.host.sleep(RETRY_PAUSE).await;
                     }
                     Err(reason) => {
+                        let reason = self.explain(id, reason).await;
                         return self
                             .fail(&follower, format!("records cannot be appended: {reason}").into())
                             .await;

@@ -47,6 +47,8 @@ pub trait Host {
         id: PartitionId,
         batches: Bytes,
     ) -> LocalBoxFuture<'_, core::result::Result<usize, Reason>>;
+    /// Returns whether a partition's shard has needed a master key that this node lacks.
+    fn has_missed_key(&self, id: PartitionId) -> LocalBoxFuture<'_, bool>;
     /// Tries to delete a partition's records below `offset`.
     fn delete_before(&self, id: PartitionId, offset: Offset) -> LocalBoxFuture<'_, ()>;
     /// Has each group's coordinator commit offsets. Groups that have no result can be tried again.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringmain_metadata::catalog::Topic;
-use ringmain_metadata::config::{self, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
+use ringmain_metadata::config::{self, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
 use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
 use ringmain_wire::ids::TopicId;
@@ -18,6 +18,10 @@ use crate::connection::check;
 use crate::service::local_name;
 use crate::source::{Client, Metadata};
 use crate::{Result, Service, pattern};
+
+/// The problem of a plaintext copy of an encrypted topic.
+const NOT_ENCRYPTED: &str =
+    "it is encrypted at the source, but not here; delete the topic here to copy it again";
 
 /// Kafka's codes for the resource type of topics, and for a value that is set on the topic itself.
 pub(crate) const TOPIC_RESOURCE: i8 = 2;
@@ -35,6 +39,8 @@ pub(crate) struct Plan {
     pub(crate) commands: Vec<(Rc<str>, Command)>,
     /// Why topics of the source are not copied, or not in full.
     pub(crate) problems: Vec<(Rc<str>, String)>,
+    /// The source's encrypted topics, including those whose names are in use here.
+    pub(crate) encrypted: Vec<Rc<str>>,
     /// The topics to which each note applies.
     notes: BTreeMap<String, Vec<Rc<str>>>,
 }
@@ -45,9 +51,9 @@ impl Plan {
     }
 }
 
-/// Returns whether a setting is copied only when its topic is created, so that each cluster decides on its own tier.
-fn is_for_tier(key: &str) -> bool {
-    key.starts_with("remote.") || key.starts_with("local.retention.")
+/// Returns whether a setting is copied only when its topic is created. Each cluster decides on its own tier, and encryption cannot change.
+fn is_copied_once(key: &str) -> bool {
+    key == ENCRYPTION || key.starts_with("remote.") || key.starts_with("local.retention.")
 }
 
 /// Returns the local settings for a topic with `replicas` replicas, and notes on those that differ from the source's.
@@ -92,10 +98,10 @@ fn entries(settings: Settings) -> Vec<ConfigEntry> {
 /// Returns the command that gives a topic these settings, unless it has them.
 fn alter(topic: &Topic, mut settings: Settings) -> Option<Command> {
     let is_stale = |key: &&String| {
-        !is_for_tier(key) && !key.ends_with(".throttled.replicas") && !settings.contains_key(*key)
+        !is_copied_once(key) && !key.ends_with(".throttled.replicas") && !settings.contains_key(*key)
     };
     let unset: Vec<String> = topic.configs.keys().filter(is_stale).cloned().collect();
-    settings.retain(|key, value| !is_for_tier(key) && topic.configs.get(key) != Some(value));
+    settings.retain(|key, value| !is_copied_once(key) && topic.configs.get(key) != Some(value));
     let alter =
         AlterTopic { name: topic.name.clone(), set: entries(settings), unset, ..AlterTopic::default() };
     (alter.set.len() + alter.unset.len() > 0).then_some(Command::Alter(alter))
@@ -144,7 +150,9 @@ impl Service<'_> {
         let (local, partitions) = (catalog.by_name(&local_name(mirror, name)), source.leaders.len() as u32);
         let replication_factor =
             local.map_or_else(|| default_replication_factor(&catalog), |topic| topic.replication_factor);
-        let (settings, notes) = translate(described, replication_factor);
+        let (settings, mut notes) = translate(described, replication_factor);
+        let is_encrypted = SettingsInForce::of(&settings).is_encrypted;
+        plan.encrypted.extend(is_encrypted.then(|| Rc::clone(name)));
         let mut commands = Vec::new();
         if let Some(topic) = local {
             let mirrored =
@@ -161,6 +169,11 @@ impl Service<'_> {
                     .then(|| MirrorChange::AddPartitions(topic.id, partitions).into_command()),
             );
             commands.extend(alter(topic, settings));
+            match (is_encrypted, topic.settings_in_force().is_encrypted) {
+                (true, false) => plan.problems.extend([(Rc::clone(name), NOT_ENCRYPTED.to_owned())]),
+                (false, true) => notes.push("it is encrypted here, but not at the source".to_owned()),
+                _ => {}
+            }
         } else {
             let id = TopicId::from_random([self.host.random(), self.host.random()]);
             let new = NewTopic {
@@ -178,5 +191,29 @@ impl Service<'_> {
         plan.commands.extend(commands.into_iter().map(|command| (Rc::clone(name), command)));
         notes.into_iter().for_each(|note| plan.notes.entry(note).or_default().push(Rc::clone(name)));
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_metadata::catalog::{Catalog, Change};
+
+    use super::*;
+
+    #[test]
+    fn other_settings_are_copied_although_encryption_differs() {
+        let one = |key: &str, value: &str| Settings::from([(key.to_owned(), value.to_owned())]);
+        for (local, mut source) in
+            [(one(ENCRYPTION, "on"), Settings::new()), (Settings::new(), one(ENCRYPTION, "on"))]
+        {
+            let (mut catalog, id, name) = (Catalog::default(), TopicId([1; 16]), "orders".to_owned());
+            let configs = entries(local);
+            catalog.apply(&Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs });
+            source.extend(one("retention.ms", "7"));
+            let Some(Command::Alter(change)) = alter(catalog.by_id(id).unwrap(), source) else {
+                panic!("no change")
+            };
+            assert_eq!((change.set, change.unset.len()), (entries(one("retention.ms", "7")), 0));
+        }
     }
 }

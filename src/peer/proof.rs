@@ -177,7 +177,7 @@ mod tests {
             let refused = judge(proof, true).unwrap_err();
             assert!(refused.starts_with(words), "{refused}");
         }
-        let no_certificate = Encryption { certificates: Vec::new() };
+        let no_certificate = Encryption::default();
         assert_eq!(Proof::of(Some(&no_certificate)), Proof::Certificate(None));
         assert_eq!(Proof::of(None), Proof::Plain);
     }

@@ -119,7 +119,12 @@ impl Host for Service {
     ) -> LocalBoxFuture<'_, core::result::Result<Vec<Bytes>, Reason>> {
         let read =
             self.ask(self.owner(partition), move |reply| Request::Read { partition, epoch, offset, reply });
-        read.map(|records| Ok(records?.pieces)).boxed_local()
+        Box::pin(async move {
+            // They are compared with the source's batches, which arrive in plaintext.
+            let mut pieces = read.await?.pieces;
+            self.ask(self.owner(partition), Request::Keyring).await.decrypt_pieces(&mut pieces)?;
+            Ok(pieces)
+        })
     }
 
     fn append(
@@ -129,6 +134,10 @@ impl Host for Service {
     ) -> LocalBoxFuture<'_, core::result::Result<usize, Reason>> {
         self.ask(self.owner(partition), move |reply| Request::Append { partition, batches, reply })
             .boxed_local()
+    }
+
+    fn has_missed_key(&self, id: PartitionId) -> LocalBoxFuture<'_, bool> {
+        self.ask(self.owner(id), Request::Keyring).map(|keyring| keyring.has_missed_key()).boxed_local()
     }
 
     fn delete_before(&self, id: PartitionId, offset: Offset) -> LocalBoxFuture<'_, ()> {

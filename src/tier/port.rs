@@ -10,6 +10,7 @@ use ringmain_coordinators::groups::{Answer, CommitOffsets};
 use ringmain_metadata::catalog::{Catalog, Change};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
+use ringmain_shard::encryption::Keyring;
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::partition::transactions::AbortedSet;
 use ringmain_shard::reason::Reason;
@@ -41,6 +42,8 @@ pub enum Request {
     },
     /// Reports how far partitions are uploaded. The response comes once the pins are in force.
     SetProgress(Vec<(PartitionId, Progress)>, Sender<()>),
+    /// Asks for the keys of encrypted topics.
+    Keyring(Sender<Keyring>),
     /// Asks for a number that changes whenever any partition does.
     Fingerprint(Sender<u64>),
     /// Takes a snapshot of all partitions, and starts no write until the `Thaw` with this number.

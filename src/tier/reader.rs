@@ -6,13 +6,14 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use ringmain_shard::partition::with_records;
-use ringmain_wire::batch::{Batches, RecordReader};
+use ringmain_shard::encryption::Keyring;
+use ringmain_shard::partition::{self, TimeFound, with_records};
+use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::listing::{self, Span};
 use crate::object::{self, Chunk, ObjectName};
-use crate::port::Response;
+use crate::port::{Request, Response};
 use crate::remote::{Error, Result};
 use crate::service::{Service, compute};
 
@@ -185,9 +186,10 @@ pub(crate) async fn find_time(
             };
             for chunk in index(service, &span.object).await?.iter().filter(may_have) {
                 let (batches, offsets) = (tier.chunk(&span.object, chunk).await?, offsets.clone());
-                if let Some(found) =
-                    compute(&*service.runtime, move || first_at(&batches, &offsets, time)).await
-                {
+                let keyring = service.ask(service.owner(partition), Request::Keyring).await;
+                let found =
+                    compute(&*service.runtime, move || first_at(&keyring, &batches, &offsets, time)).await;
+                if let Some(found) = found.map_err(|error| Error::Retry(error.to_string()))? {
                     return Ok(Some(found));
                 }
             }
@@ -198,13 +200,9 @@ pub(crate) async fn find_time(
 }
 
 /// Returns the first record among `offsets` at or after `time`.
-fn first_at(batches: &[u8], offsets: &Range<Offset>, time: TimestampMs) -> Option<(Offset, TimestampMs)> {
+fn first_at(keyring: &Keyring, batches: &[u8], offsets: &Range<Offset>, time: TimestampMs) -> TimeFound {
     let mut candidates =
         Batches::new(batches).map_while(Result::ok).filter(|(header, _)| header.max_timestamp >= time);
-    candidates.find_map(|(_, batch)| {
-        let reader = RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).ok()?;
-        let mut records =
-            reader.records().map_while(Result::ok).map(|record| (record.offset, record.timestamp));
-        records.find(|(offset, timestamp)| *timestamp >= time && offsets.contains(offset))
-    })
+    let find = |batch| partition::find_time(keyring, batch, time, offsets, DECOMPRESSED_BYTES_MAX);
+    candidates.find_map(|(_, batch)| find(batch).transpose()).transpose()
 }

@@ -126,6 +126,11 @@ fn address(octets: &[u8]) -> Option<String> {
         .ok()
 }
 
+/// Returns the `SubjectPublicKeyInfo` of a certificate. Unlike rustls, this also reads X.509 version 1.
+pub(super) fn public_key_of(der: &[u8]) -> Option<&[u8]> {
+    Some(x509_parser::parse_x509_certificate(der).ok()?.1.tbs_certificate.subject_pki.raw)
+}
+
 /// Returns whether the certificate `issuer` may have signed `issued`, based on their names.
 pub(super) fn is_issuer(issuer: &[u8], issued: &[u8]) -> bool {
     let read = |der| x509_parser::parse_x509_certificate(der).ok().map(|(_, read)| read);

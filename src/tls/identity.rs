@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use p12_keystore::Pkcs12Archive;
 use pkcs8::EncryptedPrivateKeyInfoRef;
-use ringmain_client::text_of;
+use ringmain_client::{KeyStoreFormat, text_of};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};
 
-use super::certificate::{Certificate, UnixSeconds, is_issuer};
+use super::certificate::{Certificate, UnixSeconds, is_issuer, public_key_of};
 use super::files::{Found, TlsError};
 use super::pem::{self, Section};
 use super::sparse_key::with_public_keys;
@@ -44,7 +44,7 @@ impl Identity {
     ) -> Result<Self, TlsError> {
         let IdentityFiles { certificate: file, key: key_file, password } = files;
         let password = password.map(password_in).transpose()?;
-        let (certificates, key) = if is_pkcs12(&file.bytes) {
+        let (certificates, key) = if KeyStoreFormat::of(&file.bytes) == Some(KeyStoreFormat::Pkcs12) {
             if let Some(key_file) = key_file {
                 let problem = format_args!("{} also contains the key", file.path.display());
                 return Err(key_file.error(problem, "leave --tls-key out"));
@@ -63,8 +63,10 @@ impl Identity {
         });
         let key = loaded.map_err(|error| {
             let problem = format_args!("its key cannot be used: {error}");
-            key_file
-                .error(problem, "use an ECDSA key (P-256 or P-384), Ed25519, or RSA with 2048 bits or more")
+            key_file.error(
+                problem,
+                "use an ECDSA key (P-256, P-384 or P-521), Ed25519, or RSA with 2048 bits or more",
+            )
         })?;
         let certificates = order_chain(certificates, &key).ok_or_else(|| {
             let problem =
@@ -101,7 +103,7 @@ fn damaged(file: &Found) -> TlsError {
 }
 
 /// Returns the password in a file: its first line.
-fn password_in(file: &Found) -> Result<String, TlsError> {
+pub(super) fn password_in(file: &Found) -> Result<String, TlsError> {
     let text = text_of(&file.bytes);
     match text.lines().next() {
         Some(password) if !password.is_empty() => Ok(password.to_owned()),
@@ -109,22 +111,9 @@ fn password_in(file: &Found) -> Result<String, TlsError> {
     }
 }
 
-/// Returns whether the bytes begin like PKCS12: a sequence whose first element is the integer 3.
-fn is_pkcs12(bytes: &[u8]) -> bool {
-    let inner = match bytes {
-        [0x30, length @ 0x80..=0x84, rest @ ..] => rest.get(usize::from(length & 0x7f)..),
-        [0x30, _, rest @ ..] => Some(rest),
-        _ => None,
-    };
-    inner.is_some_and(|inner| inner.starts_with(&[2, 1, 3]))
-}
-
-fn of_pkcs12(
-    file: &Found,
-    password: Option<&str>,
-) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
+pub(super) fn open_pkcs12(file: &Found, password: Option<&str>) -> Result<Pkcs12Archive, TlsError> {
     let read = Pkcs12Archive::from_pkcs12(&file.bytes, password.unwrap_or_default());
-    let archive = read.map_err(|error| match (error, password) {
+    read.map_err(|error| match (error, password) {
         (p12_keystore::error::Error::MacError(_), None) => {
             file.error("it has a password", "write that into a file, and name it with --tls-password-file")
         }
@@ -135,14 +124,23 @@ fn of_pkcs12(
             format_args!("this PKCS12 cannot be read: {error}"),
             "write it as PEM: openssl pkcs12 -in FILE -nodes -out node.pem",
         ),
-    })?;
-    let mut keys = archive.keys.into_iter();
+    })
+}
+
+pub(super) fn certificates_in(archive: &Pkcs12Archive) -> Vec<CertificateDer<'static>> {
+    archive.certs.iter().map(|bag| CertificateDer::from(bag.cert.as_der().to_vec())).collect()
+}
+
+fn of_pkcs12(
+    file: &Found,
+    password: Option<&str>,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), TlsError> {
+    let archive = open_pkcs12(file, password)?;
+    let mut keys = archive.keys.iter();
     let (Some(key), None) = (keys.next(), keys.next()) else {
         return Err(file.error("it has no key, or several", "export one certificate with its key"));
     };
-    let certificates =
-        archive.certs.iter().map(|bag| CertificateDer::from(bag.cert.as_der().to_vec())).collect();
-    Ok((certificates, PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into()))
+    Ok((certificates_in(&archive), PrivatePkcs8KeyDer::from(key.key.as_der().to_vec()).into()))
 }
 
 /// Returns the certificates in a file, at least one.
@@ -179,7 +177,12 @@ pub(super) fn certificates_of(file: &Found) -> Result<Vec<CertificateDer<'static
     })
 }
 
-fn sections_of(file: &Found) -> Result<Vec<Section>, TlsError> {
+pub(super) fn sections_of(file: &Found) -> Result<Vec<Section>, TlsError> {
+    if KeyStoreFormat::of(&file.bytes) == Some(KeyStoreFormat::Java) {
+        let remedy =
+            "convert it to PKCS12: keytool -importkeystore -srckeystore FILE -destkeystore store.p12";
+        return Err(file.error("it is in Java's JKS format", remedy));
+    }
     if file.bytes[0] == 0x30 {
         let remedy = "write it as PEM: openssl x509 -inform der -in FILE -out node.pem; a key: openssl pkey";
         return Err(file.error("it is DER, not PEM", remedy));
@@ -246,10 +249,8 @@ fn order_chain(
     mut certificates: Vec<CertificateDer<'static>>,
     key: &Arc<dyn SigningKey>,
 ) -> Option<Vec<CertificateDer<'static>>> {
-    let is_of_key = |certificate: &CertificateDer<'static>| {
-        CertifiedKey::new(vec![certificate.clone()], Arc::clone(key)).keys_match().is_ok()
-    };
-    let own = certificates.iter().position(is_of_key)?;
+    let public_key = key.public_key()?;
+    let own = certificates.iter().position(|certificate| public_key_of(certificate) == Some(&public_key))?;
     let mut last = certificates.swap_remove(own);
     let mut ordered = Vec::new();
     loop {

@@ -5,11 +5,14 @@
 mod authorities;
 pub mod certificate;
 mod files;
+#[cfg(test)]
+mod foreign_tests;
 mod identity;
 mod in_use;
 pub mod issue;
 mod pem;
 mod renewal;
+mod revocation;
 mod sparse_key;
 mod status;
 #[cfg(any(test, feature = "testing"))]
@@ -21,13 +24,14 @@ mod verify;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
+use ringmain_client::crypto_provider as provider;
 use ringmain_wire::ids::{NodeId, TimestampMs};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::ring::Ticketer;
 use rustls::server::{NoServerSessionStorage, ProducesTickets};
 use rustls::{ClientConfig, ServerConfig};
 
-use self::authorities::authorities_of;
+use self::authorities::Authorities;
 pub use self::certificate::node_of;
 use self::certificate::{Certificate, UnixSeconds, uri_of_node};
 use self::files::Found;
@@ -35,6 +39,8 @@ pub use self::files::TlsError;
 use self::identity::{Identity, IdentityFiles};
 use self::in_use::{CurrentCertificates, Loaded};
 use self::renewal::RenewalState;
+use self::revocation::RevocationList;
+pub use self::revocation::Revocations;
 pub use self::status::Standing;
 use self::verify::{PeerKind, Verifier};
 
@@ -52,6 +58,8 @@ pub struct TlsSettings {
     pub client_authorities: Option<PathBuf>,
     /// The CAs that must have signed the certificates of other nodes. If unset, nodes communicate without TLS.
     pub node_authorities: Option<PathBuf>,
+    /// Revocation lists of the client and node CAs.
+    pub revocation_lists: Option<PathBuf>,
     /// Whether TLS is required, except for Kafka clients on a separate port.
     pub is_required: bool,
 }
@@ -66,18 +74,10 @@ impl TlsSettings {
             password: None,
             client_authorities: None,
             node_authorities: None,
+            revocation_lists: None,
             is_required: false,
         }
     }
-}
-
-/// Returns the cryptography provider.
-#[expect(
-    deprecated,
-    reason = "ring has no post-quantum key exchange, but builds in half the time of the provider that has"
-)]
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
 }
 
 /// The TLS configurations for all connections of a node. They last as long as the node runs; the certificates they refer to are renewed in
@@ -119,7 +119,7 @@ impl Tls {
         let loaded = files.load(&provider, node, now)?;
         files.warn_if_world_readable();
         let standing = Standing::default();
-        standing.tell(loaded.identity.details.valid_until.days_from(now), false);
+        standing.tell(&loaded.identity.details, now, false);
         let in_use = Arc::new(CurrentCertificates::new(loaded));
         let judge = |peer_kind| {
             let algorithms = provider.signature_verification_algorithms;
@@ -222,6 +222,12 @@ impl Tls {
         self.settings.client_authorities.is_some()
     }
 
+    /// Returns the revocation lists, or `None` if no file is set.
+    #[must_use]
+    pub fn revocations(&self) -> Option<Revocations> {
+        self.settings.revocation_lists.as_ref().map(|_| Revocations(Arc::clone(&self.in_use)))
+    }
+
     /// Returns the certificate's status, for reporting.
     #[doc(hidden)]
     pub fn standing(&self) -> Standing {
@@ -237,6 +243,7 @@ struct Files {
     password: Option<Found>,
     client_authorities: Option<Found>,
     node_authorities: Option<Found>,
+    revocation_lists: Option<Found>,
 }
 
 impl Files {
@@ -248,13 +255,16 @@ impl Files {
             password: read(&settings.password)?,
             client_authorities: read(&settings.client_authorities)?,
             node_authorities: read(&settings.node_authorities)?,
+            revocation_lists: read(&settings.revocation_lists)?,
         })
     }
 
     fn all(&self) -> impl Iterator<Item = &Found> {
-        let Self { certificate, key, password, client_authorities, node_authorities } = self;
-        std::iter::once(certificate)
-            .chain([key, password, client_authorities, node_authorities].into_iter().flatten())
+        let Self { certificate, key, password, client_authorities, node_authorities, revocation_lists } =
+            self;
+        std::iter::once(certificate).chain(
+            [key, password, client_authorities, node_authorities, revocation_lists].into_iter().flatten(),
+        )
     }
 
     /// Parses the files. Fails unless all of them are usable.
@@ -264,23 +274,24 @@ impl Files {
         node: NodeId,
         now: UnixSeconds,
     ) -> Result<Loaded, TlsError> {
-        let Self { certificate, key, password, client_authorities, node_authorities } = self;
+        let Self { certificate, key, password, client_authorities, node_authorities, revocation_lists } =
+            self;
         let files = IdentityFiles { certificate, key: key.as_ref(), password: password.as_ref() };
         let identity = Identity::of(files, provider, now)?;
         let verifier = |file: &Option<Found>| {
-            let Some(file) = file else { return Ok(None) };
-            let roots = authorities_of(file, now)?;
-            let builder =
-                rustls::server::WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(provider));
-            let built =
-                builder.build().map_err(|error| file.error(error, "name the authorities that are needed"));
-            built.map(Some)
+            let load = |file| Authorities::load(file, password.as_ref(), now);
+            file.as_ref().map(load).transpose()
         };
         let (clients, nodes) = (verifier(client_authorities)?, verifier(node_authorities)?);
         if nodes.is_some() {
             check_node(certificate, &identity.details, node)?;
         }
-        Ok(Loaded { identity, previous: None, clients, nodes })
+        let authorities = clients.iter().chain(&nodes).flat_map(|trusted| &trusted.certificates);
+        let revocation_lists = match revocation_lists {
+            Some(file) => RevocationList::load_all(file, authorities.cloned().collect())?,
+            None => Vec::new(),
+        };
+        Ok(Loaded { identity, previous: None, clients, nodes, revocation_lists, generation: 0 })
     }
 
     fn warn_if_world_readable(&self) {

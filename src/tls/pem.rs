@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use ringmain_client::text_of;
+use ringmain_client::pem_text_of;
 
 const BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
@@ -32,11 +32,10 @@ impl Section {
 /// # Errors
 /// Returns an error that names the malformed block.
 pub(super) fn sections(file: &[u8]) -> Result<Vec<Section>, String> {
-    let text = text_of(file);
+    let text = pem_text_of(file);
     let mut sections = Vec::new();
     let mut open: Option<(usize, &str, String)> = None;
-    let end_of_line = if text.contains('\n') { '\n' } else { '\r' };
-    for (index, line) in text.split(end_of_line).map(str::trim).enumerate() {
+    for (index, line) in text.lines().map(str::trim).enumerate() {
         if let Some(label) = between(line, "-----BEGIN ") {
             if let Some((begun, label, _)) = open {
                 return Err(unfinished(label, begun));

@@ -1,26 +1,48 @@
 //! The status of the certificate in use. Shards report it but read no files, so the node updates it periodically.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::certificate::{Certificate, UnixSeconds};
 
 /// The certificate status, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
-pub struct Standing(Arc<(AtomicU64, AtomicBool)>);
+pub struct Standing(Arc<Mutex<Status>>);
+
+#[derive(Debug, Default)]
+struct Status {
+    days_left: u64,
+    is_renewal_refused: bool,
+    hosts: Vec<String>,
+}
 
 impl Standing {
-    /// Stores the remaining days, and whether the files hold a renewal that cannot be used.
-    pub(super) fn tell(&self, days_left: u64, is_renewal_refused: bool) {
-        self.0.0.store(days_left, Ordering::Relaxed);
-        self.0.1.store(is_renewal_refused, Ordering::Relaxed);
+    /// Stores the certificate in use, and whether the files hold a renewal that cannot be used.
+    pub(super) fn tell(&self, certificate: &Certificate, now: UnixSeconds, is_renewal_refused: bool) {
+        let (days_left, hosts) = (certificate.valid_until.days_from(now), certificate.hosts.clone());
+        *self.lock() = Status { days_left, is_renewal_refused, hosts };
     }
 
     /// Returns the whole days until the certificate expires.
     pub fn days_left(&self) -> u64 {
-        self.0.0.load(Ordering::Relaxed)
+        self.lock().days_left
     }
 
     /// Returns whether the files were changed to contents that cannot be used.
     pub fn is_renewal_refused(&self) -> bool {
-        self.0.1.load(Ordering::Relaxed)
+        self.lock().is_renewal_refused
+    }
+
+    /// Returns whether the certificate names a host. This is for diagnostics; no connection is accepted because of it.
+    pub fn names(&self, host: &str) -> bool {
+        let host = host.trim_matches(['[', ']']).trim_end_matches('.');
+        let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}")).unwrap_or_default();
+        self.lock()
+            .hosts
+            .iter()
+            .any(|name| name.eq_ignore_ascii_case(host) || name.eq_ignore_ascii_case(&wildcard))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Status> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

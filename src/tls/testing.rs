@@ -7,6 +7,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
+use rcgen::{
+    CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair, RevokedCertParams, SerialNumber,
+    date_time_ymd,
+};
 use ringmain_wire::ids::{NodeId, TimestampMs};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -49,6 +53,12 @@ impl Desk {
 
     pub fn issue(&self, holder: &Holder) -> Issued {
         self.authority.issue(holder, now().into(), 90)
+    }
+
+    /// Returns the CA's certificate and key.
+    pub fn ca(&self) -> Issued {
+        let read = |name: &str| fs::read_to_string(self.path(name)).unwrap();
+        Issued { certificate: read("ca.pem"), key: read("ca.key") }
     }
 
     /// Returns settings with the certificate and key of a broker at `host`.
@@ -98,4 +108,33 @@ pub fn someone() -> Holder {
 
 pub fn certificate(pem: &[u8]) -> CertificateDer<'static> {
     pem::sections(pem).unwrap().remove(0).der.into()
+}
+
+pub fn issuer(authority: &Issued) -> Issuer<'static, KeyPair> {
+    let key = KeyPair::from_pem(&authority.key).unwrap();
+    Issuer::from_ca_cert_der(&certificate(authority.certificate.as_bytes()), key).unwrap()
+}
+
+/// Returns a revocation list as PEM.
+pub fn revocation_list(authority: &Issued, revoked: &[&Issued]) -> String {
+    let entry = |issued: &&Issued| {
+        let der = certificate(issued.certificate.as_bytes());
+        let (_, read) = x509_parser::parse_x509_certificate(&der).unwrap();
+        let serial_number = SerialNumber::from_slice(read.raw_serial());
+        RevokedCertParams {
+            serial_number,
+            revocation_time: date_time_ymd(2024, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }
+    };
+    let list = CertificateRevocationListParams {
+        this_update: date_time_ymd(2024, 1, 1),
+        next_update: date_time_ymd(2024, 2, 1),
+        crl_number: SerialNumber::from_slice(&[1]),
+        issuing_distribution_point: None,
+        revoked_certs: revoked.iter().map(entry).collect(),
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    list.signed_by(&issuer(authority)).unwrap().pem().unwrap()
 }

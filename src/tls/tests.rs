@@ -11,14 +11,18 @@ use super::*;
 const DAY_MS: i64 = 86_400_000;
 /// A time at which the fixtures are valid. Encrypted fixtures, written by openssl and keytool, use the password below.
 const NOW: TimestampMs = TimestampMs(1_800_000_000_000);
-const PASSWORD: &str = "correct horse";
+pub(super) const PASSWORD: &str = "correct horse";
 
-fn load(settings: &TlsSettings) -> Result<Tls, TlsError> {
+pub(super) fn load(settings: &TlsSettings) -> Result<Tls, TlsError> {
     Tls::load(settings, NodeId(1), now())
 }
 
 /// Performs a handshake. Returns the server's certificate or the error.
-fn meet(server: Arc<ServerConfig>, client: Arc<ClientConfig>, host: &str) -> Result<Vec<u8>, rustls::Error> {
+pub(super) fn meet(
+    server: Arc<ServerConfig>,
+    client: Arc<ClientConfig>,
+    host: &str,
+) -> Result<Vec<u8>, rustls::Error> {
     let name = ServerName::try_from(host.to_owned()).unwrap();
     let mut client = Connection::from(ClientConnection::new(client, name).unwrap());
     let mut server = Connection::from(ServerConnection::new(server).unwrap());

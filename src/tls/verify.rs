@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature_with_raw_key,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::certificate::{UnixSeconds, node_of};
+use super::certificate::{UnixSeconds, node_of, public_key_of};
 use super::in_use::CurrentCertificates;
 
 /// The kind of peer that is expected.
@@ -39,6 +41,7 @@ impl Verifier {
     ) -> Result<(), Error> {
         const UNTRUSTED: Error = Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure);
         let in_use = self.in_use.get();
+        in_use.check_revocation(certificate, others, now)?;
         let moment = UnixSeconds(i64::try_from(now.as_secs()).unwrap_or(i64::MAX));
         let authorities = match self.peer_kind {
             // The HTTP gateway connects to the shards with the node's own certificate.
@@ -50,7 +53,18 @@ impl Verifier {
             // Client certificates may come from the same authority.
             PeerKind::Node => in_use.nodes.as_ref().filter(|_| node_of(certificate).is_some()),
         };
-        authorities.ok_or(UNTRUSTED)?.verify_client_cert(certificate, others, now).map(drop)
+        authorities.ok_or(UNTRUSTED)?.verify(certificate, others, now)
+    }
+
+    /// Verifies a TLS 1.3 handshake signature. It takes only the key from the certificate, because this node's own may have version 1.
+    fn verify_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = public_key_of(certificate).ok_or(CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key.into(), signed, &self.algorithms)
     }
 }
 
@@ -60,8 +74,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // The authorities may change. Without hints, clients present the certificate they have.
-        &[]
+        if self.peer_kind == PeerKind::Node { &[] } else { self.in_use.hints() }
     }
 
     fn verify_client_cert(
@@ -88,7 +101,7 @@ impl ClientCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        self.verify_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -123,7 +136,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signed, &self.algorithms)
+        self.verify_signature(message, certificate, signed)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -8,6 +8,7 @@ use browser::Browser;
 use ringmain::access::login::Demand;
 use ringmain::peer::PeerAddress;
 use ringmain::serve::{LoopbackPorts, ServeOptions, Setup};
+use ringmain_access::tokens::TokenRules;
 use ringmain_client::Security;
 use ringmain_tests::http_client::Http;
 use ringmain_tests::interop;
@@ -265,5 +266,35 @@ fn people_log_in_at_the_console_and_out_again() {
         browser.wait_for("document.querySelector('form.login') !== null");
         assert_eq!(browser.evaluate("document.getElementById('person').innerText"), json!(""));
     }
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_user_logs_in_through_the_identity_provider() {
+    let directory = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(mut browser) = Browser::start(&directory.path().join("profile")) else {
+        return skip("a_user_logs_in_through_the_identity_provider", "no Chromium");
+    };
+    let provider = interop::IdentityProvider::start(directory.path()).unwrap();
+    let [issuer, audience, user_claim, roles_claim] =
+        [&provider.url, "ringmain", "sub", "groups"].map(str::to_owned);
+    let mut oidc =
+        ringmain_oidc::Settings::new(TokenRules { issuer, audience, user_claim, roles_claim }, None).unwrap();
+    oidc.console = Some(ringmain_oidc::ConsoleClient { id: "console".to_owned(), secret: None });
+    let setup =
+        Setup::new(ServeOptions::small(directory.path().join("data"), 1)).with_logins(Demand::Required);
+    let node = setup.with_oidc(Some(oidc)).with_http((Ipv4Addr::LOCALHOST, 0).into()).start().unwrap();
+    // Another site than the provider's, as in production.
+    let address = format!("http://localhost:{}/", node.http().unwrap().port());
+
+    browser.open(&format!("{address}?code=stolen&state=foreign"));
+    browser.wait_for("document.body.innerText.includes('That login was not begun in this tab.')");
+    browser.open(&format!("{address}#/topics"));
+    browser.wait_for("document.querySelector('form.login')?.innerText.includes('single sign-on')");
+    browser.evaluate("document.querySelector('form.login button[type=button]').click()");
+    browser.wait_for("document.getElementById('person')?.innerText.includes('johndoe')");
+    assert_eq!(browser.evaluate("location.href"), json!(format!("{address}#/topics")));
+    browser.evaluate("document.querySelector('#person button').click()");
+    browser.wait_for("document.querySelector('form.login') !== null");
     node.stop().unwrap();
 }

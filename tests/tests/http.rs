@@ -438,11 +438,17 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
         let names = generated.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
         let names = names
             .filter(|name| ["ringmain_", "kafka_", "process_"].iter().any(|start| name.starts_with(start)))
-            // This node has no certificates, no tier and no mirror.
+            // This node has no certificates, no tier, no mirror and no missing key.
             .filter(|name| {
-                !["ringmain_certificate_", "ringmain_tier_", "ringmain_backup_", "ringmain_mirror_"]
-                    .iter()
-                    .any(|start| name.starts_with(start))
+                ![
+                    "ringmain_certificate_",
+                    "ringmain_tier_",
+                    "ringmain_backup_",
+                    "ringmain_mirror_",
+                    "ringmain_master_key_",
+                ]
+                .iter()
+                .any(|start| name.starts_with(start))
             });
         let mut count = 0;
         for name in names {

@@ -15,6 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("shard/", &["wal", "wire"]),
     ("client/", &["wire"]),
     ("src/access/", &["client", "shard", "wire"]),
+    ("src/oidc/", &["access", "client", "wire"]),
     ("src/tls/", &["client", "wire"]),
     ("src/metadata/", &["access", "client", "shard", "wal", "wire"]),
     ("src/coordinators/", &["metadata", "access", "shard", "wire"]),
@@ -44,12 +45,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("src/admin/", &["metadata", "access", "client", "wire"]),
-    ("src/gateway/", &["admin", "metadata", "tls", "access", "client", "shard", "wire"]),
+    ("src/gateway/", &["oidc", "admin", "metadata", "tls", "access", "client", "shard", "wire"]),
     (
         "src/server/",
         &[
             "node",
             "gateway",
+            "oidc",
             "mirror",
             "tier",
             "buckets",

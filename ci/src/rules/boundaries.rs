@@ -81,8 +81,9 @@ fn find(tree: &Tree) -> Vec<Finding> {
 
 /// Returns the lines that are compiled into the product, without comments.
 fn product<'text>(path: &str, text: &'text str) -> impl Iterator<Item = (usize, &'text str)> {
-    let is_test =
-        path.split('/').any(|part| part == "tests" || part.ends_with("tests.rs") || part == "model.rs");
+    let is_test = path.split('/').any(|part| {
+        part == "tests" || part.ends_with("tests.rs") || ["model.rs", "testing.rs"].contains(&part)
+    });
     let lines = text.lines().take_while(move |line| !is_test && !line.starts_with("mod tests {"));
     lines.enumerate().map(|(index, line)| (index + 1, line.split("//").next().unwrap_or_default()))
 }

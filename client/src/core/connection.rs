@@ -7,7 +7,8 @@ use bytes::{Buf, Bytes, BytesMut};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api, Body, FrameHeader, HEADER_BYTES, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::{ErrorBody, HelloRequest, HelloResponse};
-use ringmain_wire::native::users::{LoginRequest, LoginResponse};
+use ringmain_wire::native::users::{LoginRequest, LoginResponse, OAUTHBEARER};
+use ringmain_wire::native::vouching::Hidden;
 
 use super::Purpose;
 use super::greeting::Introduction;
@@ -52,6 +53,8 @@ pub(crate) struct Connection {
     unwritten: Vec<Purpose>,
     /// The deadline for writing `unwritten` to the socket.
     write_deadline: Duration,
+    /// The last login message with a token that was sent.
+    token: Option<Hidden>,
 }
 
 /// Each phase has its own type, so that a request cannot be sent before the handshake completes.
@@ -82,6 +85,7 @@ struct LoggingIn {
 enum LoginStep {
     Challenge(AwaitsChallenge),
     Outcome(AwaitsOutcome),
+    Token,
     Impersonated,
 }
 
@@ -119,6 +123,7 @@ impl Connection {
             queued_one_way: Vec::new(),
             unwritten: Vec::new(),
             write_deadline: Duration::MAX,
+            token: None,
         };
         connection.push(frame::encode(Api::Hello.number(), false, 0, HELLO_CORRELATION, &hello, 0));
         connection
@@ -192,6 +197,20 @@ impl Connection {
         ready.waiting.push_back(InFlight { correlation, api, deadline, purpose });
     }
 
+    /// Logs in again if the connection is ready and has used another token, so that its session does not end with the old one.
+    pub(super) fn renew_token(&mut self, message: &Hidden, deadline: Duration) {
+        if self.is_ready() && self.token.as_ref() != Some(message) {
+            self.token = Some(message.clone());
+            let body = LoginRequest { mechanism: OAUTHBEARER, message: message.0.clone() };
+            self.send(Api::Login, &body, Vec::new(), deadline, Purpose::Login);
+        }
+    }
+
+    /// Has the next renewal send its token again, after the broker has refused it. The broker may not know its key yet.
+    pub(super) fn forget_token(&mut self) {
+        self.token = None;
+    }
+
     /// Sends a request that gets no response. It is complete once it is written to the socket.
     ///
     /// # Panics
@@ -245,6 +264,12 @@ impl Connection {
                         self.send_login_message(login.message());
                         LoginStep::Challenge(login)
                     }
+                    Introduction::Token(message) => {
+                        let body = LoginRequest { mechanism: OAUTHBEARER, message: message.0.clone() };
+                        self.token = Some(message);
+                        self.push(frame::encode(Api::Login.number(), false, 0, HELLO_CORRELATION, &body, 0));
+                        LoginStep::Token
+                    }
                     Introduction::Vouch(request) => {
                         let api = Api::Vouch.number();
                         self.push(frame::encode(api, false, 0, HELLO_CORRELATION, &request, 0));
@@ -262,7 +287,7 @@ impl Connection {
                 let step = core::mem::replace(&mut self.phase, Phase::AwaitingHello(greeting));
                 let Phase::LoggingIn(LoggingIn { step, .. }) = step else { unreachable!("matched above") };
                 match step {
-                    LoginStep::Impersonated => Ok(Some(self.begin_serving(hello))),
+                    LoginStep::Token | LoginStep::Impersonated => Ok(Some(self.begin_serving(hello))),
                     LoginStep::Challenge(login) => {
                         let LoginResponse { message } = frame::decode(&body)?;
                         let (login, proof) =

@@ -2,13 +2,16 @@
 
 use core::time::Duration;
 
-use ringmain_wire::native::vouching::VouchRequest;
+use ringmain_wire::native::vouching::{Hidden, VouchRequest};
 
 use super::ClientCore;
 use super::connection::Connection;
 use crate::error::{ClientError, Fault};
 use crate::scram::AwaitsChallenge;
-use crate::security::ScramSessions;
+use crate::security::{Logins, Opening};
+
+/// How often a client looks for a new token. Brokers accept a token for 30 s after its expiry time.
+const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The identity with which all connections of a client authenticate.
 #[derive(Debug, Default)]
@@ -16,6 +19,8 @@ pub(super) struct Authenticator {
     is: AuthIdentity,
     /// Whether the broker has rejected this identity, so that retrying will not help.
     is_rejected: bool,
+    /// When to look for a new token, if the client uses tokens.
+    pub(super) token_check_at: Option<Duration>,
 }
 
 #[derive(Debug, Default)]
@@ -23,8 +28,8 @@ enum AuthIdentity {
     /// An anonymous client.
     #[default]
     Anonymous,
-    /// A user that authenticates with a password.
-    User(ScramSessions),
+    /// A user that authenticates with a password or a token.
+    User(Logins),
     /// A caller that the same node's gateway has authenticated.
     Impersonated(VouchRequest),
 }
@@ -34,6 +39,8 @@ enum AuthIdentity {
 pub(super) enum Introduction {
     /// A SCRAM login: this message first, then the proof.
     Login(AwaitsChallenge),
+    /// A login with a token: only this message.
+    Token(Hidden),
     /// Impersonation, which takes a single request.
     Vouch(VouchRequest),
 }
@@ -42,7 +49,10 @@ impl Authenticator {
     fn auth_step(&mut self) -> Option<Introduction> {
         match &mut self.is {
             AuthIdentity::Anonymous => None,
-            AuthIdentity::User(logins) => Some(Introduction::Login(logins.begin())),
+            AuthIdentity::User(logins) => Some(match logins.begin() {
+                Opening::Scram(login) => Introduction::Login(login),
+                Opening::Token(message) => Introduction::Token(Hidden(message.into_bytes())),
+            }),
             AuthIdentity::Impersonated(request) => Some(Introduction::Vouch(request.clone())),
         }
     }
@@ -55,9 +65,27 @@ impl Authenticator {
 }
 
 impl ClientCore {
-    /// Makes new connections authenticate with a password.
-    pub(crate) fn log_in(&mut self, logins: ScramSessions) {
+    /// Makes new connections authenticate with a password or a token.
+    pub(crate) fn log_in(&mut self, logins: Logins) {
+        self.authenticator.token_check_at = logins.uses_tokens().then_some(Duration::ZERO);
         self.authenticator.is = AuthIdentity::User(logins);
+    }
+
+    /// Sends the current token on the connections that have an older one.
+    pub(super) fn renew_tokens(&mut self, now: Duration) {
+        let Some(check_at) = self.authenticator.token_check_at.as_mut().filter(|at| **at <= now) else {
+            return;
+        };
+        *check_at = now + TOKEN_CHECK_INTERVAL;
+        let Some(Introduction::Token(message)) = self.authenticator.auth_step() else { return };
+        let timeout = self.config.request_timeout;
+        for lane in self.links.lanes() {
+            if let Some(connection) = self.links.connection_mut(lane) {
+                // The response comes after those of earlier requests, which may be parked.
+                let earliest = connection.response_deadline().map_or(now, |deadline| deadline.max(now));
+                connection.renew_token(&message, earliest.saturating_add(timeout));
+            }
+        }
     }
 
     /// Makes new connections act on behalf of a caller that the gateway has already authenticated.

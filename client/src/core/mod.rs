@@ -168,6 +168,7 @@ pub(crate) enum Purpose {
         includes_leaders: bool,
     },
     Pulse,
+    Login,
     Request(RequestId),
     Ends(RequestId),
     Inquiry(RequestId),
@@ -269,6 +270,7 @@ impl ClientCore {
         .into_iter()
         .flatten()
         .chain(self.probe_deadline(now))
+        .chain(self.authenticator.token_check_at)
         .chain(producers)
         .chain(consumers)
         .min()

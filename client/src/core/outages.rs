@@ -47,7 +47,7 @@ pub(super) struct Outages {
     /// Unreachable nodes, each with the start of the outage and whether it was reported.
     unreachable_nodes: BTreeMap<NodeId, (Duration, bool)>,
     unreported: VecDeque<Outage>,
-    /// When and why a broker at capacity last rejected a connection, unless one has succeeded since.
+    /// When and why a broker last rejected a connection, unless one has succeeded since.
     last_rejection: Option<(Duration, String)>,
 }
 
@@ -60,8 +60,8 @@ impl Outages {
         }
     }
 
-    /// Handles a connection rejected by a broker at capacity.
-    pub(super) fn handle_at_capacity(&mut self, now: Duration, endpoint: &Endpoint, reason: &str) {
+    /// Handles a connection that a broker has rejected, because it is at capacity or no longer accepts the credentials.
+    pub(super) fn handle_rejected(&mut self, now: Duration, endpoint: &Endpoint, reason: &str) {
         self.handle_lost(endpoint, reason);
         self.last_rejection = Some((now, reason.to_owned()));
     }
@@ -105,6 +105,16 @@ impl Outages {
     /// Records that a node is reachable.
     pub(super) fn handle_reached(&mut self, node: NodeId) {
         self.unreachable_nodes.remove(&node);
+    }
+
+    /// Like [`explain`](Self::explain), for the outcome of a request.
+    pub(super) fn explained<T>(
+        &self,
+        now: Duration,
+        mut outcome: Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        outcome.as_mut().err().into_iter().for_each(|error| self.explain(now, error));
+        outcome
     }
 
     pub(super) fn poll(&mut self) -> Option<Outage> {

@@ -23,7 +23,10 @@ impl ClientCore {
 
     /// Returns the next event that a caller may be waiting for.
     pub fn poll_event(&mut self) -> Option<Event> {
-        let answered = |(request, outcome)| Event::Answered { request, outcome };
+        let answered = |(request, outcome)| Event::Answered {
+            request,
+            outcome: self.outages.explained(self.breaker.now(), outcome),
+        };
         self.events.pop_front().or_else(|| self.requests.poll_answer().map(answered))
     }
 
@@ -34,7 +37,8 @@ impl ClientCore {
 
     /// Returns the next raw response to [`ClientCore::inquire`].
     pub(crate) fn poll_admin_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
-        self.admin_requests.poll_answer()
+        let (request, outcome) = self.admin_requests.poll_answer()?;
+        Some((request, self.outages.explained(self.breaker.now(), outcome)))
     }
 
     /// Returns the next report of a lost or restored connection.

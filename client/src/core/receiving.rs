@@ -62,6 +62,15 @@ impl ClientCore {
             Purpose::Metadata { includes_leaders } => self.handle_metadata(now, includes_leaders, body),
             // Only the arrival of the response matters.
             Purpose::Pulse => Ok(()),
+            Purpose::Login => {
+                if body.is_err() {
+                    self.links
+                        .connection_mut(lane)
+                        .into_iter()
+                        .for_each(connection::Connection::forget_token);
+                }
+                Ok(())
+            }
             Purpose::Request(id) => {
                 let refused = body.as_ref().err();
                 if refused.is_some_and(|error| error.code() == ErrorCode::NotLeader) {
@@ -282,8 +291,11 @@ impl ClientCore {
             }
             return;
         }
-        if let Some(error) = no_room.filter(|_| self.ever_ready && !matches!(lane, Lane::Pulse(_))) {
-            self.outages.handle_at_capacity(now, &endpoint, &reason);
+        let is_reconnecting = self.ever_ready && !matches!(lane, Lane::Pulse(_));
+        if is_reconnecting && matches!(error, Some(ClientError::Refused { .. })) {
+            self.outages.handle_rejected(now, &endpoint, &reason);
+        }
+        if let Some(error) = no_room.filter(|_| is_reconnecting) {
             if matches!(lane, Lane::Control | Lane::Requests(_)) {
                 self.breaker.handle_no_connection(now, error);
             }
@@ -325,7 +337,7 @@ impl ClientCore {
     fn handle_lost(&mut self, now: Duration, purpose: Purpose) {
         match purpose {
             Purpose::Metadata { .. } => self.metadata.in_flight = false,
-            Purpose::Pulse => {}
+            Purpose::Pulse | Purpose::Login => {}
             Purpose::Request(id) => self.requests.handle_lost(now, id),
             Purpose::Ends(id) => self.ends.handle_lost(id),
             Purpose::Inquiry(id) => self.admin_requests.handle_lost(id),

@@ -46,6 +46,7 @@ impl ClientCore {
             self.effects.extend(self.links.connection(lane).map(|connection| Effect::Close { connection }));
             self.fail_link(now, lane, None, "no answer in time".to_owned());
         }
+        self.renew_tokens(now);
         self.probe_nodes(now);
         self.leave_if_leaderless(now);
         self.requests.handle_timeout(now);

@@ -108,7 +108,7 @@ async fn run_connection(
     segments: mpsc::UnboundedReceiver<Vec<Bytes>>,
 ) {
     let problem = |error: &io::Error| shared.tls.as_ref()?.problem(error);
-    let stream = match connect(&endpoint, shared.tls.as_ref()).await {
+    let stream = match connect(&endpoint, shared.tls.as_ref(), shared.sends_tokens).await {
         Ok(stream) => stream,
         Err(error) => {
             return shared.command(|state, now| match problem(&error) {
@@ -137,7 +137,7 @@ async fn run_connection(
     });
 }
 
-async fn connect(endpoint: &Endpoint, tls: Option<&Tls>) -> io::Result<Stream> {
+async fn connect(endpoint: &Endpoint, tls: Option<&Tls>, sends_tokens: bool) -> io::Result<Stream> {
     let addresses = match endpoint.host.parse::<IpAddr>() {
         Ok(address) => vec![SocketAddr::new(address, endpoint.port)],
         Err(_) => {
@@ -147,8 +147,17 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Tls>) -> io::Result<Stream> {
         }
     };
     let stream = connect_first(addresses, TcpStream::connect).await?;
+    if sends_tokens && tls.is_none() && !is_within_host(stream.local_addr()?.ip(), stream.peer_addr()?.ip()) {
+        return Err(io::Error::other(
+            "a token is sent to another host only over TLS; give the broker's certificate authority with --ca",
+        ));
+    }
     stream.set_nodelay(true)?;
     Stream::new(stream, &endpoint.host, tls).await
+}
+
+fn is_within_host(local: IpAddr, remote: IpAddr) -> bool {
+    remote.to_canonical().is_loopback() || remote == local
 }
 
 /// Relays bytes in both directions until the other side closes the connection.

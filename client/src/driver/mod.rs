@@ -43,7 +43,7 @@ use crate::core::{
     RequestId,
 };
 use crate::error::ClientError;
-use crate::security::{ScramSessions, Security, Tls};
+use crate::security::{Login, Logins, Security, Tls};
 
 pub use self::consumer::{Consumer, Start};
 pub use self::group::{Chunk, Committer, DeadLetters, Job, Jobs, PoolError, WorkerPool};
@@ -116,7 +116,7 @@ impl Client {
         let request_timeout = config.request_timeout;
         let mut core = ClientCore::new(config, bootstrap, seed());
         if let Some(login) = security.login() {
-            core.log_in(ScramSessions::new(login.clone(), &secret()?));
+            core.log_in(Logins::new(login.clone(), &secret()?));
         }
         if let Some(impersonation) = security.impersonation() {
             core.impersonate(impersonation.request.clone());
@@ -139,6 +139,7 @@ impl Client {
             epoch: Instant::now(),
             request_timeout,
             tls: security.tls().cloned(),
+            sends_tokens: security.login().is_some_and(Login::uses_tokens),
             turned_away: security.impersonation().map(|impersonation| impersonation.turned_away.clone()),
         });
         tokio::spawn(carrier::carry(Arc::clone(&shared)));
@@ -245,6 +246,7 @@ struct Shared {
     request_timeout: Duration,
     /// The TLS settings of all connections.
     tls: Option<Tls>,
+    sends_tokens: bool,
     /// Notified when the broker rejects the identity that the connections use.
     turned_away: Option<watch::Sender<bool>>,
 }

@@ -3,6 +3,8 @@
 mod login;
 mod pem;
 mod problem;
+mod provider;
+mod trust;
 
 use core::fmt;
 use std::fs;
@@ -12,17 +14,17 @@ use std::sync::Arc;
 
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::vouching::VouchRequest;
-use rustls::RootCertStore;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::sync::watch;
 
 use crate::error::ClientError;
 
 pub use self::login::Login;
-pub(crate) use self::login::ScramSessions;
-pub use self::pem::text_of;
-pub use self::problem::TlsProblem;
+pub(crate) use self::login::{Logins, Opening};
+pub use self::pem::{KeyStoreFormat, pem_text_of, text_of};
+pub use self::problem::{TlsProblem, is_ca_as_end_entity, is_version_1};
+pub use self::provider::crypto_provider;
+use self::trust::Trust;
 
 /// The security settings for [`Client::connect_with`](crate::Client::connect_with). The default is no encryption and no authentication.
 #[derive(Clone, Debug, Default)]
@@ -44,7 +46,8 @@ pub(crate) struct ImpersonationAuth {
 /// Clones share the loaded data; a renewed file affects only values that are loaded afterwards.
 #[derive(Clone)]
 pub struct Tls {
-    trusted: Arc<RootCertStore>,
+    /// `None` if `config` has its own rules.
+    trusted: Option<Arc<Trust>>,
     has_certificate: bool,
     config: Arc<rustls::ClientConfig>,
 }
@@ -161,7 +164,7 @@ impl Tls {
     #[doc(hidden)]
     pub fn from_rustls(config: Arc<rustls::ClientConfig>) -> Self {
         let has_certificate = config.client_auth_cert_resolver.has_certs();
-        Self { trusted: Arc::new(RootCertStore::empty()), has_certificate, config }
+        Self { trusted: None, has_certificate, config }
     }
 
     /// Returns the rustls configuration, for the load generator's own connections. May change with any release of rustls.
@@ -187,15 +190,12 @@ impl Tls {
     }
 
     fn with_roots(certificates: Vec<CertificateDer<'static>>, name: &str) -> Result<Self, ClientError> {
-        let mut trusted = RootCertStore::empty();
-        // Host stores contain some certificates that can no longer be parsed.
-        let (added, _) = trusted.add_parsable_certificates(certificates);
-        if added == 0 {
-            return Err(invalid(format!("{name} has no certificate of an authority that can be trusted")));
-        }
-        let trusted = Arc::new(trusted);
-        let config = builder(&trusted).with_no_client_auth();
-        Ok(Self { trusted, has_certificate: false, config: Arc::new(config) })
+        let trusted = Trust::new(certificates).map(Arc::new);
+        let trusted = trusted.ok_or_else(|| {
+            invalid(format!("{name} has no certificate of an authority that can be trusted"))
+        })?;
+        let config = builder(Arc::clone(&trusted)).with_no_client_auth();
+        Ok(Self { trusted: Some(trusted), has_certificate: false, config: Arc::new(config) })
     }
 
     fn with_client_certificate(
@@ -205,11 +205,17 @@ impl Tls {
         name: &str,
         key_name: &str,
     ) -> Result<Self, ClientError> {
-        let config = builder(&self.trusted).with_client_auth_cert(certificates, key).map_err(|error| {
+        let trusted =
+            self.trusted.clone().ok_or_else(|| invalid("this configuration is final".to_owned()))?;
+        let config = builder(trusted).with_client_auth_cert(certificates, key).map_err(|error| {
             invalid(match error {
                 rustls::Error::InconsistentKeys(_) => {
                     format!("{key_name} is not the key of the first certificate in {name}")
                 }
+                error if is_version_1(&error) => format!(
+                    "the certificate in {name} has X.509 version 1; have it issued again with an extension: openssl x509 -req … \
+                     -extfile <(echo extendedKeyUsage=clientAuth)"
+                ),
                 other => format!("{key_name} cannot be used with {name}: {other}"),
             })
         })?;
@@ -222,23 +228,20 @@ impl fmt::Debug for Tls {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { trusted, has_certificate, .. } = self;
         let mut out = out.debug_struct("Tls");
-        out.field("trusted", &trusted.len()).field("has_certificate", has_certificate).finish_non_exhaustive()
+        out.field("trusted", &trusted.as_ref().map_or(0, |trust| trust.certificates.len()))
+            .field("has_certificate", has_certificate)
+            .finish_non_exhaustive()
     }
 }
 
 fn builder(
-    trusted: &Arc<RootCertStore>,
+    trusted: Arc<Trust>,
 ) -> rustls::ConfigBuilder<rustls::ClientConfig, rustls::client::WantsClientCert> {
-    rustls::ClientConfig::builder_with_provider(Arc::new(provider()))
+    rustls::ClientConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .expect("ring has ciphers for both versions")
-        .with_root_certificates(Arc::clone(trusted))
-}
-
-/// Returns a fixed crypto provider, regardless of the default that the program has installed.
-#[expect(deprecated, reason = "what makes keys that also quantum computers cannot find takes 30 s to build")]
-fn provider() -> CryptoProvider {
-    rustls::crypto::ring::default_provider()
+        .dangerous()
+        .with_custom_certificate_verifier(trusted)
 }
 
 /// Returns a file's name, for messages, and its contents.

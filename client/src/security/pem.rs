@@ -31,12 +31,17 @@ pub(super) fn key(name: &str, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Cl
         None if has(&text, "BEGIN CERTIFICATE") => {
             Err(invalid(format!("{name} has a certificate and no key; the two may be swapped")))
         }
-        None => Err(invalid(format!("{name} has no key in the PEM format"))),
+        None => Err(invalid(
+            explain_key_store(name, bytes).unwrap_or_else(|| format!("{name} has no key in the PEM format")),
+        )),
     }
 }
 
 /// Returns a message that explains why no certificate was found.
 fn explain_missing(name: &str, bytes: &[u8], text: &[u8]) -> String {
+    if let Some(message) = explain_key_store(name, bytes) {
+        return message;
+    }
     // The first bytes of a DER certificate longer than 127 bytes.
     if let [0x30, 0x81..=0x83, ..] = bytes {
         let convert = format!("openssl x509 -inform der -in {name} -out ca.pem");
@@ -48,14 +53,56 @@ fn explain_missing(name: &str, bytes: &[u8], text: &[u8]) -> String {
     format!("{name} has no certificate in the PEM format")
 }
 
+fn explain_key_store(name: &str, bytes: &[u8]) -> Option<String> {
+    let to_pem = |file| format!("openssl pkcs12 -in {file} -nodes -out store.pem");
+    Some(match KeyStoreFormat::of(bytes)? {
+        KeyStoreFormat::Pkcs12 => format!("{name} is in the PKCS12 format; convert it: {}", to_pem(name)),
+        KeyStoreFormat::Java => format!(
+            "{name} is in Java's JKS format; convert it: keytool -importkeystore -srckeystore {name} -destkeystore store.p12 && {}",
+            to_pem("store.p12")
+        ),
+    })
+}
+
+/// A binary format for keys and certificates.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyStoreFormat {
+    /// PKCS12, which keytool writes since Java 9 whatever the file is called.
+    Pkcs12,
+    /// JKS or JCEKS.
+    Java,
+}
+
+impl KeyStoreFormat {
+    /// Recognizes a file by its first bytes.
+    pub fn of(bytes: &[u8]) -> Option<Self> {
+        let sequence = match bytes {
+            [0xfe, 0xed, 0xfe, 0xed, ..] | [0xce, 0xce, 0xce, 0xce, ..] => return Some(Self::Java),
+            [0x30, length @ 0x80..=0x84, rest @ ..] => rest.get(usize::from(length & 0x7f)..)?,
+            [0x30, _, rest @ ..] => rest,
+            _ => return None,
+        };
+        // The first element is the version, 3.
+        sequence.starts_with(&[2, 1, 3]).then_some(Self::Pkcs12)
+    }
+}
+
+/// Decodes PEM files that may have been concatenated, each with a byte order mark or without a final newline.
+#[doc(hidden)]
+pub fn pem_text_of(file: &[u8]) -> String {
+    let text = text_of(file).replace('\u{feff}', "").replace("\r\n", "\n").replace('\r', "\n");
+    text.replace("----------BEGIN ", "-----\n-----BEGIN ")
+}
+
 fn has(text: &[u8], needle: &str) -> bool {
     text.windows(needle.len()).any(|window| window == needle.as_bytes())
 }
 
 /// Returns the lines without the leading and trailing spaces that editors add.
 fn lines(bytes: &[u8]) -> Vec<u8> {
-    let text = text_of(bytes);
-    let lines = text.split(['\n', '\r']).map(str::trim).filter(|line| !line.is_empty());
+    let text = pem_text_of(bytes);
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
     lines.flat_map(|line| [line.as_bytes(), b"\n"]).flatten().copied().collect()
 }
 
@@ -93,6 +140,7 @@ mod tests {
             (two.replace('\n', " \t\n    ").into_bytes(), 2),
             (two.trim_end().to_owned().into_bytes(), 2),
             (format!("\u{feff}{CERTIFICATE}").into_bytes(), 1),
+            (format!("\u{feff}{}", CERTIFICATE.trim_end()).repeat(3).into_bytes(), 3),
             (wide(u16::to_le_bytes), 1),
             (wide(u16::to_be_bytes), 1),
         ] {
@@ -109,6 +157,8 @@ mod tests {
             (&b""[..], "a has no certificate in the PEM format"),
             (b"\xff\xfe\x00", "a has no certificate in the PEM format"),
             (b"\x30\x82\x01\x02", "a is in the DER format; convert it: openssl x509 "),
+            (b"\x30\x82\x01\x02\x02\x01\x03", "a is in the PKCS12 format; convert it: openssl pkcs12 "),
+            (b"\xfe\xed\xfe\xed", "a is in Java's JKS format; convert it: keytool "),
             (KEY.as_bytes(), "a has a key and no certificate; "),
             (&CERTIFICATE.as_bytes()[..40], "a certificate in a is damaged: "),
         ] {

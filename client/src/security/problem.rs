@@ -9,6 +9,8 @@ use crate::error::Fault;
 
 /// The webpki error for an authority's certificate used as an end-entity certificate. rustls has no variant for it.
 const CA_USED_AS_END_ENTITY: &str = "CaUsedAsEndEntity";
+/// The webpki error for X.509 versions before 3.
+const UNSUPPORTED_VERSION: &str = "UnsupportedCertVersion";
 const SECONDS_PER_DAY: u64 = 24 * 60 * 60;
 
 /// The reason a TLS connection failed.
@@ -34,6 +36,8 @@ pub enum TlsProblem {
     },
     /// The broker presents an authority's certificate, which is for issuing others, as its own.
     Authority,
+    /// The broker's certificate has X.509 version 1, which cannot name hosts.
+    Version1,
     /// The broker requires a client certificate, and this client has none.
     CertificateDemanded,
     /// The broker does not accept this client's certificate.
@@ -82,6 +86,7 @@ impl TlsProblem {
                 days: not_before.as_secs().saturating_sub(time.as_secs()) / SECONDS_PER_DAY,
             },
             CertificateError::Other(error) if error.to_string() == CA_USED_AS_END_ENTITY => Self::Authority,
+            CertificateError::Other(error) if error.to_string() == UNSUPPORTED_VERSION => Self::Version1,
             other => Self::Other { reason: other.to_string() },
         }
     }
@@ -119,12 +124,13 @@ impl TlsProblem {
             }
             Self::Expired { .. } => "renew it",
             Self::NotYetValid { .. } => "see whether the clocks of both hosts are right",
-            Self::Authority => {
-                "have the authority issue one for the broker, as `ringmain generate certificates` does"
+            Self::Authority => "trust that very certificate, or have the authority issue one for the broker",
+            Self::Version1 => {
+                "have it issued again with the broker's names: openssl x509 -req … -extfile <(echo subjectAltName=DNS:NAME)"
             }
             Self::CertificateDemanded => "give this client a certificate and its key",
             Self::CertificateRefused { .. } => {
-                "use one that has not expired, of an authority that the broker trusts"
+                "use one that is neither expired nor revoked, of an authority that the broker trusts"
             }
             Self::NotSpoken | Self::HungUp => "switch TLS on in the broker, or connect without it",
             Self::Other { .. } => "see the broker's log",
@@ -138,6 +144,7 @@ impl TlsProblem {
             | Self::Expired { .. }
             | Self::NotYetValid { .. }
             | Self::Authority
+            | Self::Version1
             | Self::Other { .. } => Fault::Fatal,
             Self::Untrusted
             | Self::CertificateDemanded
@@ -160,6 +167,7 @@ impl fmt::Display for TlsProblem {
                 write!(out, "its certificate is not valid yet ({days} days to go)")
             }
             Self::Authority => out.write_str("its certificate is that of an authority itself"),
+            Self::Version1 => out.write_str("its certificate has X.509 version 1, which names no hosts"),
             Self::CertificateDemanded => out.write_str("it takes only clients with a certificate"),
             Self::CertificateRefused { reason } => {
                 write!(out, "it does not accept this client's certificate ({reason})")
@@ -171,6 +179,22 @@ impl fmt::Display for TlsProblem {
 }
 
 impl std::error::Error for TlsProblem {}
+
+/// Returns whether a certificate was refused because it is a CA certificate.
+#[doc(hidden)]
+pub fn is_ca_as_end_entity(error: &Error) -> bool {
+    is_from_webpki(error, CA_USED_AS_END_ENTITY)
+}
+
+/// Returns whether a certificate was refused because it has X.509 version 1.
+#[doc(hidden)]
+pub fn is_version_1(error: &Error) -> bool {
+    is_from_webpki(error, UNSUPPORTED_VERSION)
+}
+
+fn is_from_webpki(error: &Error, name: &str) -> bool {
+    matches!(error, Error::InvalidCertificate(CertificateError::Other(error)) if error.to_string() == name)
+}
 
 /// Extracts `localhost` from webpki's `DnsName("localhost")`. Returns `None` for other kinds of names, which are never dialled.
 fn dialled_name(name: &str) -> Option<String> {

@@ -57,7 +57,7 @@ impl Authority {
         clients: Option<&Self>,
         versions: &[&'static SupportedProtocolVersion],
     ) -> TlsAcceptor {
-        let provider = Arc::new(super::provider());
+        let provider = super::crypto_provider();
         let config = rustls::ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_protocol_versions(versions)
             .unwrap();

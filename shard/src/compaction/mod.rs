@@ -19,6 +19,7 @@ use ringmain_wal::segment::IndexBuilder;
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
+use crate::encryption::{KeyError, Keyring};
 use crate::event::FileError;
 use crate::inspection::InspectionDamage;
 use crate::partition::epochs::EpochTable;
@@ -57,6 +58,8 @@ pub struct CompactionRequest {
     pub keys_max: usize,
     /// The hash key. Without it, an attacker cannot construct two keys with the same digest.
     pub secret: LogSalt,
+    /// The keys for encrypted batches.
+    pub keyring: Keyring,
     /// The rate limit for reading and writing, in bytes per second.
     pub bytes_per_second: u64,
 }
@@ -106,6 +109,13 @@ pub enum CompactionError {
         path: String,
         /// The IO error.
         error: FileError,
+    },
+    /// A batch cannot be decrypted. Skipping it could let a deleted value reappear.
+    Key {
+        /// The file's path, relative to the data directory.
+        path: String,
+        /// The cause.
+        error: KeyError,
     },
     /// The compaction was cancelled.
     Cancelled,

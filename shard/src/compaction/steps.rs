@@ -1,5 +1,7 @@
 //! The state machine that sequences the file operations of a compaction.
 
+use std::borrow::Cow;
+
 use ringmain_wal::names::{partition_directory, segment_file_name};
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchHeader, emptied};
@@ -9,6 +11,7 @@ use super::batch_filter::{RecordFilter, Retained};
 use super::output::Output;
 use super::{Compacted, CompactionError, CompactionEvent, CompactionRequest, Replacement};
 use crate::effect::{FileId, FileOperation, OpenMode, WriteSync};
+use crate::encryption::is_encrypted;
 use crate::event::{FileError, FileOutcome};
 use crate::inspection::walk::{Progress, SegmentScanner};
 
@@ -189,11 +192,16 @@ impl Compaction {
 
     fn handle_chunk(&mut self, bytes: &[u8]) -> Step {
         let Self { walk, record_filter, output, batch, request, .. } = self;
-        let mut has_capacity = true;
+        let (mut has_capacity, mut key_error) = (true, None);
+        let mut decrypt = |batch: &[u8]| -> Option<Vec<u8>> {
+            request.keyring.decrypt(batch).map_err(|error| key_error = Some(error)).ok().map(Cow::into_owned)
+        };
         let progress = match output {
-            None => walk.handle_read(bytes, &mut |header, batch| {
-                has_capacity = has_capacity
-                    && (header.next_offset() <= record_filter.upto() || record_filter.note(header, batch));
+            None => walk.handle_read(bytes, &mut |header, original| {
+                if has_capacity && header.next_offset() > record_filter.upto() {
+                    let plain = is_encrypted(header).then(|| decrypt(original)).flatten();
+                    has_capacity = record_filter.note(header, plain.as_deref().unwrap_or(original));
+                }
             }),
             Some(output) => walk.handle_read(bytes, &mut |header, original| {
                 batch.clear();
@@ -201,8 +209,19 @@ impl Compaction {
                     let emptied = request.aborted.has(header).then(|| emptied(header));
                     return output.push(emptied.as_ref().map_or(original, |emptied| emptied));
                 }
-                match record_filter.filter_batch(header, original, batch) {
+                let plain = is_encrypted(header).then(|| decrypt(original)).flatten();
+                match record_filter.filter_batch(header, plain.as_deref().unwrap_or(original), batch) {
                     Retained::Whole => output.push(original),
+                    Retained::Part if plain.is_some() => {
+                        let header = BatchHeader::parse(batch).expect("it was just written");
+                        output.push(
+                            &request
+                                .keyring
+                                .encrypt(&header, batch)
+                                .expect("a keyring that decrypts has a key")
+                                .1,
+                        );
+                    }
                     Retained::Part => output.push(batch),
                     Retained::Nothing if may_be_resent(header, &request.remembered) => {
                         output.push(&emptied(header));
@@ -211,6 +230,9 @@ impl Compaction {
                 }
             }),
         };
+        if let Some(error) = key_error {
+            return self.end(Err(CompactionError::Key { path: self.source_path(), error }));
+        }
         match progress {
             Progress::Damaged { position, reason } => {
                 let path = self.source_path();

@@ -159,6 +159,7 @@ impl Log {
             now: TimestampMs(now),
             delete_retention_ms: RETENTION_MS,
             keys_max,
+            keyring: Default::default(),
             secret: LogSalt(1),
             bytes_per_second: 1,
         }

@@ -14,6 +14,7 @@ mod isolation;
 mod needed;
 mod replayed;
 mod replicated;
+mod time_search;
 mod visible;
 
 use std::collections::VecDeque;
@@ -21,7 +22,7 @@ use std::collections::VecDeque;
 use crate::reason::Reason;
 use bytes::Bytes;
 use ringmain_wal::state::{PartitionState, RecentBatch, SegmentExtent};
-use ringmain_wire::batch::{BatchHeader, RecordReader};
+use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use self::epochs::EpochTable;
@@ -34,6 +35,7 @@ use self::transactions::Transactions;
 use crate::replica::position::Position;
 
 pub use self::isolation::{Isolation, blank_aborted};
+pub use self::time_search::{TimeFound, find_time};
 pub use self::visible::with_records;
 
 /// Sizes in bytes of the parts of a logged state: the fixed part including the entry header, one segment, and one leader epoch.
@@ -547,30 +549,6 @@ impl Partition {
             return Ok(Located::Tail);
         }
         Ok(self.segments.at(offset).map_or(Located::Tail, |extent| Located::Segment(*extent)))
-    }
-
-    /// Returns the offset and timestamp of the first committed in-memory record at or after `timestamp`. Decodes only the batch that holds
-    /// it, decompressing at most `decompressed_bytes_max`.
-    pub fn find_timestamp(
-        &self,
-        timestamp: TimestampMs,
-        decompressed_bytes_max: usize,
-    ) -> Option<(Offset, TimestampMs)> {
-        let candidates = self
-            .tail
-            .from(self.log_start)
-            .take_while(|batch| batch.next_offset <= self.high_watermark)
-            .filter(|batch| batch.max_timestamp >= timestamp);
-        for batch in candidates {
-            // A batch with malformed records is unreadable for everyone, so continue with the next one.
-            let Ok(mut records) = RecordReader::new(&batch.bytes, decompressed_bytes_max) else { continue };
-            while let Some(Ok(record)) = records.next() {
-                if record.timestamp >= timestamp && record.offset >= self.log_start {
-                    return Some((record.offset, record.timestamp));
-                }
-            }
-        }
-        None
     }
 
     fn rebuild_producers(&mut self) {

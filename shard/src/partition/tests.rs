@@ -3,7 +3,10 @@ use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::NodeId;
 
 use super::testing::{batch, header};
+use ringmain_wire::batch::RecordReader;
+
 use super::*;
+use crate::encryption::Keyring;
 
 fn place(sequence: u64) -> LogPosition {
     LogPosition { generation: Generation(1), sequence: Sequence(sequence) }
@@ -123,9 +126,9 @@ fn producers_outlive_their_records() {
 #[test]
 fn finds_the_first_record_of_a_time() {
     let partition = partition(2, 2);
-    let found = partition.find_timestamp(TimestampMs(1_001), 1 << 20);
+    let found = partition.find_timestamp(&Keyring::default(), TimestampMs(1_001), 1 << 20).unwrap();
     assert_eq!(found, Some((Offset(1), TimestampMs(1_001))));
-    assert_eq!(partition.find_timestamp(TimestampMs(5_000), 1 << 20), None);
+    assert_eq!(partition.find_timestamp(&Keyring::default(), TimestampMs(5_000), 1 << 20), Ok(None));
 }
 
 /// Returns the extent of a segment that holds the batches of `partition` from `from` up to `end`.

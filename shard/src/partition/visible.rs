@@ -9,6 +9,7 @@ use ringmain_wire::ids::Offset;
 use super::tail::TailBatch;
 use super::{Located, Partition};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
+use crate::encryption::last_record_offset;
 
 impl Partition {
     /// Reads whole in-memory batches, from the one that contains `offset` up to the high watermark. Reads at most `bytes_max`, but at least
@@ -125,5 +126,8 @@ fn has_record_from(header: &BatchHeader, batch: &[u8], offset: Offset) -> bool {
     };
     is_whole
         || header.base_offset >= offset
-        || !RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).is_ok_and(is_below)
+        || match last_record_offset(header, batch) {
+            Some(last) => last >= offset,
+            None => !RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).is_ok_and(is_below),
+        }
 }

@@ -238,6 +238,7 @@ impl Store {
                 (path, format!("damaged at byte {position}: {reason}; its partition is not compacted"))
             }
             Err(CompactionError::Failed { path, error }) => (path, format!("cannot be compacted: {error}")),
+            Err(CompactionError::Key { path, error }) => (path, format!("cannot be compacted: {error}")),
         };
         self.counters.compactions_failed += 1;
         self.compaction.unreadable.insert(id);
@@ -425,6 +426,7 @@ impl Store {
             delete_retention_ms: limits.delete_retention_ms,
             keys_max: config.compaction_keys_max,
             secret: self.config.commit.salt,
+            keyring: self.reading.keyring.clone(),
             bytes_per_second: config.compaction_bytes_per_second,
         })
     }

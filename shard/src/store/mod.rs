@@ -59,7 +59,7 @@ pub use counters::StoreCounters;
 pub use limits::{CompactionLimits, PartitionLimits, Pin};
 pub use memory::MemoryOwner;
 pub use outcome::{Appended, Completion, Marked, ProduceOutcome, StorageFault, Terms, Until};
-pub use reads::{Found, Read, ReadCompletion, TimestampQuery};
+pub use reads::{Found, Read, ReadCompletion, TimestampQuery, keyring, set_keyring};
 pub use removal::RESERVE;
 pub use retention::{HeldBack, trusted_time};
 pub use sharing::SharingConfig;

@@ -1,11 +1,12 @@
 //! Serves reads, either immediately from memory or asynchronously from segments.
 
+use crate::encryption::Keyring;
 use crate::reason::Reason;
 use bytes::Bytes;
 use ringmain_wal::names::{SegmentName, segment_file_name};
 use ringmain_wal::segment::IndexBuilder;
 use ringmain_wal::state::SegmentExtent;
-use ringmain_wire::batch::Batches;
+use ringmain_wire::batch::{BatchHeader, Batches};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::effect::Effects;
@@ -59,6 +60,21 @@ pub enum Found {
     Batch(Option<Offset>),
     /// The partition's segments changed during the read. The data may now be elsewhere, or gone.
     Moved,
+}
+
+/// Returns the shard's keys for encrypted topics.
+pub fn keyring(store: &Store) -> &Keyring {
+    &store.reading.keyring
+}
+
+/// Sets the shard's keys for encrypted topics, and checks them against the batches that were replayed.
+pub fn set_keyring(store: &mut Store, keyring: Keyring) {
+    for batch in store.partitions().flat_map(|partition| partition.tail().batches()) {
+        if let Ok(header) = BatchHeader::parse(&batch.bytes) {
+            keyring.note_stored(&header, &batch.bytes);
+        }
+    }
+    store.reading.keyring = keyring;
 }
 
 impl Store {
@@ -208,6 +224,7 @@ impl Store {
             // The data read may be obsolete, and the file may have been removed legitimately.
             _ if !is_current => Ok(Found::Moved),
             Err(ReadError::Forgotten) => Ok(Found::Moved),
+            Err(ReadError::Key(error)) => Err(error.into()),
             Ok(ReadResult::Batches(bytes)) => self.verify_leader_epochs(id, base, bytes).map(Found::Batches),
             Ok(ReadResult::Found(found)) => Ok(Found::Time(found)),
             Ok(ReadResult::Batch(base)) => Ok(Found::Batch(base)),

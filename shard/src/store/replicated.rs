@@ -244,6 +244,7 @@ impl Store {
             }
             return Err(code);
         }
+        self.reading.keyring.note_stored(header, batch);
         let here = resident(&mut self.partition_entries, slot);
         if header.is_transactional() {
             here.synced_upto = header.next_offset();

@@ -4,10 +4,10 @@
 use core::fmt;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
-use rustls::server::UnbufferedServerConnection;
+use rustls::server::{Acceptor, UnbufferedServerConnection};
 use rustls::unbuffered::{
     ConnectionState, EncodeError, EncodeTlsData, EncryptError, InsufficientSizeError, UnbufferedStatus,
     WriteTraffic,
@@ -21,6 +21,19 @@ pub(super) struct Channel {
     /// The received part of an incomplete record or multi-record message. rustls keeps positions into this buffer.
     received: BytesMut,
     has_ended: bool,
+    hello: Hello,
+}
+
+/// Parses the client's hello a second time, because rustls's unbuffered connection does not reveal the server name.
+enum Hello {
+    Incomplete(Box<Acceptor>),
+    Parsed { server_name: Option<String> },
+}
+
+impl fmt::Debug for Hello {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Hello").finish_non_exhaustive()
+    }
 }
 
 enum Side {
@@ -68,13 +81,39 @@ impl Channel {
     }
 
     fn of(side: Side) -> Self {
-        Self { side, received: BytesMut::new(), has_ended: false }
+        let hello = match side {
+            Side::Client(_) => Hello::Parsed { server_name: None },
+            Side::Server(_) => Hello::Incomplete(Box::default()),
+        };
+        Self { side, received: BytesMut::new(), has_ended: false, hello }
+    }
+
+    /// Looks for the server name in bytes of the handshake. Errors are left to [`receive`](Self::receive).
+    pub(super) fn scan_hello(&mut self, mut arrived: &[u8]) {
+        while let Hello::Incomplete(acceptor) = &mut self.hello
+            && !arrived.is_empty()
+        {
+            let server_name = match acceptor.read_tls(&mut arrived).map(|_| acceptor.accept()) {
+                Ok(Ok(None)) => continue,
+                Ok(Ok(Some(accepted))) => accepted.client_hello().server_name().map(str::to_owned),
+                Ok(Err(_)) | Err(_) => None,
+            };
+            self.hello = Hello::Parsed { server_name };
+        }
+    }
+
+    /// Returns the host name that the client asked for.
+    pub(super) fn server_name(&self) -> Option<String> {
+        match &self.hello {
+            Hello::Incomplete(_) => None,
+            Hello::Parsed { server_name } => server_name.clone(),
+        }
     }
 
     /// Returns the peer's certificate chain, leaf first.
-    pub(super) fn certificates(&self) -> Vec<Bytes> {
+    pub(super) fn certificates(&self) -> Vec<&[u8]> {
         let shown = self.side.common().peer_certificates().unwrap_or_default();
-        shown.iter().map(|certificate| Bytes::copy_from_slice(certificate)).collect()
+        shown.iter().map(|certificate| &certificate[..]).collect()
     }
 
     /// Returns whether this is the client end.

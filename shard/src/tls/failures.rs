@@ -48,6 +48,19 @@ impl fmt::Display for Problem {
             Self::Rejected(Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
                 out.write_str("the certificate of the other end is not signed by a trusted authority")
             }
+            Self::Rejected(Error::InvalidCertificate(CertificateError::Revoked)) => {
+                out.write_str("the certificate of the other end has been revoked")
+            }
+            Self::Rejected(Error::InvalidCertificate(CertificateError::Other(error))) => match &*error.to_string() {
+                "UnsupportedCertVersion" => out.write_str(
+                    "the certificate of the other end has X.509 version 1; have it issued again with an extension: openssl x509 -req … \
+                     -extfile <(echo extendedKeyUsage=clientAuth)",
+                ),
+                "CaUsedAsEndEntity" => out.write_str(
+                    "the other end has shown a CA certificate that is not trusted; add it to --tls-client-ca if it is self-signed",
+                ),
+                other => write!(out, "the certificate of the other end is invalid: {other}"),
+            },
             Self::Rejected(error) => error.fmt(out),
             Self::ComputationError(ComputationError::Busy) => {
                 out.write_str("the broker is too busy to compute the handshake")

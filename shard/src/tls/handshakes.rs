@@ -158,7 +158,9 @@ impl<H: Host> TlsHost<H> {
                 effects.push(Effect::Receive { connection: id, into: None });
             }
             Ok(status) => {
-                let encryption = Some(Encryption { certificates: channel.certificates() });
+                let certificates = channel.certificates().into_iter().map(Bytes::copy_from_slice).collect();
+                let server_name = channel.server_name();
+                let encryption = Some(Encryption { certificates, server_name });
                 let due = core::mem::take(&mut arriving.due);
                 let session = Session::new(channel, plain, status, due, arriving.is_sending);
                 let Some(direction) = self.end_handshake_phase(id, Entry::Open(Box::new(session))) else {

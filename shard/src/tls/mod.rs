@@ -18,6 +18,7 @@ mod handshakes;
 mod memory;
 mod pace;
 mod pending_handshakes;
+mod revocation;
 mod session;
 mod table;
 #[cfg(test)]
@@ -42,6 +43,7 @@ use failures::{Failures, Problem};
 pub use memory::TlsMemory;
 use pace::EncryptionThrottle;
 use pending_handshakes::{Arriving, Dial, PendingHandshakes};
+pub use revocation::RevocationCheck;
 use session::{End, Inbox, Session};
 use table::Table;
 
@@ -58,6 +60,8 @@ pub struct TlsConfig {
     pub clients: Arc<ServerConfig>,
     /// The configuration for connections between nodes. With `None`, they use plaintext.
     pub nodes: Option<NodesConfig>,
+    /// The revocation lists that established connections are checked against, if there are any.
+    pub revocations: Option<Arc<dyn RevocationCheck>>,
     /// Counters shared by all shards.
     pub counters: Arc<TlsCounters>,
 }
@@ -128,6 +132,7 @@ pub struct TlsHost<H: Host> {
     failures: Failures,
     memory: Arc<TlsMemory>,
     metrics_updated_at: Option<Mono>,
+    revocation_check_at: Mono,
 }
 
 /// The TLS state of a connection.
@@ -178,6 +183,7 @@ impl<H: Host> TlsHost<H> {
             failures: Failures::default(),
             memory: Arc::default(),
             metrics_updated_at: None,
+            revocation_check_at: Mono(0),
         }
     }
 
@@ -359,6 +365,7 @@ impl<H: Host> Host for TlsHost<H> {
     }
 
     fn finish_turn(&mut self, now: Now, effects: &mut Effects<H::Mail>) {
+        self.close_revoked(now.mono, effects);
         for id in self.pace.begin_iteration() {
             self.send_next(id, effects);
         }
@@ -386,6 +393,6 @@ impl<H: Host> Host for TlsHost<H> {
         // Work that waits only for the next iteration is due now.
         let at_once = (self.pace.has_deferred() || !self.ready.is_empty()).then_some(Mono(0));
         let due = self.due.first().map(|&(due, _)| due);
-        [at_once, due, self.inner.deadline()].into_iter().flatten().min()
+        [at_once, due, self.revocation_deadline(), self.inner.deadline()].into_iter().flatten().min()
     }
 }

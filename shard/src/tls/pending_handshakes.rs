@@ -87,6 +87,7 @@ impl Start {
             Self::Continuing(channel) => channel,
         };
         let (mut plain, mut due) = (BytesMut::new(), Vec::new());
+        channel.scan_hello(arrived);
         let status = channel.receive(arrived, &mut plain, &mut due);
         if status.is_err() {
             channel.write_error_alert(&mut due);

@@ -24,6 +24,8 @@ pub(super) struct Session {
     is_sending: bool,
     sending_bytes: usize,
     pub(super) end: End,
+    /// The generation of the revocation lists that the peer was last checked against.
+    pub(super) checked_generation: Option<u64>,
 }
 
 /// The progress of closing a session from this side.
@@ -47,12 +49,26 @@ impl Session {
         is_sending: bool,
     ) -> Self {
         let inbox = Inbox { surplus: plain, has_ended: status == ChannelState::Ended, pending_receive: None };
-        Self { channel, inbox, pending_send: None, outgoing, is_sending, sending_bytes: 0, end: End::Open }
+        Self {
+            channel,
+            inbox,
+            pending_send: None,
+            outgoing,
+            is_sending,
+            sending_bytes: 0,
+            end: End::Open,
+            checked_generation: None,
+        }
     }
 
     /// Returns whether the host initiated the connection.
     pub(super) const fn has_dialled(&self) -> bool {
         self.channel.has_dialled()
+    }
+
+    /// Returns the peer's certificate chain, leaf first.
+    pub(super) fn certificates(&self) -> Vec<&[u8]> {
+        self.channel.certificates()
     }
 
     /// Decrypts received bytes.

@@ -34,6 +34,10 @@ impl<T> Table<T> {
         self.slots.iter().flatten().map(|(_, value)| value)
     }
 
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (ConnectionId, &mut T)> {
+        self.slots.iter_mut().flatten().map(|(id, value)| (*id, value))
+    }
+
     pub(super) fn insert(&mut self, id: ConnectionId, value: T) {
         let slot = id.slot as usize;
         if self.slots.len() <= slot {

@@ -6,20 +6,19 @@ use core::net::IpAddr;
 use ringmain_wire::native::permissions::AclEntry;
 
 use super::resources::{CLUSTER, Kind, Operation, Resource};
+pub use crate::users::{ANONYMOUS, ANY};
 
-/// The wildcard that matches any user, address or name.
-pub const ANY: &str = "*";
 /// Kafka's prefix for user principals.
 pub const USER: &str = "User:";
-/// The user name of unauthenticated clients.
-pub const ANONYMOUS: &str = "ANONYMOUS";
+/// The prefix for role principals.
+pub const ROLE: &str = "Role:";
 /// Maximum length of a string in an ACL, in bytes.
 const TEXT_BYTES_MAX: usize = 1_024;
 
 /// Allows or denies a principal an operation on a resource. Ordered by principal.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Acl {
-    /// The principal: `User:` and a name, or `*` for all users.
+    /// The principal: `User:` and a name or `*` for all users, or `Role:` and a name.
     pub principal: String,
     /// The resource type.
     pub kind: Kind,
@@ -93,15 +92,34 @@ impl Acl {
         Ok(())
     }
 
-    /// Returns the user name if the principal is a user. Other principal types are accepted but match no client yet.
-    pub(super) fn user(&self) -> Option<&str> {
-        self.principal.strip_prefix(USER)
+    /// Returns the ACL that makes a user a member of a role.
+    pub fn of_membership(role: &str, user: &str) -> Self {
+        let (principal, name, host) = (format!("{ROLE}{role}"), user.to_owned(), ANY.to_owned());
+        Self {
+            principal,
+            kind: Kind::User,
+            name,
+            is_prefix: false,
+            operation: Operation::All,
+            is_allowed: true,
+            host,
+        }
+    }
+
+    /// Returns the role and the user, if this is [such an ACL](Self::of_membership).
+    pub fn membership(&self) -> Option<(&str, &str)> {
+        let is_membership = (self.kind, self.is_prefix, self.operation, self.is_allowed, &*self.host)
+            == (Kind::User, false, Operation::All, true, ANY);
+        Some((self.principal.strip_prefix(ROLE).filter(|_| is_membership)?, &self.name))
     }
 }
 
 impl fmt::Display for Acl {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { principal, kind, name, is_prefix, operation, is_allowed, host } = self;
+        if let Some((role, user)) = self.membership() {
+            return write!(out, "role {role:?} has the member {user:?}");
+        }
         let verb = if *is_allowed { "allow" } else { "deny" };
         write!(out, "{verb} {principal} {operation} on ")?;
         match kind {

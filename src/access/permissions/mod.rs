@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
-pub use self::acl::{ANONYMOUS, ANY, Acl, USER};
+pub use self::acl::{ANONYMOUS, ANY, Acl, ROLE, USER};
 pub use self::action::Wish;
 pub use self::enforcement::Force;
 pub use self::filter::{AclFilter, NamedBy};
@@ -60,6 +60,12 @@ impl AlterAcls {
         Ok(Self { add: parse(add)?, remove: parse(remove)?, trial })
     }
 
+    /// Returns whether the change adds a user to a role.
+    #[doc(hidden)]
+    pub fn adds_member(&self) -> bool {
+        self.add.iter().any(|acl| acl.membership().is_some())
+    }
+
     /// Converts the change back to a request.
     #[doc(hidden)]
     pub fn request(&self) -> AlterAclsRequest {
@@ -73,14 +79,45 @@ impl AlterAcls {
 pub struct Permissions {
     /// ACLs by principal.
     acls: BTreeMap<String, BTreeSet<Acl>>,
-    /// ACLs by resource, then by user.
+    /// ACLs by resource, then by user or role.
     by_resource: BTreeMap<Kind, ResourceAcls>,
+    /// The roles that each user is a member of.
+    roles: BTreeMap<String, BTreeSet<String>>,
     /// Whether denials are only logged. `None` if never set.
     trial: Option<bool>,
 }
 
-/// ACLs by user name.
-type Rules = BTreeMap<String, Vec<Acl>>;
+/// The ACLs for one resource pattern, by the name of their principal.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Rules {
+    users: BTreeMap<String, Vec<Acl>>,
+    roles: BTreeMap<String, Vec<Acl>>,
+}
+
+impl Rules {
+    fn of_type(&mut self, acl: &Acl) -> &mut BTreeMap<String, Vec<Acl>> {
+        if acl.principal.starts_with(ROLE) { &mut self.roles } else { &mut self.users }
+    }
+}
+
+/// Returns the name of an ACL's principal. Types other than users and roles are accepted, but match no client.
+fn principal_name(acl: &Acl) -> Option<&str> {
+    acl.principal.strip_prefix(USER).or_else(|| acl.principal.strip_prefix(ROLE))
+}
+
+/// A caller with all its roles.
+#[derive(Clone, Copy)]
+struct Subject<'a> {
+    caller: Caller<'a>,
+    token_roles: &'a [String],
+    stored_roles: Option<&'a BTreeSet<String>>,
+}
+
+impl<'a> Subject<'a> {
+    fn roles(self) -> impl Iterator<Item = &'a String> {
+        self.token_roles.iter().chain(self.stored_roles.into_iter().flatten())
+    }
+}
 
 /// The ACLs for the resources of one type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -109,15 +146,16 @@ impl ResourceAcls {
         names.entry(acl.name.clone()).or_default()
     }
 
-    fn remove(&mut self, acl: &Acl, user: &str) {
+    fn remove(&mut self, acl: &Acl, name: &str) {
         let rules = self.rules_mut(acl);
-        if let Some(of_user) = rules.get_mut(user) {
-            of_user.retain(|kept| kept != acl);
-            if of_user.is_empty() {
-                rules.remove(user);
+        let by_name = rules.of_type(acl);
+        if let Some(acls) = by_name.get_mut(name) {
+            acls.retain(|kept| kept != acl);
+            if acls.is_empty() {
+                by_name.remove(name);
             }
         }
-        if !rules.is_empty() {
+        if *rules != Rules::default() {
             return;
         }
         if !acl.is_prefix {
@@ -140,9 +178,21 @@ impl Permissions {
         operation: Operation,
         resource: Resource<'_>,
     ) -> (bool, Option<&Acl>) {
+        self.judge_with_roles(caller, &[], operation, resource)
+    }
+
+    /// Like [`judge`](Self::judge), for a caller whose token lists roles.
+    pub fn judge_with_roles(
+        &self,
+        caller: Caller<'_>,
+        token_roles: &[String],
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> (bool, Option<&Acl>) {
+        let subject = self.subject(caller, token_roles);
         let Some(resources) = self.by_resource.get(&resource.kind) else { return (false, None) };
         let mut allowed = None;
-        for acl in resources.rules(resource.name, true).flat_map(|rules| of(rules, caller)) {
+        for acl in resources.rules(resource.name, true).flat_map(|rules| of(rules, subject)) {
             if !acl.is_allowed && denial_covers(acl.operation, operation) {
                 return (false, Some(acl));
             }
@@ -155,9 +205,23 @@ impl Permissions {
 
     /// Returns whether the caller could be allowed the operation on some resource of this type.
     pub fn allow_anywhere(&self, caller: Caller<'_>, operation: Operation, kind: Kind) -> bool {
+        self.allow_anywhere_with_roles(caller, &[], operation, kind)
+    }
+
+    /// Like [`allow_anywhere`](Self::allow_anywhere), for a caller whose token lists roles.
+    pub fn allow_anywhere_with_roles(
+        &self,
+        caller: Caller<'_>,
+        token_roles: &[String],
+        operation: Operation,
+        kind: Kind,
+    ) -> bool {
+        let subject = self.subject(caller, token_roles);
         let Some(resources) = self.by_resource.get(&kind) else { return false };
         let names = if caller.name() == ANY { [Some(ANY), None] } else { [Some(caller.name()), Some(ANY)] };
         let acls = names.into_iter().flatten().flat_map(|name| self.of_user(name));
+        let acls =
+            acls.chain(subject.roles().filter_map(|role| self.acls.get(&format!("{ROLE}{role}"))).flatten());
         let mut permitted = acls.filter(|acl| {
             acl.kind == kind
                 && acl.is_allowed
@@ -167,9 +231,13 @@ impl Permissions {
         permitted.any(|acl| {
             // A literal deny ACL does not affect other names with the same prefix.
             let is_whole = !acl.is_prefix && acl.name != ANY;
-            let mut rules = resources.rules(&acl.name, is_whole).flat_map(|rules| of(rules, caller));
+            let mut rules = resources.rules(&acl.name, is_whole).flat_map(|rules| of(rules, subject));
             !rules.any(|ban| !ban.is_allowed && denial_covers(ban.operation, operation))
         })
+    }
+
+    fn subject<'a>(&'a self, caller: Caller<'a>, token_roles: &'a [String]) -> Subject<'a> {
+        Subject { caller, token_roles, stored_roles: caller.user.and_then(|user| self.roles.get(user)) }
     }
 
     /// The ACLs that name a user.
@@ -219,17 +287,26 @@ impl Permissions {
             if acls.is_empty() {
                 self.acls.remove(&acl.principal);
             }
-            if let (Some(resources), Some(user)) = (self.by_resource.get_mut(&acl.kind), acl.user()) {
-                resources.remove(acl, user);
+            if let (Some(resources), Some(name)) = (self.by_resource.get_mut(&acl.kind), principal_name(acl))
+            {
+                resources.remove(acl, name);
+            }
+            if let Some((role, user)) = acl.membership()
+                && self.roles.get_mut(user).is_some_and(|roles| roles.remove(role) && roles.is_empty())
+            {
+                self.roles.remove(user);
             }
         }
         for acl in &change.add {
             if !self.acls.entry(acl.principal.clone()).or_default().insert(acl.clone()) {
                 continue;
             }
-            if let Some(user) = acl.user() {
+            if let Some((role, user)) = acl.membership() {
+                self.roles.entry(user.to_owned()).or_default().insert(role.to_owned());
+            }
+            if let Some(name) = principal_name(acl) {
                 let rules = self.by_resource.entry(acl.kind).or_default().rules_mut(acl);
-                rules.entry(user.to_owned()).or_default().push(acl.clone());
+                rules.of_type(acl).entry(name.to_owned()).or_default().push(acl.clone());
             }
         }
         self.trial = change.trial.or(self.trial);
@@ -237,10 +314,12 @@ impl Permissions {
 }
 
 /// Returns the ACLs in `rules` that apply to the caller.
-fn of<'a, 'c>(rules: &'a Rules, caller: Caller<'c>) -> impl Iterator<Item = &'a Acl> + use<'a, 'c> {
-    let name = caller.name();
-    let own = if name == ANY { None } else { rules.get(name) };
-    own.into_iter().chain(rules.get(ANY)).flatten().filter(move |acl| matches_host(acl, caller))
+fn of<'a, 'c>(rules: &'a Rules, subject: Subject<'c>) -> impl Iterator<Item = &'a Acl> + use<'a, 'c> {
+    let name = subject.caller.name();
+    let own = if name == ANY { None } else { rules.users.get(name) };
+    let of_roles = subject.roles().filter_map(|role| rules.roles.get(role));
+    let all = own.into_iter().chain(rules.users.get(ANY)).chain(of_roles);
+    all.flatten().filter(move |acl| matches_host(acl, subject.caller))
 }
 
 fn matches_host(acl: &Acl, caller: Caller<'_>) -> bool {

@@ -150,3 +150,30 @@ fn acl_that_could_never_match_is_refused() {
         assert!(bad.check().is_err(), "{bad:?}");
     }
 }
+
+#[test]
+fn a_role_applies_to_its_members_and_to_tokens_that_list_it() {
+    let rule = |principal: &str, is_allowed| Acl {
+        principal: principal.to_owned(),
+        kind: Kind::Topic,
+        name: "orders".to_owned(),
+        is_allowed,
+        ..Acl::of_membership("", "")
+    };
+    let mut permissions = Permissions::default();
+    let add = vec![rule("Role:ops", true), rule("Role:guests", false), Acl::of_membership("ops", "ann")];
+    permissions.alter(&AlterAcls { add, ..AlterAcls::default() });
+    let may = |permissions: &Permissions, user, roles: &[&str]| {
+        let (caller, roles) =
+            (Caller { user: Some(user), address: None }, roles.iter().map(ToString::to_string));
+        let roles: Vec<String> = roles.collect();
+        let (may, _) = permissions.judge_with_roles(caller, &roles, Write, Resource::topic("orders"));
+        assert_eq!(permissions.allow_anywhere_with_roles(caller, &roles, Write, Kind::Topic), may);
+        may
+    };
+    assert!(may(&permissions, "ann", &[]) && may(&permissions, "bob", &["ops"]));
+    assert!(!may(&permissions, "ops", &[]) && !may(&permissions, "bob", &["*"]));
+    assert!(!may(&permissions, "ann", &["guests"]), "a denial overrides");
+    permissions.alter(&AlterAcls { remove: vec![Acl::of_membership("ops", "ann")], ..AlterAcls::default() });
+    assert!(!may(&permissions, "ann", &[]) && permissions.roles.is_empty());
+}

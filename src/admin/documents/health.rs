@@ -1,6 +1,7 @@
 //! The JSON document for a node's health.
 
 use ringmain_client::TransactionDescription;
+use ringmain_metadata::health::CERTIFICATE_LACKS_PREFIX;
 use ringmain_metadata::health::{
     catching_up_message, decode_lag_counter, full_disk_message, leaderless_message, under_replicated_message,
 };
@@ -33,6 +34,9 @@ answers! {
         /// Descriptions of the lag of each mirror, in records and seconds.
         #[serde(skip_serializing_if = "Vec::is_empty")]
         mirrors: Vec<String>,
+        /// Descriptions of settings that some clients will fail on. A node that has no such clients works, so it stays healthy.
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     }
 
     /// A node of the cluster.
@@ -82,6 +86,7 @@ impl HealthDocument {
             under_way: Vec::new(),
             hot: Vec::new(),
             mirrors: Vec::new(),
+            warnings: missing_hosts(stats).collect(),
         }
     }
 }
@@ -125,6 +130,17 @@ fn certificate_problem(stats: &StatsResponse) -> Option<String> {
     }
 }
 
+/// Describes the advertised hosts that the node's certificate lacks.
+fn missing_hosts(stats: &StatsResponse) -> impl Iterator<Item = String> {
+    let counters = stats.shards.iter().flat_map(|shard| &shard.counters);
+    counters.filter_map(|counter| counter.name.strip_prefix(CERTIFICATE_LACKS_PREFIX)).map(|host| {
+        format!(
+            "Kafka clients with TLS are sent to {host}, which the certificate does not name; add it there, or advertise one of its names \
+             with --advertise-tls"
+        )
+    })
+}
+
 /// Returns the problems that a shard's counters show. `is_reported` means that the cluster has already reported problems between nodes;
 /// `is_among_others` that there are several nodes.
 fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> Vec<String> {
@@ -138,6 +154,12 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
     let behind: Vec<_> = stats.counters.iter().filter_map(decode_lag_counter).collect();
     let all = [
         (count("disk_full"), full_disk_message(is_among_others).to_owned()),
+        (
+            count("master_key_missing"),
+            "a key of an encrypted topic is missing, so this node cannot serve its records; restart it with a --master-key-file that has \
+             all keys"
+                .to_owned(),
+        ),
         (
             count("partitions_held_by_clock"),
             format!(

@@ -35,4 +35,4 @@ pub use self::topic::{
     durability,
 };
 pub use self::transaction::{AbortedDocument, TransactionDocument, TransactionsDocument};
-pub use self::user::{DeletedUsersDocument, UserDocument, UsersDocument};
+pub use self::user::{DeletedUsersDocument, RoleDocument, RolesDocument, UserDocument, UsersDocument};

@@ -21,6 +21,20 @@ answers! {
         logins: Vec<String>,
     }
 
+    /// Roles by name.
+    struct RolesDocument {
+        roles: Vec<RoleDocument>,
+    }
+
+    /// A role.
+    struct RoleDocument {
+        name: String,
+        /// The number of ACLs that apply to the role.
+        acls: usize,
+        /// The users that were added to it. Others may have it through their tokens.
+        members: Vec<String>,
+    }
+
     /// The deleted users.
     struct DeletedUsersDocument {
         users: Vec<String>,

@@ -26,7 +26,7 @@ pub(super) enum DebugVerb {
     /// Check all files of a stopped broker's data directory, and report all damage.
     Verify(VerifyArguments),
     /// Write a diagnostics archive for support or a bug report, without records, keys or secrets.
-    Bundle(BundleArguments),
+    Bundle(Box<BundleArguments>),
 }
 
 /// Runs a `debug` subcommand.

@@ -8,6 +8,7 @@ use std::path::{self, Path, PathBuf};
 use clap::Args;
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::Failure;
+use ringmain_shard::encryption::is_encrypted;
 use ringmain_wal::block::BLOCK_BYTES;
 use ringmain_wal::names::{
     SegmentName, SegmentPart, parse_log_file_name, parse_partition_directory, parse_segment_name,
@@ -130,7 +131,7 @@ struct BatchLine {
     last_offset: i64,
     records: u32,
     length_bytes: u32,
-    /// `None` if the codec bits are invalid.
+    /// `encrypted` for an encrypted batch, and `None` if the codec bits are invalid.
     codec: Option<&'static str>,
     max_timestamp_ms: i64,
     producer_id: i64,
@@ -254,7 +255,11 @@ impl BatchLine {
             last_offset: header.last_offset().get(),
             records: header.records,
             length_bytes: header.length,
-            codec: header.codec().ok().map(Codec::name),
+            codec: if is_encrypted(header) {
+                Some("encrypted")
+            } else {
+                header.codec().ok().map(Codec::name)
+            },
             max_timestamp_ms: header.max_timestamp.get(),
             producer_id: header.producer.get(),
             producer_epoch: header.producer_epoch.get(),
@@ -300,7 +305,7 @@ impl fmt::Display for Heading {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             out,
-            "{:>10}  {:>12}  {:>12}  {:>7}  {:>8}  {:<6}  {:>13}  {:>8}  {:>5}  {:>8}  CRC",
+            "{:>10}  {:>12}  {:>12}  {:>7}  {:>8}  {:<9}  {:>13}  {:>8}  {:>5}  {:>8}  CRC",
             "POSITION",
             "BASE OFFSET",
             "LAST OFFSET",
@@ -319,7 +324,7 @@ impl fmt::Display for BatchLine {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             out,
-            "{:>10}  {:>12}  {:>12}  {:>7}  {:>8}  {:<6}  {:>13}  {:>8}  {:>5}  {:>8}  {}",
+            "{:>10}  {:>12}  {:>12}  {:>7}  {:>8}  {:<9}  {:>13}  {:>8}  {:>5}  {:>8}  {}",
             self.position_bytes,
             self.base_offset,
             self.last_offset,
@@ -359,6 +364,7 @@ impl fmt::Display for EndLine {
 mod tests {
     use std::fs;
 
+    use ringmain_shard::encryption::{Keyring, MasterKeys};
     use ringmain_wire::batch::{BatchBuilder, stamp};
     use ringmain_wire::ids::{LeaderEpoch, TimestampMs};
 
@@ -430,6 +436,14 @@ mod tests {
         assert_eq!(lines[5], "index beside it: yes");
         let (lines, damage) = printed(&bytes[..end], Format::Text);
         assert_eq!((lines[3].as_str(), damage), (format!("end of the file at byte {end}").as_str(), None));
+    }
+
+    #[test]
+    fn an_encrypted_batch_is_named_as_such() {
+        let ((plain, _), keyring) = (segment(&[3]), Keyring::new(MasterKeys::new(&[[1; 32]]), [2; 32]));
+        let (_, batch) = keyring.encrypt(&BatchHeader::parse(&plain).unwrap(), &plain).unwrap();
+        let (lines, damage) = printed(&batch, Format::Text);
+        assert_eq!((lines[1].split_whitespace().nth(5), damage), (Some("encrypted"), None));
     }
 
     #[test]

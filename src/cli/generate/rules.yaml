@@ -31,6 +31,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has had {{ $value }} corrupt segments for an hour"
           description: "Consumers may miss records from them. A cluster repairs them once all nodes are up: start the nodes that `ringmain cluster health` reports as down. On a single node, stop the broker, find the files with `ringmain debug verify DIR`, and restore them from a backup."
+      - alert: RingmainMasterKeyMissing
+        expr: sum by (instance) (ringmain_master_key_missing) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} lacks a key of an encrypted topic"
+          description: "It cannot serve that topic's records, which are intact. Restart it with a --master-key-file that has all keys. See docs/encryption.md#without-the-key."
       - alert: RingmainSegmentsUnserved
         expr: sum by (instance) (ringmain_segments_unserved) > 0
         labels:

@@ -139,7 +139,7 @@ fn is_requested(values: &Values, name: &str) -> bool {
     find(name).is_some_and(|key| values.text(key.name) != Some(key.default))
 }
 
-fn check_auth_enabled(values: &Values, name: &str) -> Result<(), Failure> {
+pub(super) fn check_auth_enabled(values: &Values, name: &str) -> Result<(), Failure> {
     if values.get("listen.auth", parse_demand)? != Demand::Off {
         return Ok(());
     }

@@ -1,6 +1,7 @@
 //! The TLS flags and settings of a broker.
 
 use crate::cli::config::keys::deployment::{ADVERTISE_TLS, parse_node_id};
+use crate::cli::config::keys::security::TLS_CRL;
 use clap::Args;
 use ringmain_access::login::Demand;
 use ringmain_commands::clock::now;
@@ -33,6 +34,9 @@ pub(super) struct TlsArguments {
     /// Certificate authorities for node certificates; if set, nodes connect to each other with TLS.
     #[arg(long, value_name = "FILE", value_parser = checked("listen.tls_node_ca"))]
     tls_node_ca: Option<String>,
+    /// Revocation lists of the client and node authorities: PEM, or one as DER.
+    #[arg(long, value_name = "FILE", value_parser = checked(TLS_CRL.name))]
+    tls_crl: Option<String>,
     /// Rules that map a client certificate to a user, as in ssl.principal.mapping.rules [default: the certificate's whole name].
     #[arg(long, value_name = "RULE,…", value_parser = checked("listen.tls_user_rules"))]
     tls_user_rules: Option<String>,
@@ -46,13 +50,14 @@ pub(super) struct TlsArguments {
 
 impl TlsArguments {
     /// Returns the flag values, each with the name of its setting.
-    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 8] {
+    pub(super) const fn flags(&self) -> [(&'static str, &Option<String>); 9] {
         [
             ("listen.tls_cert", &self.tls_cert),
             ("listen.tls_key", &self.tls_key),
             ("listen.tls_password_file", &self.tls_password_file),
             ("listen.tls_client_ca", &self.tls_client_ca),
             ("listen.tls_node_ca", &self.tls_node_ca),
+            (TLS_CRL.name, &self.tls_crl),
             ("listen.tls_user_rules", &self.tls_user_rules),
             ("listen.tls", &self.tls),
             ("listen.kafka_tls", &self.kafka_tls),
@@ -78,6 +83,14 @@ pub(super) fn of(values: &Values) -> Result<Option<TlsSettings>, Failure> {
     settings.password = path("listen.tls_password_file")?;
     settings.client_authorities = path("listen.tls_client_ca")?;
     settings.node_authorities = path("listen.tls_node_ca")?;
+    settings.revocation_lists = path(TLS_CRL.name)?;
+    if settings.revocation_lists.is_some()
+        && settings.client_authorities.is_none()
+        && settings.node_authorities.is_none()
+    {
+        let message = format!("{}: nobody is asked for a certificate", values.spoken(TLS_CRL.name));
+        return Err(Failure::usage(message).hint("name the authority with --tls-client-ca or --tls-node-ca"));
+    }
     settings.is_required = values.get("listen.tls", parse_tls)?;
     Ok(Some(settings))
 }
@@ -145,7 +158,13 @@ pub(super) fn check(values: &Values, node: NodeId) -> Result<(), Failure> {
 
 /// Returns the name of a configured setting that has no effect without a certificate.
 fn setting_needing_certificate(values: &Values) -> Result<Option<&'static str>, Failure> {
-    let files = ["listen.tls_key", "listen.tls_password_file", "listen.tls_client_ca", "listen.tls_node_ca"];
+    let files = [
+        "listen.tls_key",
+        "listen.tls_password_file",
+        "listen.tls_client_ca",
+        "listen.tls_node_ca",
+        TLS_CRL.name,
+    ];
     if let Some(name) = files.into_iter().find(|name| values.text(name).is_some()) {
         return Ok(Some(name));
     }

@@ -1,11 +1,11 @@
 //! `acl allow`, `acl deny` and `acl remove`.
 
 use clap::{ArgGroup, Args};
-use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation, USER};
+use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation, ROLE};
 use ringmain_admin::documents::AclsDocument;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
-use super::AdminBrokerArguments;
+use super::{AdminBrokerArguments, principal};
 use crate::common::Format;
 use crate::failure::{EXIT_FAILED, Failure};
 use crate::output::{write_document, write_text};
@@ -23,8 +23,11 @@ pub(super) enum Change {
 #[command(group = ArgGroup::new("what").required(true).args(["topic", "group", "transactional_id", "cluster"]))]
 pub struct ChangeArguments {
     /// The user that the ACL applies to; '*' is all users, ANONYMOUS unauthenticated clients.
-    #[arg(long, value_name = "NAME")]
-    user: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "role")]
+    user: Option<String>,
+    /// The role that the ACL applies to: users whose token lists it, and those added with `ringmain role add`.
+    #[arg(long, value_name = "NAME", conflicts_with = "user")]
+    role: Option<String>,
     /// The operations: read, write, create, delete, alter, describe, all, … See the manual.
     #[arg(long, required = true, value_delimiter = ',', value_name = "WORD,…", value_parser = parse_operation)]
     operation: Vec<Operation>,
@@ -68,8 +71,7 @@ impl ChangeArguments {
         let named = named.into_iter().find_map(|(kind, name)| Some((kind, name.clone()?)));
         let (kind, name) = named.unwrap_or_else(|| (Kind::Cluster, CLUSTER.to_owned()));
         let entry = |operation: &Operation| AclEntry {
-            // Also accept the `User:` prefix, as Kafka's tools list it.
-            principal: format!("{USER}{}", self.user.strip_prefix(USER).unwrap_or(&self.user)),
+            principal: principal(self.user.as_deref(), self.role.as_deref()).expect("clap requires one"),
             kind: kind.number(),
             name: name.clone(),
             is_prefix: self.prefix,
@@ -90,6 +92,9 @@ fn problem_of(entry: &AclEntry, change: Change) -> Option<String> {
     // An ACL that another tool has created can be removed as it is.
     if change == Change::Remove {
         return None;
+    }
+    if acl.principal.strip_prefix(ROLE) == Some(ANY) {
+        return Some("a role is named in full; --user '*' stands for everybody".to_owned());
     }
     let (kind, name, operation) = (acl.kind, &acl.name, acl.operation);
     if !kind.has(operation) {

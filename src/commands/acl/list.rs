@@ -1,10 +1,10 @@
 //! `acl list`.
 
 use clap::Args;
-use ringmain_access::permissions::{Force, USER};
+use ringmain_access::permissions::{Acl, Force, USER};
 use ringmain_admin::documents::{AclDocument, AclsDocument};
 
-use super::AdminBrokerArguments;
+use super::{AdminBrokerArguments, principal};
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
@@ -19,6 +19,9 @@ pub struct ListArguments {
     /// Only the ACLs of this user.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
+    /// Only the ACLs of this role.
+    #[arg(long, value_name = "NAME", conflicts_with = "user")]
+    role: Option<String>,
     #[command(flatten)]
     broker: AdminBrokerArguments,
 }
@@ -27,8 +30,9 @@ pub struct ListArguments {
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let mut response =
         with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
-    if let Some(user) = &arguments.user {
-        let principal = format!("{USER}{user}");
+    // `role list` shows these.
+    response.acls.retain(|entry| !Acl::parse(entry.clone()).is_ok_and(|acl| acl.membership().is_some()));
+    if let Some(principal) = principal(arguments.user.as_deref(), arguments.role.as_deref()) {
         response.acls.retain(|acl| acl.principal == principal);
     }
     let force = response.force;

@@ -7,26 +7,27 @@ mod trial;
 use core::time::Duration;
 
 use clap::{Args, Subcommand};
+use ringmain_access::permissions::{ROLE, USER};
 
 use self::change::{Change, ChangeArguments};
 use self::list::ListArguments;
 use self::trial::TrialArguments;
 use super::encryption::TlsArguments;
 use super::failure::Failure;
-use super::login::LoginArguments;
+use super::login::{LoginArguments, TokenArguments};
 use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
 
 /// The subcommands of `ringmain acl`.
 #[derive(Debug, Subcommand)]
 pub enum AclVerb {
-    /// Allow a user an operation.
+    /// Allow a user or a role an operation.
     #[command(after_help = "\
 Examples:
   ringmain acl allow --user billing --operation read --topic orders
   ringmain acl allow --user billing --operation read --group billing- --prefix
-  ringmain acl allow --user ops --operation all --cluster")]
+  ringmain acl allow --role ops --operation all --cluster")]
     Allow(ChangeArguments),
-    /// Deny a user an operation, overriding any ACL that allows it.
+    /// Deny a user or a role an operation, overriding any ACL that allows it.
     #[command(after_help = "\
 Examples:
   ringmain acl deny --user '*' --operation all --topic salaries
@@ -54,6 +55,12 @@ pub fn run(verb: &AclVerb, format: Format) -> Result<(), Failure> {
     }
 }
 
+/// Returns the principal of a user or a role. It accepts the prefix too, as Kafka's tools list it.
+fn principal(user: Option<&str>, role: Option<&str>) -> Option<String> {
+    let (prefix, name) = user.map(|user| (USER, user)).or(role.map(|role| (ROLE, role)))?;
+    Some(format!("{prefix}{}", name.strip_prefix(prefix).unwrap_or(name)))
+}
+
 /// The connection flags of commands whose `--user` is their subject rather than the caller.
 #[derive(Debug, Args)]
 pub(crate) struct AdminBrokerArguments {
@@ -71,11 +78,17 @@ pub(crate) struct AdminBrokerArguments {
     /// The file whose first line is the password of the user who logs in; - reads it from stdin.
     #[arg(long, env = "RINGMAIN_PASSWORD_FILE", value_name = "FILE", help_heading = "Login")]
     password_file: Option<String>,
+    #[command(flatten)]
+    token: TokenArguments,
 }
 
 impl AdminBrokerArguments {
     pub(crate) fn broker(&self) -> BrokerArguments {
-        let login = LoginArguments { user: self.login.clone(), password_file: self.password_file.clone() };
+        let login = LoginArguments {
+            user: self.login.clone(),
+            password_file: self.password_file.clone(),
+            token: self.token.clone(),
+        };
         BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }
     }
 }

@@ -66,6 +66,7 @@ pub(super) fn run(arguments: &HealthArguments, format: Format) -> Result<(), Fai
     }
     if format == Format::Text {
         health.under_way.iter().try_for_each(|message| write_text(&format!("under way: {message}\n")))?;
+        health.warnings.iter().try_for_each(|message| write_text(&format!("warning: {message}\n")))?;
         health.hot.iter().try_for_each(|message| write_text(&format!("hot: {message}\n")))?;
         health.mirrors.iter().try_for_each(|message| write_text(&format!("{message}\n")))?;
     }

@@ -37,8 +37,8 @@ Examples:
   ringmain dr drill east --broker west-1 --for-real --on-switch ./switch.sh
 
 Run it against the standby. By default it copies recent records into scratch topics, promotes, checks and deletes those, and changes \
-nothing else. With --for-real it fails production over and back; --to, --from, --save-to and the source flags apply only then, as in \
-`ringmain mirror reverse`.
+nothing else. With --for-real it fails production over and back; --to, --from, the save flags and the source flags apply only then, as \
+in `ringmain mirror reverse`.
 
 Exit code 1 means that a check failed.")]
 pub struct DrillArguments {

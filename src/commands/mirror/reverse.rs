@@ -8,6 +8,7 @@ use clap::Args;
 use ringmain_admin::documents::mirror::{MirrorDocument, printable};
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{Client, Endpoint, Security, TopicSummary};
+use ringmain_metadata::config::ENCRYPTION;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::mirror::{
     MirrorRequest, MirrorSpec, MirrorStatus, NAME_TAKEN, Source, TopicState, TopicStatus,
@@ -59,6 +60,9 @@ pub(crate) struct RouteArguments {
     /// The directory for records that were not copied before the promotion.
     #[arg(long, value_name = "DIR", default_value = "ringmain-unmirrored")]
     save_to: PathBuf,
+    /// Also save such records of encrypted topics. The files are not encrypted.
+    #[arg(long)]
+    save_plaintext: bool,
     #[command(flatten)]
     source: SourceArguments,
 }
@@ -76,6 +80,7 @@ pub(crate) struct Reversal {
     pub(crate) source: Source,
     security: Security,
     save_to: PathBuf,
+    saves_plaintext: bool,
 }
 
 /// Fields may only be added: programs read them.
@@ -177,7 +182,8 @@ impl Reversal {
                 .hint("give its Kafka listeners with --from"));
         }
         let source = route.source.read(brokers)?;
-        Ok(Self { new, old, old_address, source, security, save_to: route.save_to.clone() })
+        let (save_to, saves_plaintext) = (route.save_to.clone(), route.save_plaintext);
+        Ok(Self { new, old, old_address, source, security, save_to, saves_plaintext })
     }
 
     /// Returns the opposite reversal, with the same credentials. The arguments are the addresses of `new` and the listeners of `old`.
@@ -344,6 +350,16 @@ impl Reversal {
 
     async fn gaps(&self, topic: &TopicStatus, replaces_diverged: bool) -> Result<Vec<Gap>, Failure> {
         let gaps = gap::find(&self.old, &self.new, topic).await?;
+        if !self.saves_plaintext && gaps.iter().any(|gap| gap.from_offset < gap.to_offset) {
+            let configs = self.old.describe_topic(&topic.name).await?.configs;
+            if configs.iter().any(|entry| entry.key == ENCRYPTION && entry.value == "on") {
+                let message =
+                    format!("{} is encrypted, and has records that would be saved in plaintext", topic.name);
+                return Err(Failure::failed("encrypted", message).hint(
+                    "choose a directory on an encrypted disk with --save-to, and add --save-plaintext",
+                ));
+            }
+        }
         let Some(gap) = gaps.iter().find(|gap| gap.diverged && !replaces_diverged) else { return Ok(gaps) };
         let (name, partition, address) = (&topic.name, gap.partition, &self.old_address);
         let message =

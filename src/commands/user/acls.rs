@@ -1,6 +1,6 @@
 //! ACLs belong to a name, so they outlive a user and apply to the next user of that name. `user create` and `user delete` point that out.
 
-use ringmain_access::permissions::USER;
+use ringmain_access::permissions::{Acl, USER};
 use ringmain_client::Client;
 use ringmain_wire::native::permissions::AclEntry;
 use ringmain_wire::plural::counted;
@@ -16,17 +16,24 @@ pub(super) async fn list_for_note(client: &Client, format: Format) -> Vec<AclEnt
     })
 }
 
-/// The ACLs that name `user`.
+/// The ACLs that name `user`, including those that make it a member of a role.
 pub(super) fn of_user(acls: &[AclEntry], user: &str) -> Vec<AclEntry> {
-    acls.iter().filter(|acl| acl.principal.strip_prefix(USER) == Some(user)).cloned().collect()
+    let is_member = |entry: &AclEntry| {
+        entry.name == user && Acl::parse(entry.clone()).is_ok_and(|acl| acl.membership().is_some())
+    };
+    acls.iter()
+        .filter(|acl| acl.principal.strip_prefix(USER) == Some(user) || is_member(acl))
+        .cloned()
+        .collect()
 }
 
 /// Warns that a new user has rights from the start.
 pub(super) fn warn_inherited_acls(format: Format, user: &str, acls: &[AclEntry]) {
     if !acls.is_empty() {
         let count = counted(acls.len(), "permission");
-        let message =
-            format!("user {user:?} inherits {count} that this name already had; see `ringmain acl list`");
+        let message = format!(
+            "user {user:?} inherits {count} that this name already had; see `ringmain acl list` and `ringmain role list`"
+        );
         note(format, "permissions", &message);
     }
 }
@@ -36,7 +43,7 @@ pub(super) fn warn_remaining_acls(format: Format, user: &str, acls: &[AclEntry])
     if !acls.is_empty() {
         let count = counted(acls.len(), "permission");
         let message = format!(
-            "the name {user:?} keeps {count}, which the next user of that name inherits; see `ringmain acl list` and `ringmain acl remove`, \
+            "the name {user:?} keeps {count}, which the next user of that name inherits; see `ringmain acl list` and `ringmain role list`, \
              or delete users with --with-acls"
         );
         note(format, "permissions", &message);

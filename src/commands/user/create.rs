@@ -12,7 +12,7 @@ use super::acls;
 use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
 use crate::encryption::TlsArguments;
 use crate::failure::Failure;
-use crate::login::LoginArguments;
+use crate::login::{LoginArguments, TokenArguments};
 use crate::output::{write_document, write_text};
 use crate::password;
 use crate::session::with_client;
@@ -36,6 +36,13 @@ pub struct CreateArguments {
     /// Make the user a superuser, who may do everything.
     #[arg(long = "super")]
     is_super: bool,
+    #[command(flatten)]
+    admin: AdminArguments,
+}
+
+/// The connection flags of commands whose `--password-file` has the password to set.
+#[derive(Debug, Args)]
+pub(super) struct AdminArguments {
     /// Native address of the broker, or several separated by commas.
     #[arg(long, env = "RINGMAIN_BROKER", default_value = "127.0.0.1:7092", value_name = "ADDR[,ADDR…]", value_parser = parse_brokers)]
     broker: String,
@@ -47,32 +54,42 @@ pub struct CreateArguments {
     /// The user to log in as, if the broker requires authentication.
     #[arg(long, env = "RINGMAIN_USER", value_name = "NAME", help_heading = "Login")]
     user: Option<String>,
-    /// File with the password of --user; --password-file has the new user's.
+    /// File with the password of --user; --password-file has the one to set.
     #[arg(long, env = "RINGMAIN_PASSWORD_FILE", value_name = "FILE", help_heading = "Login")]
     user_password_file: Option<String>,
+    #[command(flatten)]
+    token: TokenArguments,
 }
 
-impl CreateArguments {
-    fn broker(&self) -> BrokerArguments {
-        let login =
-            LoginArguments { user: self.user.clone(), password_file: self.user_password_file.clone() };
-        BrokerArguments { broker: self.broker.clone(), timeout: self.timeout, tls: self.tls.clone(), login }
+impl AdminArguments {
+    pub(super) fn broker(&self) -> Result<BrokerArguments, Failure> {
+        if let (Some(user), None) = (&self.user, &self.user_password_file)
+            && !user.is_empty()
+        {
+            let message = format!("no password file is given to log in as user {user:?}");
+            return Err(Failure::usage(message)
+                .hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE"));
+        }
+        let login = LoginArguments {
+            user: self.user.clone(),
+            password_file: self.user_password_file.clone(),
+            token: self.token.clone(),
+        };
+        Ok(BrokerArguments {
+            broker: self.broker.clone(),
+            timeout: self.timeout,
+            tls: self.tls.clone(),
+            login,
+        })
     }
 }
 
 /// Creates a user. The password never leaves this host: the broker only receives credentials derived from it.
 pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Failure> {
-    if let (Some(user), None) = (&arguments.user, &arguments.user_password_file)
-        && !user.is_empty()
-    {
-        let message = format!("no password file is given to log in as user {user:?}");
-        return Err(
-            Failure::usage(message).hint("name a file with --user-password-file or RINGMAIN_PASSWORD_FILE")
-        );
-    }
+    let broker = arguments.admin.broker()?;
     let alter = new_user(&arguments.name, arguments.password_file.as_deref(), arguments.is_super)?;
     let mechanisms: Vec<Mechanism> = alter.logins.iter().map(|(mechanism, _)| *mechanism).collect();
-    let all_acls = with_client(&arguments.broker(), async |client| {
+    let all_acls = with_client(&broker, async |client| {
         client.alter_user(alter.request()).await?;
         Ok(acls::list_for_note(&client, format).await)
     })?;

@@ -4,6 +4,7 @@ mod acls;
 mod create;
 mod delete;
 mod list;
+mod password;
 
 use clap::Subcommand;
 
@@ -11,6 +12,7 @@ use self::create::CreateArguments;
 pub use self::create::new_user;
 use self::delete::DeleteArguments;
 use self::list::ListArguments;
+use self::password::PasswordArguments;
 use super::failure::Failure;
 use crate::common::Format;
 
@@ -19,6 +21,8 @@ use crate::common::Format;
 pub enum UserVerb {
     /// Create a user who logs in with a password.
     Create(CreateArguments),
+    /// Change a user's password, for all mechanisms.
+    Password(PasswordArguments),
     /// List the users, and how they log in.
     List(ListArguments),
     /// Delete users.
@@ -29,6 +33,7 @@ pub enum UserVerb {
 pub fn run(verb: &UserVerb, format: Format) -> Result<(), Failure> {
     match verb {
         UserVerb::Create(arguments) => create::run(arguments, format),
+        UserVerb::Password(arguments) => password::run(arguments, format),
         UserVerb::List(arguments) => list::run(arguments, format),
         UserVerb::Delete(arguments) => delete::run(arguments, format),
     }

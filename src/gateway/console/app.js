@@ -1,7 +1,7 @@
 // The console's router.
 
 import { ask, h } from "./lib.js";
-import { greet, login } from "./login.js";
+import { greet, login, resume } from "./login.js";
 import { overview } from "./overview.js";
 import { topics } from "./topics.js";
 import { topic } from "./topic.js";
@@ -56,13 +56,13 @@ function enter(first = false) {
 }
 
 /** Replaces the current page with the login form. */
-function demand() {
+function demand(_event, failed = undefined) {
   if (main.querySelector(".login")) return;
   shown.abort();
   document.title = "Log in · Ringmain";
-  login(main, enter);
+  login(main, enter, failed);
 }
 
 addEventListener("hashchange", () => show());
 addEventListener("login", demand);
-enter(true);
+resume().then(() => enter(true), (error) => demand(undefined, error.message));

@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get};
 use serde_json::json;
 
+use super::Proof;
 use crate::App;
 use crate::body::command;
 use crate::callers::RequestCaller;
@@ -43,16 +44,21 @@ async fn log_in(
     request: Request,
 ) -> Result<Response, Problem> {
     check_from_console(request.headers())?;
-    // A proxy may have terminated TLS.
-    let origin = request.headers().get(ORIGIN).and_then(|origin| origin.to_str().ok());
-    let is_encrypted = sender.is_encrypted || origin.is_some_and(|origin| origin.starts_with("https://"));
+    let is_encrypted = is_encrypted(&sender, request.headers());
     let login: BasicCredentials = command(request).await?;
     let slot = CacheSlot::new(Some(app.logins.check(&app.auth_caller, &sender, &login).await?).into());
-    let cookie = app.logins.sessions.begin(now(), login.user.as_str().into(), slot, is_encrypted);
+    let cookie =
+        app.logins.sessions.begin(now(), login.user.as_str().into(), Proof::Password(slot), is_encrypted);
     Ok(([(SET_COOKIE, cookie)], json(&json!({ "user": login.user }))).into_response())
 }
 
 async fn log_out(State(app): State<Arc<App>>, headers: HeaderMap) -> Result<Response, Problem> {
     check_from_console(&headers)?;
     Ok(([(SET_COOKIE, app.logins.sessions.end(&headers))], json(&json!({ "user": null }))).into_response())
+}
+
+/// Returns whether the browser uses TLS, which a proxy may have terminated.
+pub(super) fn is_encrypted(sender: &Sender, headers: &HeaderMap) -> bool {
+    sender.is_encrypted
+        || headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https://"))
 }

@@ -1,6 +1,7 @@
 //! Serves the web console. Its pages are embedded in the binary and load nothing from elsewhere.
 
 mod login;
+mod oidc;
 mod sessions;
 
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 
-pub(super) use self::sessions::Sessions;
+pub(super) use self::sessions::{Proof, Sessions};
 use super::App;
 use super::coding::is_cached;
 
@@ -44,13 +45,14 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 /// Returns the router for the console's files and login.
 pub(super) fn router() -> Router<Arc<App>> {
     let files = FILES.iter().fold(Router::new(), |router, file| router.route(file.0, get(serve_file)));
-    files.route(login::PATH, login::route())
+    files.route(login::PATH, login::route()).route(oidc::PATH, oidc::route())
 }
 
-/// Returns whether the request is allowed without a login: the console's files and the login endpoint.
+/// Returns whether the request is allowed without a login: the console's files and the login endpoints.
 pub(super) fn is_public_route(request: &Request) -> bool {
     let path = request.uri().path();
     FILES.iter().any(|file| file.0 == path)
+        || path == oidc::PATH
         || path == login::PATH && [Method::POST, Method::DELETE].contains(request.method())
 }
 

@@ -7,9 +7,12 @@ use std::time::Duration;
 use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use ringmain_access::gateway_auth::ImpersonationAuth;
+use ringmain_access::tokens::Identity;
 use ringmain_client::scram::Nonces;
+use ringmain_wire::ids::TimestampMs;
 use tokio::time::Instant;
 
+use crate::clock::now_ms;
 use crate::passwords::CacheSlot;
 
 /// The lifetime of a session.
@@ -38,9 +41,17 @@ struct SessionTable {
 #[derive(Clone, Debug)]
 pub(crate) struct Session {
     pub user: Arc<str>,
-    /// The cached password check, used to detect a password change.
-    pub(crate) password: CacheSlot,
+    pub(crate) proof: Proof,
     until: Instant,
+}
+
+/// How the user of a session has authenticated.
+#[derive(Clone, Debug)]
+pub(crate) enum Proof {
+    /// The cached password check, used to detect a password change.
+    Password(CacheSlot),
+    /// An ID token. The session ends with it.
+    Token(Identity),
 }
 
 impl Sessions {
@@ -55,13 +66,11 @@ impl Sessions {
     }
 
     /// Starts a session and returns its cookie. With `is_encrypted`, the browser may send it only over TLS.
-    pub(crate) fn begin(
-        &self,
-        now: Instant,
-        user: Arc<str>,
-        password: CacheSlot,
-        is_encrypted: bool,
-    ) -> String {
+    pub(crate) fn begin(&self, now: Instant, user: Arc<str>, proof: Proof, is_encrypted: bool) -> String {
+        let lifetime = match &proof {
+            Proof::Password(_) => SESSION_LIFETIME,
+            Proof::Token(identity) => SESSION_LIFETIME.min(identity.lifetime(TimestampMs(now_ms()))),
+        };
         let mut open = self.lock();
         open.sessions.retain(|_, session| now < session.until);
         // A user who logs in repeatedly must not evict other users' sessions.
@@ -75,8 +84,8 @@ impl Sessions {
             }
         }
         let token = open.tokens.draw();
-        open.sessions.insert(token.clone(), Session { user, password, until: now + SESSION_LIFETIME });
-        self.cookie(&token, SESSION_LIFETIME, is_encrypted)
+        open.sessions.insert(token.clone(), Session { user, proof, until: now + lifetime });
+        self.cookie(&token, lifetime, is_encrypted)
     }
 
     /// Returns the session for the cookie in these headers, if any.
@@ -124,13 +133,13 @@ mod tests {
     }
 
     fn begin(sessions: &Sessions, now: Instant, user: &str) -> HeaderMap {
-        sent(&sessions.begin(now, user.into(), CacheSlot::default(), true))
+        sent(&sessions.begin(now, user.into(), Proof::Password(CacheSlot::default()), true))
     }
 
     #[test]
     fn cookie_is_valid_until_its_session_ends() {
         let (sessions, now) = (Sessions::new(&ImpersonationAuth::new([7; 32])), now());
-        let cookie = sessions.begin(now, "ann".into(), CacheSlot::default(), true);
+        let cookie = sessions.begin(now, "ann".into(), Proof::Password(CacheSlot::default()), true);
         assert!(cookie.ends_with("; HttpOnly; SameSite=Strict; Secure"), "{cookie}");
         let (ann, bob) = (sent(&cookie), begin(&sessions, now, "bob"));
         let user = |now, headers| sessions.find(now, headers).map(|session| session.user);

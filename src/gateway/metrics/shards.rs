@@ -117,6 +117,7 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "partitions_held_by_clock",
         "Partitions that lose records within an hour because the wall clock was set far ahead.",
     ),
+    ("master_key_missing", "master_key_missing", "1 once the shard has needed a master key that it lacks."),
     ("certificate_days_left", "certificate_days_left", "Days for which the certificate in use is valid."),
     (
         "certificate_renewal_refused",

@@ -65,6 +65,13 @@ pub(super) const SETTINGS: &[Setting] = &[
         show: |settings| settings.compaction.delete_retention_ms.to_string(),
     },
     Setting {
+        key: super::ENCRYPTION,
+        read: |settings, value| {
+            put(&mut settings.is_encrypted, one_of(value, &[("on", true), ("off", false)]))
+        },
+        show: |settings| if settings.is_encrypted { "on" } else { "off" }.to_owned(),
+    },
+    Setting {
         key: "flush.messages",
         read: |settings, value| put(&mut settings.records.flush_messages, number(value, 1, LONG_MAX)),
         show: |settings| settings.records.flush_messages.to_string(),

@@ -154,7 +154,11 @@ fn values_in_force_are_those_that_would_be_read() {
     for settings in [SettingsInForce::default(), SettingsInForce::of(&set)] {
         let values = settings.values().map(|(key, value)| (key.to_owned(), value));
         assert_eq!(SettingsInForce::of(&values.collect()), settings);
-        assert_eq!(settings.values().count(), SETTINGS.len() - 1, "read.only is listed only if it is set");
+        assert_eq!(
+            settings.values().count(),
+            SETTINGS.len() - 2,
+            "read.only and encryption are listed only if set"
+        );
     }
 }
 

@@ -9,7 +9,7 @@ use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
 use crate::catalog::{Catalog, Change, Topic};
-use crate::config;
+use crate::config::{self, SettingsInForce};
 use crate::group_settings::find_stored;
 use crate::level::Level;
 
@@ -74,6 +74,13 @@ fn altered(topic: &Topic, request: &AlterTopic) -> Result<BTreeMap<String, Strin
         configs.insert(entry.key, entry.value);
     }
     config::check_together(&configs).map_err(refuse_config)?;
+    let is_encrypted = topic.settings_in_force().is_encrypted;
+    if SettingsInForce::of(&configs).is_encrypted != is_encrypted {
+        let value = if is_encrypted { "on" } else { "off" };
+        return Err(refuse_config(format!(
+            "encryption is chosen when a topic is created, and stays {value}; to change it, copy the records to a new topic"
+        )));
+    }
     Ok(configs)
 }
 
@@ -119,6 +126,11 @@ pub(super) fn for_level(mut configs: Vec<ConfigEntry>, level: Level) -> Result<V
             "{} can be set once every node of the cluster runs this release",
             config::READ_ONLY
         )));
+    }
+    if level < Level::SECURITY && config::has_encryption(&configs) {
+        return Err(refuse_config(
+            "topics can be encrypted once every node of the cluster runs this release".to_owned(),
+        ));
     }
     if level >= Level::SAFEGUARDS {
         return Ok(configs);

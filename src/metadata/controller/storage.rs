@@ -6,9 +6,10 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
 
 use crate::catalog::{Catalog, Change};
-use crate::config::SettingsInForce;
+use crate::config::{SettingsInForce, has_encryption};
 use crate::controller::{AlterTopic, Command, Decided, Refusal, check_name, nodes};
 use crate::level::Level;
+use crate::mirror::MirrorChange;
 use crate::storage::{ClusterRestore, StartUpdate, StorageChange, payload};
 use crate::trash;
 use ringmain_wire::native::frame;
@@ -31,6 +32,17 @@ impl StorageChange {
         let Command::Alter(AlterTopic { name, set, .. }) = command else { return None };
         (name == STORAGE_COMMAND).then(|| frame::decode(&payload(set)).ok())?
     }
+
+    /// Returns whether the change creates an encrypted topic, for a restore or a mirror.
+    pub(crate) fn creates_encrypted_topic(&self) -> bool {
+        match self {
+            Self::CreateRestored(topic) => has_encryption(&topic.configs),
+            Self::Mirror(change) => {
+                matches!(&**change, MirrorChange::Follow { new: Some(new), .. } if has_encryption(&new.configs))
+            }
+            _ => false,
+        }
+    }
 }
 
 pub(crate) fn decide(
@@ -40,6 +52,7 @@ pub(crate) fn decide(
 ) -> Result<(Decided, Option<Change>), Refusal> {
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
+    let needed = if change.creates_encrypted_topic() { Level::SECURITY } else { Level::STORAGE };
     let change = match change {
         StorageChange::Undelete { id, name } => return trash::undelete(catalog, id, name),
         StorageChange::PurgeTrashed { id, at } => return trash::purge(catalog, id, at),
@@ -52,7 +65,7 @@ pub(crate) fn decide(
             return refuse(Reason::InvalidRequest, "the topic is in use");
         }
         StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id }))),
-        _ if level < Level::STORAGE => {
+        _ if level < needed => {
             let message =
                 "not every node has reported that it supports this; start all nodes with a release that does";
             return refuse(Reason::Unsupported, message);

@@ -475,11 +475,15 @@ impl ShardHost {
                 }
             };
             has_given |= matches!(read, Ok(1..));
-            let fetched_part = match read.and_then(|_| self.state.readable(part)) {
-                Ok(partition) => FetchedPart {
-                    log_start: self.state.start_of(partition),
-                    ..part.fetched(partition, &mut batches)
-                },
+            let fetched_part = read.and_then(|_| self.state.readable(part)).and_then(|partition| {
+                let fetched = part.fetched(partition, &mut batches);
+                self.state.decrypt(part.partition, &mut batches)?;
+                let (log_start, bytes) =
+                    (self.state.start_of(partition), batches.iter().map(Bytes::len).sum());
+                Ok(FetchedPart { log_start, bytes, ..fetched })
+            });
+            let fetched_part = match fetched_part {
+                Ok(fetched_part) => fetched_part,
                 Err(code) => {
                     batches.clear();
                     self.state.fetch_error(part.partition, code)

@@ -292,10 +292,11 @@ impl ShardHost {
         {
             Ok(true) => return,
             Ok(false) => {
-                let partition = self.state.store.partition(id);
-                let found = partition
-                    .and_then(|partition| partition.find_timestamp(timestamp, DECOMPRESSED_BYTES_MAX));
-                self.state.found_time(search, found)
+                let keyring = ringmain_shard::store::keyring(&self.state.store);
+                let found = self.state.store.partition(id).map_or(Ok(None), |partition| {
+                    partition.find_timestamp(keyring, timestamp, DECOMPRESSED_BYTES_MAX)
+                });
+                found.map_err(Reason::from).and_then(|found| self.state.found_time(search, found))
             }
             Err(code) => Err(code),
         };

@@ -10,7 +10,7 @@ use ringmain_scheduling::stages::ProduceTimes;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{Appended, ProduceOutcome, Terms, Ticket, Until};
+use ringmain_shard::store::{Appended, ProduceOutcome, Terms, Ticket, Until, keyring};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{ProduceLimits, TimestampType, check_produced, stamp_max_timestamp};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
@@ -442,7 +442,15 @@ impl ShardHost {
         };
         let until = if acks == Acks::All { Until::Committed } else { Until::Stable };
         let terms = Terms { until, newcomers: order.newcomers(), enrolled };
-        let (bytes, batch) = (batch.len(), (&header, batch));
+        let (header, batch) = if topic.settings_in_force().is_encrypted {
+            match keyring(&self.state.store).encrypt(&header, batch) {
+                Ok(encrypted) => encrypted,
+                Err(error) => return refused(PartError::because(error.into(), error.to_string())),
+            }
+        } else {
+            (header, batch.into())
+        };
+        let (bytes, batch) = (batch.len(), (&header, &*batch));
         let result =
             match self.state.store.produce_with_terms(terms, partition, batch, append_time, Some(ticket)) {
                 ProduceOutcome::Waiting => {

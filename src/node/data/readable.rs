@@ -4,7 +4,7 @@ use crate::tier::reads;
 use bytes::Bytes;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::Read;
+use ringmain_shard::store::{Read, keyring};
 use ringmain_wire::ids::Offset;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 
@@ -61,6 +61,16 @@ impl ShardState {
             Read::Given(bytes) => Ok(bytes),
             Read::InSegment => Ok(0),
         }
+    }
+
+    /// Decrypts what was read from a partition, if its topic is encrypted.
+    pub(super) fn decrypt(&self, id: PartitionId, batches: &mut Vec<Bytes>) -> Result<(), Reason> {
+        if !batches.is_empty()
+            && self.catalog.topic_of(id).is_some_and(|topic| topic.settings_in_force().is_encrypted)
+        {
+            keyring(&self.store).decrypt_pieces(batches)?;
+        }
+        Ok(())
     }
 
     pub(super) fn fetch_error(&self, id: PartitionId, code: Reason) -> FetchedPart {

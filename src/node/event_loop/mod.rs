@@ -51,8 +51,15 @@ impl Host for ShardHost {
                     Listener::Peer => unreachable!("who has no peers does not listen for any"),
                 };
                 let encryption = encryption.map(Arc::new);
-                let client =
-                    Requester { connection, listener, ends, encryption, user: None, is_node_itself: false };
+                let client = Requester {
+                    connection,
+                    listener,
+                    ends,
+                    encryption,
+                    user: None,
+                    roles: None,
+                    is_node_itself: false,
+                };
                 self.handle_accepted(now.mono, client, protocol, effects);
             }
             Event::Received { connection, data: Received::Lent(data) } => {

@@ -328,7 +328,8 @@ impl ShardHost {
                 None
             }
             Change::SetUser { name, user, .. } => {
-                if self.state.catalog.users().get(name).is_some_and(|known| known.is_super) != user.is_super {
+                // Whether a super user has a password decides what a token of that name may see.
+                if user.is_super || self.state.catalog.users().get(name).is_some_and(|known| known.is_super) {
                     self.groups.handle_permissions();
                 }
                 None

@@ -2,6 +2,7 @@
 
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Caller, Operation, Resource};
+use ringmain_access::tokens::decode_roles;
 use ringmain_coordinators::groups::{GroupError, TopicShape, Topics};
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::coordinator_settings::OwnTimes;
@@ -36,7 +37,15 @@ impl Topics for AclEvaluator<'_> {
     }
 
     fn shows(&self, reader: Caller<'_>, name: &str) -> bool {
-        self.grants_to(reader, Operation::Describe, Resource::topic(name))
+        // See `Requester::user_and_roles`.
+        let (user, roles) =
+            (reader.user.and_then(|user| user.split('\n').next()), reader.user.and_then(decode_roles));
+        self.grants_to(
+            Caller { user, ..reader },
+            roles.as_deref(),
+            Operation::Describe,
+            Resource::topic(name),
+        )
     }
 
     fn own_times(&self, group: &str) -> OwnTimes {

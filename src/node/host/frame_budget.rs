@@ -240,6 +240,7 @@ mod tests {
             ends: None,
             encryption: None,
             user: None,
+            roles: None,
             is_node_itself: false,
         }
     }

@@ -134,7 +134,7 @@ impl LoginManager {
         (Err(Refusal::NotNow), REJECTION_DELAY)
     }
 
-    fn log_failure(
+    pub(super) fn log_failure(
         &mut self,
         now: Mono,
         from: &Requester,
@@ -430,7 +430,7 @@ impl RequestContext<'_> {
         // Native clients are never required to reauthenticate.
         let lifetime =
             self.access.login_manager.logins.lifetime.filter(|_| connection.protocol() == Protocol::Kafka);
-        connection.begin_session(Session::new(user, way, now, lifetime))
+        connection.begin_session(Session::new(user, way, now, lifetime), None)
     }
 
     /// Closes a client's connection shortly after its rejection was sent. Some clients discard data that arrives together with the close,

@@ -39,6 +39,7 @@ pub(crate) mod response;
 pub(crate) mod slow_clients;
 pub(crate) mod stats;
 pub(crate) mod throttling;
+pub(crate) mod token_logins;
 pub(crate) mod truncation;
 pub(crate) mod views;
 
@@ -48,6 +49,7 @@ pub(crate) mod testing;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+pub use self::node_info::set_keyring;
 pub use crate::metadata::first_user::set_first_user;
 pub use crate::metadata::trash::enable_trash;
 use ringmain_access::wrong_port::WrongPorts;

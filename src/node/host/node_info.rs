@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use ringmain_access::wrong_port::{ClientPorts, WrongPorts};
-use ringmain_shard::store::MemoryOwner;
+use ringmain_metadata::health::CERTIFICATE_LACKS_PREFIX;
+use ringmain_shard::encryption::Keyring;
+use ringmain_shard::event::Listener;
+use ringmain_shard::store::{self, MemoryOwner};
 use ringmain_shard::tls::{TlsCounters, TlsMemory};
 use ringmain_tls::Standing;
 use ringmain_wire::ids::ShardId;
@@ -23,6 +26,12 @@ pub struct EncryptionStats {
     pub memory: Arc<TlsMemory>,
 }
 
+/// Sets a shard's keys for encrypted topics.
+#[doc(hidden)]
+pub fn set_keyring(host: &mut ShardHost, keyring: Keyring) {
+    store::set_keyring(&mut host.state.store, keyring);
+}
+
 impl ShardHost {
     /// Sets the ports to which clients on the wrong port are referred.
     #[doc(hidden)]
@@ -36,10 +45,10 @@ impl ShardHost {
         self.access.encryption = encryption;
     }
 
-    /// Returns the certificate and handshake counters. Only the first shard reports them.
+    /// Returns the certificate and handshake counters. Only the first shard reports them. Any shard reports a missing master key.
     pub(super) fn encryption_counters(&self) -> impl Iterator<Item = Counter> {
         let stats = self.access.encryption.iter().filter(|_| self.state.identity.shard == ShardId(0));
-        let counters = stats.flat_map(|EncryptionStats { certificate, handshakes, .. }| {
+        let counters = stats.clone().flat_map(|EncryptionStats { certificate, handshakes, .. }| {
             [
                 ("certificate_days_left", certificate.days_left()),
                 ("certificate_renewal_refused", u64::from(certificate.is_renewal_refused())),
@@ -48,7 +57,21 @@ impl ShardHost {
                 ("tls_connections_refused_total", handshakes.refused()),
             ]
         });
-        counters.map(|(name, value)| Counter { name: name.to_owned(), value })
+        let keyring = store::keyring(&self.state.store);
+        let mut topics = self
+            .state
+            .store
+            .partitions()
+            .filter_map(|partition| self.state.catalog.visible_topic_of(partition.id()));
+        let lacks_key = keyring.has_missed_key()
+            || !keyring.can_encrypt() && topics.any(|topic| topic.settings_in_force().is_encrypted);
+        let lacks_key = lacks_key.then(|| Counter { name: "master_key_missing".to_owned(), value: 1 });
+        let (host, port) = self.kafka.advertised_endpoint(Listener::KafkaTls);
+        let missing =
+            host.filter(|host| port > 0 && stats.clone().any(|stats| !stats.certificate.names(host)));
+        let missing =
+            missing.map(|host| Counter { name: format!("{CERTIFICATE_LACKS_PREFIX}{host}"), value: 1 });
+        counters.map(|(name, value)| Counter { name: name.to_owned(), value }).chain(missing).chain(lacks_key)
     }
 }
 

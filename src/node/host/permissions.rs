@@ -61,8 +61,14 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Whether a caller that is not connected to this shard may perform an operation. Does not log a denial.
-    pub(crate) fn grants_to(self, caller: Caller<'_>, operation: Operation, resource: Resource<'_>) -> bool {
-        !self.is_strict() || self.decide_on(caller, operation, resource).0
+    pub(crate) fn grants_to(
+        self,
+        caller: Caller<'_>,
+        token_roles: Option<&[String]>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> bool {
+        !self.is_strict() || self.decide_on(caller, token_roles, operation, resource).0
     }
 
     /// Returns the catalog of topics, users and ACLs.
@@ -79,27 +85,30 @@ impl<'a> AclEvaluator<'a> {
         if from.is_node_itself && is_for_node(operation, resource) {
             return (true, None);
         }
-        self.decide_on(caller(from), operation, resource)
+        self.decide_on(caller(from), from.roles.as_deref(), operation, resource)
     }
 
     fn decide_on(
         self,
         caller: Caller<'_>,
+        token_roles: Option<&[String]>,
         operation: Operation,
         resource: Resource<'_>,
     ) -> (bool, Option<&'a Acl>) {
-        if self.is_above(caller) {
+        if self.is_super_user(caller, token_roles.is_some()) {
             return (true, None);
         }
-        match self.catalog.permissions().judge(caller, operation, resource) {
+        let roles = token_roles.unwrap_or_default();
+        match self.catalog.permissions().judge_with_roles(caller, roles, operation, resource) {
             (true, Some(acl)) if !GrantedBy::of(operation, resource).accepts(acl, resource) => (false, None),
             decided => decided,
         }
     }
 
-    fn is_above(self, caller: Caller<'_>) -> bool {
+    /// A token never stands for a super user that has a password: anybody who can choose a name at the provider could choose `admin`.
+    fn is_super_user(self, caller: Caller<'_>, has_token: bool) -> bool {
         let user = caller.user.and_then(|name| self.catalog.users().get(name));
-        user.is_some_and(|user| user.is_super)
+        user.is_some_and(|user| user.is_super && (!has_token || user.logins.is_empty()))
     }
 }
 
@@ -152,10 +161,15 @@ impl<'a> Authorizer<'a> {
         kind: Kind,
     ) -> bool {
         let judge = self.judge();
-        if judge.is_open() || judge.is_above(caller(from)) {
+        if judge.is_open() || judge.is_super_user(caller(from), from.roles.is_some()) {
             return true;
         }
-        let is_allowed = self.state.catalog.permissions().allow_anywhere(caller(from), operation, kind);
+        let is_allowed = self.state.catalog.permissions().allow_anywhere_with_roles(
+            caller(from),
+            from.roles.as_deref().unwrap_or_default(),
+            operation,
+            kind,
+        );
         let wish = || Wish::new(from.user.as_deref(), operation, Resource { kind, name: ANY });
         is_allowed || self.access.audit_denial(judge, from, api, wish(), None)
     }

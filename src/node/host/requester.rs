@@ -3,6 +3,7 @@
 use core::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
+use ringmain_access::tokens::encode_roles;
 use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};
 
 /// A client as request handlers see it. Created on the shard that owns its connection and passed to everything that acts on its behalf.
@@ -18,6 +19,8 @@ pub(crate) struct Requester {
     pub(crate) encryption: Option<Arc<Encryption>>,
     /// The user, authenticated by password or certificate.
     pub(crate) user: Option<Arc<str>>,
+    /// The roles that the user's token lists. `None` without a token.
+    pub(crate) roles: Option<Arc<[String]>>,
     /// The request comes from this node's gateway on behalf of the node itself.
     pub(crate) is_node_itself: bool,
 }
@@ -26,6 +29,13 @@ impl Requester {
     /// Returns the client's address. An IPv4 client gets its IPv4 address, whatever the socket type.
     pub(crate) fn address(&self) -> Option<IpAddr> {
         self.ends.map(|ends| ends.remote.ip().to_canonical())
+    }
+
+    /// Returns the user's name, followed by its token's encoded roles. A group stores this for a member that subscribes to a pattern.
+    pub(crate) fn user_and_roles(&self) -> Option<Arc<str>> {
+        // Only a name from a certificate can have line breaks, and no ACL can name it.
+        let user = self.user.as_ref()?.replace('\n', "\r");
+        Some((user + &self.roles.as_deref().map(encode_roles).unwrap_or_default()).into())
     }
 
     /// Whether the client runs on this broker's host, as the gateway does.

@@ -93,6 +93,8 @@ pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requ
     let published = kafka.published_endpoint(from, state.identity.node, true);
     let (host, port) =
         published.map_or_else(|| kafka.advertised_endpoint(from.listener), |(host, port)| (Some(host), port));
+    // A TLS client checks the certificate against the host, and certificates rarely have IP addresses.
+    let host = host.or_else(|| from.encryption.as_ref()?.server_name.as_deref());
     let host = match (host, from.broker_address()) {
         (Some(host), _) => host.to_owned().into(),
         (None, Some(address)) => address.to_string().into(),

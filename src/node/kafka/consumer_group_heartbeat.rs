@@ -58,7 +58,7 @@ pub(super) fn kafka_consumer_group_heartbeat(
         rack: owned(request.rack_id),
         client_id: asked.header.client_id.to_string(),
         client_host: client_host(asked.from),
-        user: asked.from.user.clone(),
+        user: asked.from.user_and_roles(),
         rebalance_timeout: u64::try_from(request.rebalance_timeout_ms).ok().map(Duration::from_millis),
         topics: topics.map(|topics| topics.into_iter().map(str::to_owned).collect()),
         pattern: owned(request.subscribed_topic_regex),

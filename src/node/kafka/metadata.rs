@@ -336,6 +336,7 @@ mod tests {
             ends: None,
             encryption: None,
             user: None,
+            roles: None,
             is_node_itself: false,
         };
         let wanted = Wanted {

@@ -83,6 +83,7 @@ mod write_txn_markers;
 use core::fmt;
 use core::time::Duration;
 
+use ringmain_access::login::Login;
 use ringmain_access::permissions::Resource;
 use ringmain_access::wrong_port::{ClientProtocol, PROTOCOL_PREFIX_BYTES};
 use ringmain_shard::effect::Effects;
@@ -218,13 +219,19 @@ fn handle_kafka_frame(
 ) -> Result<Flow, Closing> {
     let connection = host.clients.connections.get(&from.connection);
     if connection.is_some_and(|connection| connection.admission.uses_raw_sasl) {
-        return Ok(handle_raw_sasl(&mut host.context(), now.mono, from, frame, effects));
+        return Ok(handle_raw_sasl(&mut host.context(), now, from, frame, effects));
     }
     let is_unauthenticated = connection.is_some_and(|connection| connection.phase() == Phase::LoggingIn);
     let is_over = connection.is_some_and(|connection| connection.admission.is_over(connection.arrived()));
     let (header, body) = RequestHeader::split(frame).map_err(Closing::Malformed)?;
     if is_unauthenticated && !sasl::is_allowed_unauthenticated(header.api) {
         host.access.log_missing_login(now.mono, from);
+        return Err(Closing::NotLoggedIn);
+    }
+    // Some clients take the first step of a token's refusal for success. They must not go on as anonymous.
+    let is_refused =
+        connection.is_some_and(|connection| matches!(connection.admission.login, Login::TokenRefused(_)));
+    if is_refused && header.api != Api::SaslAuthenticate {
         return Err(Closing::NotLoggedIn);
     }
     if is_over && !sasl::is_sasl_api(header.api) {

@@ -231,6 +231,7 @@ mod tests {
             ends: None,
             encryption: None,
             user: None,
+            roles: None,
             is_node_itself: false,
         };
         let sight = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);

@@ -5,8 +5,10 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use ringmain_access::login::{Demand, Step, Way};
 use ringmain_access::scram::Refusal;
+use ringmain_access::tokens::sasl::REFUSAL;
 use ringmain_shard::effect::Effects;
-use ringmain_shard::time::Mono;
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ringmain_wire::kafka::{Api, ErrorCode as KafkaError};
@@ -15,14 +17,15 @@ use super::respond;
 use super::response_context::{ResponseContext, SavedRequest};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
-use crate::host::components::AccessControl;
+use crate::host::components::Clients;
 use crate::host::connection::{AnswerKey, Connection};
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
+use crate::host::token_logins::TokenStep;
 use crate::host::views::RequestContext;
 
-/// The message for every failed authentication, whatever the cause.
+/// The message for every failed authentication with a password, whatever the cause.
 const FAILED: &str = "Authentication failed: Invalid username or password";
 
 /// Returns whether an API is served to clients that have not authenticated yet.
@@ -43,7 +46,8 @@ pub(super) fn kafka_sasl_handshake(
         return Err(Closing::Unsupported);
     }
     let request: SaslHandshakeRequest<'_> = asked.decode()?;
-    let offered = || Way::offered(asked.from.is_encrypted());
+    let token = context.token_verifier(asked.from).map(|_| (Way::Token.name(), Way::Token));
+    let offered = || Way::offered(asked.from.is_encrypted()).chain(token);
     let way = offered().find(|(name, _)| *name == request.mechanism).map(|(_, way)| way);
     let error_code = match way {
         None => KafkaError::UnsupportedSaslMechanism,
@@ -88,6 +92,9 @@ pub(super) fn kafka_sasl_authenticate(
         };
         return Ok(respond(context.clients, asked, &response));
     }
+    if let Some(step) = context.continue_token_login(asked.now, asked.from, request.auth_bytes) {
+        return respond_to_token(context, asked, step);
+    }
     match context.continue_login(asked.now.mono, asked.from, request.auth_bytes) {
         Ok(Step::Challenge(message)) => {
             let auth_bytes = message.as_bytes();
@@ -98,7 +105,8 @@ pub(super) fn kafka_sasl_authenticate(
             ))
         }
         Ok(Step::Known(_, message)) => {
-            Ok(respond(context.clients, asked, &authenticated_response(context.access, message.as_bytes())))
+            let response = authenticated_response(context.clients, asked.from.connection, message.as_bytes());
+            Ok(respond(context.clients, asked, &response))
         }
         Ok(Step::Check(check)) => {
             context.check_password(
@@ -112,16 +120,43 @@ pub(super) fn kafka_sasl_authenticate(
         // Clients reconnect if they get no response, but fail permanently if they are rejected.
         Err(Refusal::NotNow) => Err(Closing::NotLoggedIn),
         Err(_) => {
-            let flow = respond(context.clients, asked, &refused());
+            let flow = respond(context.clients, asked, &refused(FAILED));
             context.dismiss(asked.now.mono, asked.from.connection);
             Ok(flow)
         }
     }
 }
 
+fn respond_to_token(
+    context: &mut RequestContext<'_>,
+    asked: &IncomingRequest<'_>,
+    step: TokenStep,
+) -> Result<Flow, Closing> {
+    let response = match step {
+        TokenStep::Accepted => authenticated_response(context.clients, asked.from.connection, &[]),
+        // Clients reconnect if they get no response.
+        TokenStep::Refused(error) if error.is_transient() => return Err(Closing::NotLoggedIn),
+        TokenStep::Refused(_) => {
+            SaslAuthenticateResponse { auth_bytes: REFUSAL.as_bytes(), ..Default::default() }
+        }
+        TokenStep::Acknowledged(error) => refused(error.message()),
+    };
+    let flow = respond(context.clients, asked, &response);
+    if let TokenStep::Acknowledged(_) = step {
+        context.dismiss(asked.now.mono, asked.from.connection);
+    }
+    Ok(flow)
+}
+
 /// Builds the response to a successful authentication, including when the client has to re-authenticate.
-fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> SaslAuthenticateResponse<'a> {
-    let lifetime = access.login_manager.logins.lifetime.unwrap_or_default();
+fn authenticated_response<'a>(
+    clients: &Clients,
+    id: ConnectionId,
+    auth_bytes: &'a [u8],
+) -> SaslAuthenticateResponse<'a> {
+    let lifetime =
+        clients.connections.get(&id).and_then(|found| found.admission.session.as_ref()?.lifetime());
+    let lifetime = lifetime.unwrap_or_default();
     let session_lifetime_ms = i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX);
     SaslAuthenticateResponse { auth_bytes, session_lifetime_ms, ..Default::default() }
 }
@@ -129,12 +164,18 @@ fn authenticated_response<'a>(access: &AccessControl, auth_bytes: &'a [u8]) -> S
 /// Handles a raw SASL message that is not wrapped in a Kafka request.
 pub(super) fn handle_raw_sasl(
     context: &mut RequestContext<'_>,
-    now: Mono,
+    now: Now,
     from: &Requester,
     message: &[u8],
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let response = match context.continue_login(now, from, message) {
+    let step = match context.continue_token_login(now, from, message) {
+        Some(TokenStep::Accepted) => Ok(Step::Challenge(String::new())),
+        Some(TokenStep::Refused(error)) if !error.is_transient() => Ok(Step::Challenge(REFUSAL.to_owned())),
+        Some(_) => Err(Refusal::WrongProof),
+        None => context.continue_login(now.mono, from, message),
+    };
+    let response = match step {
         Ok(Step::Challenge(response) | Step::Known(_, response)) => length_prefixed(response.as_bytes()),
         Ok(Step::Check(check)) => {
             let kept = SavedRequest::Login { is_raw_sasl: true };
@@ -163,9 +204,12 @@ pub(crate) fn complete_kafka_login(
     let SavedRequest::Login { is_raw_sasl } = form.kept else { unreachable!("only logins wait for that") };
     match known {
         Ok(()) if is_raw_sasl => host.clients.respond_owned(key, length_prefixed(&[])),
-        Ok(()) => host.clients.respond_owned(key, form.encode(&authenticated_response(&host.access, &[]))),
+        Ok(()) => {
+            let response = authenticated_response(&host.clients, key.connection, &[]);
+            host.clients.respond_owned(key, form.encode(&response));
+        }
         Err(refusal) if !is_raw_sasl && refusal != Refusal::NotNow => {
-            host.clients.respond_owned(key, form.encode(&refused()));
+            host.clients.respond_owned(key, form.encode(&refused(FAILED)));
         }
         // Either raw SASL cannot report the error, or the failure is temporary and gets no response.
         Err(_) => host.answer(key, Vec::new()),
@@ -175,10 +219,10 @@ pub(crate) fn complete_kafka_login(
     }
 }
 
-fn refused() -> SaslAuthenticateResponse<'static> {
+fn refused(message: &'static str) -> SaslAuthenticateResponse<'static> {
     SaslAuthenticateResponse {
         error_code: KafkaError::SaslAuthenticationFailed,
-        error_message: Some(FAILED.into()),
+        error_message: Some(message.into()),
         ..Default::default()
     }
 }
@@ -199,10 +243,11 @@ mod tests {
     use ringmain_access::gateway_auth::ImpersonationAuth;
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
+    use ringmain_access::tokens::testing::Signer;
     use ringmain_access::users::{Secret, User};
     use ringmain_client::scram::{AwaitsChallenge, Mechanism};
     use ringmain_metadata::catalog::Change;
-    use ringmain_shard::event::{ConnectionId, Encryption, Ends, Listener};
+    use ringmain_shard::event::{Encryption, Ends, Listener};
     use ringmain_tls::issue::{Authority, Holder};
     use ringmain_wire::ids::TimestampMs;
     use ringmain_wire::kafka::frame;
@@ -419,6 +464,7 @@ mod tests {
                 certificates: vec![
                     CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap().to_vec().into(),
                 ],
+                server_name: None,
             }
         };
         for demand in [Demand::Optional, Demand::Required] {
@@ -447,6 +493,53 @@ mod tests {
             client.node.pass(Duration::from_secs(1));
             assert!(client.node.is_closed(bob));
         }
+    }
+
+    #[test]
+    fn a_token_is_refused_in_two_steps_and_its_session_ends_with_it() {
+        let (mut client, signer) = (client(), Signer::new("one"));
+        client.node.shard_mut(0).access.login_manager.logins.tokens = Some(signer.verifier(|| {}).into());
+        let now = client.node.now.wall.get() / 1000;
+        let present = |client: &mut Client, connection, token: String| {
+            assert_eq!(choose(client, connection, 1, "OAUTHBEARER"), KafkaError::None);
+            let message = format!("n,,\x01auth=Bearer {token}\x01\x01");
+            client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() });
+            let answer = client.answer(connection, 2)?;
+            let response: SaslAuthenticateResponse<'_> = answer.read();
+            Some((response.auth_bytes.to_vec(), (response.session_lifetime_ms + 999) / 1000))
+        };
+        let [expired, early, renewed, forgetful] =
+            [0; 4].map(|shard| client.node.connect(shard, Listener::KafkaTls));
+        assert_eq!(
+            present(&mut client, expired, signer.token("bob", &[], now - 31)),
+            Some((REFUSAL.into(), 0))
+        );
+        assert_eq!(say(&mut client, expired, b"\x01"), Err(KafkaError::SaslAuthenticationFailed));
+        assert!(!is_served(&mut client, expired));
+        assert_eq!(
+            present(&mut client, early, Signer::new("two").token("bob", &[], now)),
+            None,
+            "it retries"
+        );
+        for connection in [renewed, forgetful] {
+            assert_eq!(
+                present(&mut client, connection, signer.token("bob", &[], now + 30)),
+                Some((Vec::new(), 60))
+            );
+        }
+        client.node.pass(Duration::from_secs(50));
+        client.node.now.wall.0 = (now + 50) * 1000;
+        assert_eq!(present(&mut client, renewed, signer.token("bob", &[], now + 90)), Some((Vec::new(), 70)));
+        client.node.pass(Duration::from_secs(11));
+        assert!(is_served(&mut client, renewed) && !is_served(&mut client, forgetful));
+        assert_eq!(
+            present(&mut client, renewed, signer.token("ann", &[], now + 90)),
+            Some((REFUSAL.into(), 0))
+        );
+
+        let ends = Ends { local: ([10, 0, 0, 1], 9092).into(), remote: ([10, 0, 0, 2], 40_000).into() };
+        let plaintext = client.node.accept_at(0, Listener::Kafka, ends, None);
+        assert_eq!(choose(&mut client, plaintext, 1, "OAUTHBEARER"), KafkaError::UnsupportedSaslMechanism);
     }
 
     #[test]

@@ -21,6 +21,8 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
         Change::AlterAcls(alter) => {
             let only_permits = alter.remove.is_empty()
                 && alter.trial.is_none()
+                // A role may be denied something.
+                && !alter.adds_member()
                 && alter.add.iter().all(|acl| acl.is_allowed);
             if !only_permits && host.access.login_manager.logins.demand != Demand::Off {
                 cancel_fetches(host, None, effects);

@@ -148,6 +148,8 @@ impl ShardHost {
             let uses_trash = trash::is_in_use(self);
             if let Some(controller) = &mut self.state.controller {
                 controller.set_trash_time(uses_trash.then_some(now));
+                controller
+                    .set_has_master_key(ringmain_shard::store::keyring(&self.state.store).can_encrypt());
                 controller.handle_level(level);
                 controller.handle_outdated(outdated);
             }

@@ -1,12 +1,12 @@
 //! The Login API: authenticates native clients.
 
-use ringmain_access::login::{Demand, Step, Way};
+use ringmain_access::login::{Demand, Login, Step, Way};
 use ringmain_access::scram::Refusal;
 use ringmain_access::users::mechanism_of;
-use ringmain_shard::time::Mono;
+use ringmain_shard::time::Now;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Frame;
-use ringmain_wire::native::users::{LoginRequest, LoginResponse};
+use ringmain_wire::native::users::{LoginRequest, LoginResponse, OAUTHBEARER};
 
 use super::decode;
 use super::refuse;
@@ -14,11 +14,12 @@ use super::reply;
 use crate::host::connection::Connection;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
+use crate::host::token_logins::TokenStep;
 use crate::host::views::RequestContext;
 
 pub(super) fn native_login(
     context: &mut RequestContext<'_>,
-    now: Mono,
+    now: Now,
     from: &Requester,
     frame: &Frame<'_>,
 ) -> Flow {
@@ -32,11 +33,14 @@ pub(super) fn native_login(
         refuse(context.clients, from, header.api, header.correlation, ErrorCode::UnsupportedVersion, problem);
         return Flow::Next;
     }
+    if mechanism == OAUTHBEARER {
+        return log_in_with_token(context, now, from, frame, &message);
+    }
     if let Some(mechanism) = mechanism_of(mechanism) {
         // The first message starts the login, and the second continues it.
-        context.clients.begin_login(now, from, Way::Scram(mechanism));
+        context.clients.begin_login(now.mono, from, Way::Scram(mechanism));
     }
-    match context.continue_login(now, from, &message) {
+    match context.continue_login(now.mono, from, &message) {
         Ok(Step::Challenge(message) | Step::Known(_, message)) => {
             reply(context.clients, from, frame, &LoginResponse { message: message.into_bytes() })
         }
@@ -48,6 +52,36 @@ pub(super) fn native_login(
             Flow::Next
         }
     }
+}
+
+fn log_in_with_token(
+    context: &mut RequestContext<'_>,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+    message: &[u8],
+) -> Flow {
+    context.clients.begin_login(now.mono, from, Way::Token);
+    let (code, problem) = match context.continue_token_login(now, from, message) {
+        Some(TokenStep::Accepted) => return reply(context.clients, from, frame, &LoginResponse::default()),
+        Some(TokenStep::Refused(error) | TokenStep::Acknowledged(error)) => (
+            if error.is_transient() { ErrorCode::NotLeader } else { ErrorCode::InvalidRequest },
+            error.message(),
+        ),
+        None => (
+            ErrorCode::InvalidRequest,
+            "the broker takes tokens only with --oidc-issuer, and only over TLS or from its own host",
+        ),
+    };
+    refuse(context.clients, from, frame.header.api, frame.header.correlation, code, problem);
+    if let Some(connection) = context.clients.connections.get_mut(&from.connection) {
+        // After a refused renewal, the session lasts as long as its own token.
+        connection.admission.login = Login::None;
+        if connection.admission.session.is_none() {
+            connection.close();
+        }
+    }
+    Flow::Next
 }
 
 /// Returns the error code and message for a rejected login.

@@ -108,11 +108,13 @@ fn handle_native_frame(
 ) -> Flow {
     let header = frame.header;
     let api = Api::from_number(header.api);
-    let greeting = host
-        .clients
-        .connections
-        .get(&from.connection)
-        .is_some_and(|connection| connection.phase() == Phase::Greeting);
+    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
+    if connection.admission.is_over(connection.arrived()) {
+        // Its token has expired without being replaced. The client learns that when it reconnects.
+        connection.close();
+        return Flow::Next;
+    }
+    let greeting = connection.phase() == Phase::Greeting;
     if header.answer || greeting != (api == Some(Api::Hello)) {
         let problem = if greeting {
             "a connection begins with hello"
@@ -181,7 +183,7 @@ fn handle_native_frame(
         Some(Api::ListDeletedTopics) => trash::native_list_deleted(&mut host.context(), from, frame),
         Some(Api::UndeleteTopic) => trash::native_undelete(host, from, frame, effects),
         Some(Api::PurgeTopic) => trash::native_purge(host, from, frame, effects),
-        Some(Api::Login) => native_login(&mut host.context(), now.mono, from, frame),
+        Some(Api::Login) => native_login(&mut host.context(), now, from, frame),
         Some(Api::Vouch) => native_impersonate(&mut host.context(), now.mono, from, frame),
         Some(Api::CheckPassword) => {
             native_check_password(&mut host.context(), now.mono, from, frame, effects)

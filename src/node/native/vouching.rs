@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ringmain_access::login::{Demand, Way};
 use ringmain_access::scram::Refusal;
 use ringmain_access::session::Session;
+use ringmain_access::tokens::decode_roles;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::errors::ErrorCode;
@@ -48,7 +49,7 @@ pub(super) fn native_impersonate(
         .and_then(|voucher| voucher.check_proof(&secret.0));
     let impersonated = if let Some(stamp) = stamp {
         match caller {
-            None => Ok((None, None, None)),
+            None => Ok((None, None, None, None)),
             Some(VouchedCaller { address, user, has_certificate }) => {
                 let user: Option<Arc<str>> = user.map(Arc::from);
                 // Certificate authentication does not depend on the stored user record.
@@ -60,16 +61,18 @@ pub(super) fn native_impersonate(
                 } else {
                     check_impersonated_user(context.authorizer(), user.as_deref(), stamp)
                 };
-                known.map(|()| (Some(address_of(address)), user, session)).map_err(told)
+                // A caller with a token has its roles in place of a stamp.
+                let roles = str::from_utf8(stamp).ok().filter(|_| is_known).and_then(decode_roles);
+                known.map(|()| (Some(address_of(address)), user, session, roles)).map_err(told)
             }
         }
     } else {
         Err((ErrorCode::Unsupported, NOT_FOR_CLIENTS))
     };
     match impersonated {
-        Ok((address, user, session)) => {
+        Ok((address, user, session, roles)) => {
             let connection = context.clients.connections.entry(from.connection);
-            connection.and_modify(|connection| connection.vouch(address, user, session));
+            connection.and_modify(|connection| connection.vouch(address, user, session, roles));
             context.access.login_manager.seating.handle_gateway_verified(from.connection);
             reply(context.clients, from, frame, &())
         }

@@ -134,6 +134,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
             all.iter().for_each(|&(id, _)| host.state.set_limits_of(id.topic, &[id]));
             respond(reply, ());
         }
+        Request::Keyring(reply) => respond(reply, ringmain_shard::store::keyring(store).clone()),
         Request::Fingerprint(reply) => respond(reply, shard::fingerprint(store)),
         Request::Freeze(cut, reply) => {
             tier.port.freeze(now.mono, cut, store, catalog);
@@ -141,7 +142,7 @@ fn handle_request(host: &mut ShardHost, now: Now, request: Request, effects: &mu
         }
         Request::Thaw(cut, reply) => respond(reply, tier.port.thaw(cut)),
         Request::Append { partition, batches, reply } => {
-            respond(reply, shard::append(store, partition, &batches));
+            respond(reply, shard::append(store, catalog, partition, &batches));
         }
         // The service repeats this until it sees the result.
         Request::MoveLogStart(id, offset) => drop(store.move_log_start(id, offset, None)),

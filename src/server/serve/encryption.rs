@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use ringmain_access::login::Demand;
-use ringmain_shard::tls::{NodesConfig, TlsConfig, TlsCounters};
-use ringmain_tls::Tls;
+use ringmain_shard::tls::{NodesConfig, RevocationCheck, TlsConfig, TlsCounters};
+use ringmain_tls::{Revocations, Tls};
 
 /// Returns the configuration for all shards of the node, which share its counters.
 pub(super) fn of(tls: &Tls, logins: Demand) -> TlsConfig {
@@ -15,5 +15,20 @@ pub(super) fn of(tls: &Tls, logins: Demand) -> TlsConfig {
         allows_plaintext: !tls.is_required(),
     });
     let clients = if logins == Demand::Off { tls.server() } else { tls.server_with_logins() };
-    TlsConfig { clients, nodes, counters: Arc::new(TlsCounters::default()) }
+    let revocations = tls.revocations().map(|lists| Arc::new(Lists(lists)) as Arc<dyn RevocationCheck>);
+    TlsConfig { clients, nodes, revocations, counters: Arc::new(TlsCounters::default()) }
+}
+
+/// Gives the shards access to the node's revocation lists.
+#[derive(Debug)]
+struct Lists(Revocations);
+
+impl RevocationCheck for Lists {
+    fn generation(&self) -> u64 {
+        self.0.generation()
+    }
+
+    fn is_revoked(&self, chain: &[&[u8]]) -> bool {
+        self.0.is_revoked(chain)
+    }
 }

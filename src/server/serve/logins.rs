@@ -27,7 +27,7 @@ pub(super) fn generate_gateway_auth() -> Result<ImpersonationAuth, ServeError> {
     random_bytes().map(ImpersonationAuth::new)
 }
 
-fn random_bytes() -> Result<[u8; 32], ServeError> {
+pub(super) fn random_bytes() -> Result<[u8; 32], ServeError> {
     let mut secret = [0; 32];
     let drawn = SystemRandom::new().fill(&mut secret);
     drawn.map_err(|_| ServeError::Runtime(io::Error::other("the kernel gives no random numbers")))?;

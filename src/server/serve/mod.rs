@@ -38,6 +38,8 @@ use ringmain_gateway::{Gateway, GatewayOptions, Port};
 use ringmain_node::host::mail::QUEUE_ROOM;
 use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
 use ringmain_node::kafka::DiskSpaceGauge;
+use ringmain_oidc::Provider;
+use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
 use ringmain_shard::ring::{Doorbell, Rendezvous, probe_direct_io};
@@ -161,7 +163,7 @@ fn run(
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().enable_time().build();
     let runtime = runtime.map_err(ServeError::Runtime)?;
-    runtime.block_on(async {
+    let result = runtime.block_on(async {
         // Do this first, so that no signal is missed or kills the process partway through startup.
         let mut stop = stop().map_err(ServeError::Runtime)?;
         let mut node = tokio::select! {
@@ -178,7 +180,10 @@ fn run(
             StartOutcome::Stopped => return Ok(()),
         }
         node.run(&mut stop).await
-    })
+    });
+    // Do not wait for a name lookup that is no longer needed.
+    runtime.shutdown_background();
+    result
 }
 
 /// The outcome of startup.
@@ -206,6 +211,8 @@ struct Node {
     disk: DiskSpaceGauge,
     /// Set if TLS is configured.
     tls: Option<Arc<Tls>>,
+    /// Set if clients may authenticate with tokens.
+    provider: Option<Arc<Provider>>,
     /// Exports spans until it is dropped.
     exporter: Option<Exporter>,
     tier: tier::Tier,
@@ -295,6 +302,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     if user_rules.is_none() && setup.first_user.is_none() {
         logins::warn_if_locked_out(setup.logins, &booted.catalog);
     }
+    let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings)));
     let leader_epoch = booted.leader_epoch();
     let Booted { superblock, catalog, partitions, damaged, former_logs, .. } = booted;
     let mut former_logs = Some(former_logs);
@@ -364,6 +372,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
             first_user: setup.first_user.clone(),
+            keyring: Keyring::new(setup.master_keys.clone(), logins::random_bytes()?),
             links,
             among: membership.among.clone(),
             history: history.clone(),
@@ -371,6 +380,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             encryption: encryption.clone(),
             logins: logins::shard_auth(setup.logins, &voucher)?
                 .with_certificates(user_rules.clone())
+                .with_tokens(provider.as_ref().map(|provider| Arc::clone(provider.verifier())))
                 .with_bypass(setup.bypasses_auth)
                 .with_lifetime(setup.login_lifetime),
             certificate: tls.as_ref().map(|tls| tls.standing()),
@@ -404,6 +414,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         reserves,
         disk,
         tls,
+        provider,
         exporter,
         tier,
         directory,
@@ -444,6 +455,7 @@ impl Node {
                 tls: self.tls.clone(),
                 user_rules: logins::user_rules(setup, self.tls.as_deref()),
                 voucher: self.voucher.clone(),
+                provider: self.provider.clone(),
             };
             let (gateway, address) = Gateway::start(port, options)
                 .map_err(|error| ServeError::bind_for("--http", asked.address, error))?;
@@ -467,6 +479,10 @@ impl Node {
 
     /// Runs until a shard fails or all shards have stopped on request.
     async fn run(mut self, stop: &mut StopRequests) -> Result<(), ServeError> {
+        if let Some(provider) = self.provider.clone() {
+            // It ends with the runtime.
+            tokio::spawn(async move { provider.refresh_keys().await });
+        }
         let mut running = self.shards.count();
         let mut deadline = None;
         let mut wall_clock = std::pin::pin!(wall_clock::log_clock_jumps());

@@ -12,6 +12,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_peer::{PeerAddress, host_of};
+use ringmain_shard::encryption::MasterKeys;
 use ringmain_shard::replica::CATCH_UP_RATE_DEFAULT;
 use ringmain_tls::TlsSettings;
 
@@ -37,6 +38,8 @@ pub struct Setup {
     pub(super) tls: Option<TlsSettings>,
     pub(super) logins: Demand,
     pub(super) bypasses_auth: bool,
+    pub(super) oidc: Option<ringmain_oidc::Settings>,
+    pub(super) master_keys: MasterKeys,
     /// After this time Kafka clients have to reauthenticate.
     pub(super) login_lifetime: Option<Duration>,
     /// Maps client certificates to users. If `None`, the user is the name in the certificate.
@@ -115,6 +118,8 @@ impl Setup {
             bypasses_auth: false,
             login_lifetime: None,
             first_user: None,
+            oidc: None,
+            master_keys: MasterKeys::NONE,
             user_rules: None,
             kafka_tls: None,
             rack: None,
@@ -300,6 +305,20 @@ impl Setup {
     #[must_use]
     pub fn with_auth_bypass(self, bypasses_auth: bool) -> Self {
         Self { bypasses_auth, ..self }
+    }
+
+    /// Accepts the tokens of this identity provider.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_oidc(self, oidc: Option<ringmain_oidc::Settings>) -> Self {
+        Self { oidc, ..self }
+    }
+
+    /// Sets the keys for encrypted topics.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_master_keys(self, master_keys: MasterKeys) -> Self {
+        Self { master_keys, ..self }
     }
 
     /// Creates this user if the cluster has none.

@@ -18,6 +18,7 @@ use ringmain_node::kafka::KafkaSettings;
 use ringmain_peer::Links;
 use ringmain_shard::background::{Background, BackgroundConfig};
 use ringmain_shard::effect::StopReason;
+use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::Mailbox;
 use ringmain_shard::ring::{Doorbell, Ended, Rendezvous, RingConfig, RunError, ShardParts, Sockets, run};
 use ringmain_shard::tls::{TlsConfig, TlsHost, TlsMemory};
@@ -41,6 +42,7 @@ pub(super) struct Shard {
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
     pub(super) first_user: Option<AlterUser>,
+    pub(super) keyring: Keyring,
     /// The links to other nodes, if the node listens for any.
     pub(super) links: Option<Links>,
     pub(super) among: ClusterContext,
@@ -180,6 +182,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         transaction_timeout_max,
         trash,
         first_user,
+        keyring,
         links,
         among,
         history,
@@ -245,6 +248,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         host.set_group_settings(groups);
         host.set_transaction_timeout_max(transaction_timeout_max);
         ringmain_node::host::enable_trash(&mut host, trash);
+        ringmain_node::host::set_keyring(&mut host, keyring);
         if let Some(user) = first_user {
             ringmain_node::host::set_first_user(&mut host, user);
         }

@@ -13,7 +13,7 @@ use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_shard::partition::{Isolation, Partition};
 use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{PartitionLimits, ProduceOutcome, Store, trusted_time};
+use ringmain_shard::store::{PartitionLimits, ProduceOutcome, Store, keyring, trusted_time};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Batches;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
@@ -217,12 +217,25 @@ pub fn stable_records(partition: &Partition, mut pieces: Vec<Bytes>) -> LocalRec
 ///
 /// # Errors
 /// Returns why the first batch was not appended.
-pub fn append(store: &mut Store, id: PartitionId, batches: &[u8]) -> Result<usize, Reason> {
+pub fn append(
+    store: &mut Store,
+    catalog: &Catalog,
+    id: PartitionId,
+    batches: &[u8],
+) -> Result<usize, Reason> {
+    let topic = catalog.topic_of(id).ok_or(Reason::UnknownTopicOrPartition)?;
+    let keyring = topic.settings_in_force().is_encrypted.then(|| keyring(store).clone());
     let mut taken = 0;
     for (header, batch) in Batches::new(batches).map_while(Result::ok) {
         let outcome = match store.partition(id) {
             Some(partition) if partition.end() == header.base_offset => {
-                store.produce(id, &header, batch, None, None)
+                match keyring
+                    .as_ref()
+                    .map_or(Ok((header, batch.into())), |keyring| keyring.encrypt(&header, batch))
+                {
+                    Ok((header, batch)) => store.produce(id, &header, &batch, None, None),
+                    Err(error) => ProduceOutcome::Refused(error.into()),
+                }
             }
             _ => ProduceOutcome::Refused(Reason::NotLeader),
         };

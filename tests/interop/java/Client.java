@@ -141,6 +141,17 @@ public final class Client {
                 + command.get("user").asText() + "\" password=\"" + command.get("password").asText() + "\";",
             "ssl.truststore.type", "PEM",
             "ssl.truststore.location", command.get("ca").asText());
+        if (mechanism.equals("OAUTHBEARER")) {
+            String endpoint = command.get("password").asText();
+            System.setProperty("org.apache.kafka.sasl.oauthbearer.allowed.urls", endpoint);
+            login = new HashMap<>(login);
+            login.putAll(Map.of(
+                "sasl.jaas.config", "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;",
+                "sasl.login.callback.handler.class", "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler",
+                "sasl.oauthbearer.client.credentials.client.id", command.get("user").asText(),
+                "sasl.oauthbearer.client.credentials.client.secret", "secret",
+                "sasl.oauthbearer.token.endpoint.url", endpoint));
+        }
         producers.values().forEach(KafkaProducer::close);
         producers.clear();
         if (admin != null) {

@@ -138,7 +138,12 @@ const commands = {
     for (const client of [...producers.values(), connected]) await client?.disconnect()
     producers.clear()
     connected = undefined
-    const sasl = { mechanism: mechanism.toLowerCase(), username: user, password }
+    const oauthBearerProvider = async () => {
+      const headers = { authorization: `Basic ${btoa(`${user}:secret`)}` }
+      const response = await fetch(password, { method: 'POST', headers, body: new URLSearchParams({ grant_type: 'client_credentials' }) })
+      return { value: (await response.json()).access_token }
+    }
+    const sasl = { mechanism: mechanism.toLowerCase(), username: user, password, oauthBearerProvider }
     // So long before a login ends it logs in again. By itself that is 10 s, and here logins are shorter.
     const reauthenticationThreshold = 1000
     kafka = new Kafka({ ...common, ssl: { ca: [fs.readFileSync(ca)] }, sasl, reauthenticationThreshold })

@@ -48,6 +48,13 @@ class Client:
             "sasl.password": password,
             "ssl.ca.location": ca,
         }
+        if mechanism == "OAUTHBEARER":
+            self.common |= {
+                "sasl.oauthbearer.method": "oidc",
+                "sasl.oauthbearer.client.id": user,
+                "sasl.oauthbearer.client.secret": "secret",
+                "sasl.oauthbearer.token.endpoint.url": password,
+            }
         self.producers.clear()
         errors = []
         self.admin = AdminClient({**self.common, "error_cb": errors.append})

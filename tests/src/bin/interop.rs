@@ -71,6 +71,8 @@ enum Trial {
     Transactions,
     /// Clients authenticate, and reauthenticate while they work.
     Logins,
+    /// Clients authenticate with tokens, while their provider rotates its keys and goes down.
+    Tokens,
     /// Clients produce and consume above their quotas.
     Quotas,
     /// Every HTTP path, as `/openapi.json` describes it.
@@ -142,6 +144,7 @@ fn run(
                 network.clone().map(Network::named),
             ),
             Trial::Logins => interop::logins(&programs),
+            Trial::Tokens => interop::tokens(&programs),
             Trial::Quotas => interop::quotas(&programs),
             Trial::Http => interop::http(&programs),
             Trial::Traces => interop::traces(&programs),

@@ -51,6 +51,13 @@ impl Package {
         made_of: &["javascript/package.json", "javascript/package-lock.json"],
         script: "cp \"$sources\"/javascript/package*.json . && npm ci --no-audit --no-fund --loglevel=error",
     };
+    /// An OpenID Connect provider.
+    const PROVIDER: Self = Self {
+        name: "provider",
+        has: "provider.js",
+        made_of: &["provider/package.json", "provider/package-lock.json", "provider/provider.js"],
+        script: "cp \"$sources\"/provider/* . && npm ci --no-audit --no-fund --loglevel=error",
+    };
     const AXE: Self = Self {
         name: "axe",
         has: AXE_SCRIPT,
@@ -204,6 +211,13 @@ pub fn axe() -> Result<String, InteropError> {
     Package::AXE.install(&packages)?;
     let script = packages.join(Package::AXE.name).join(AXE_SCRIPT);
     fs::read_to_string(script).map_err(InteropError::io("reading axe-core"))
+}
+
+/// Returns the script of the identity provider, and installs it first if necessary.
+pub(super) fn provider() -> Result<PathBuf, InteropError> {
+    let packages = packages()?;
+    Package::PROVIDER.install(&packages)?;
+    Ok(packages.join(Package::PROVIDER.name).join(Package::PROVIDER.has))
 }
 
 /// Returns the path of the MinIO server, and installs it first if necessary.

@@ -28,6 +28,7 @@ mod records;
 mod recreation;
 mod restart;
 mod streams;
+mod tokens;
 mod tools;
 mod traces;
 mod transactions;
@@ -42,13 +43,14 @@ pub(crate) use self::kafka::Kafka;
 pub(crate) use self::program::Program;
 pub use self::program::Programs;
 pub(crate) use self::raw::exchange as exchange_bytes;
+pub use self::tokens::IdentityProvider;
 pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
     logins::run as logins, moves::run as moves, permissions::run as permissions, quotas::run as quotas,
-    recreation::run as recreation, restart::run as restart, streams::run as streams, tools::run as tools,
-    traces::run as traces, transactions::run as transactions,
+    recreation::run as recreation, restart::run as restart, streams::run as streams, tokens::run as tokens,
+    tools::run as tools, traces::run as traces, transactions::run as transactions,
 };
 
 /// The results of a test.

@@ -68,6 +68,11 @@ impl Cluster {
         self.nodes[node_index].as_ref().unwrap().native()
     }
 
+    /// Returns a node's data directory.
+    pub(super) fn directory(&self, node_index: usize) -> &std::path::Path {
+        self.directories[node_index].path()
+    }
+
     /// Prepares three nodes without starting them.
     fn of_three() -> Self {
         let ports = LoopbackPorts::reserve(3).unwrap();

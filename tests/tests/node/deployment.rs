@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::cluster::{Cluster, create, wait};
 use super::directory;
 
-fn ringmain(line: &str) -> Command {
+pub(super) fn ringmain(line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
     command.arg0("ringmain").args(line.split(' '));
     command

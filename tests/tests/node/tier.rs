@@ -28,17 +28,17 @@ use super::{client_of, directory, kafka_request, produce};
 
 const EARLIEST: i64 = -2;
 const MAX_TIMESTAMP: i64 = -3;
-const EARLIEST_LOCAL: i64 = -4;
+pub(super) const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
-const TIERED: &str =
+pub(super) const TIERED: &str =
     "remote.storage.enable=true local.retention.bytes=1 segment.bytes=1048576 retention.ms=-1";
 
-fn bucket(path: &Path) -> Arc<dyn Bucket> {
+pub(super) fn bucket(path: &Path) -> Arc<dyn Bucket> {
     let url = format!("file://{}", path.display());
     ringmain_buckets::open(&url, &|_| None, Credentials::default()).unwrap()
 }
 
-fn settings(tier: &Path) -> Settings {
+pub(super) fn settings(tier: &Path) -> Settings {
     Settings { tier: Some(bucket(tier)), cleanup_interval: Duration::from_millis(200), ..Settings::default() }
 }
 
@@ -52,7 +52,7 @@ fn start(data_dir: PathBuf, settings: Settings) -> (Beside, Client) {
     (node, client)
 }
 
-fn create(client: &Client, name: &str, settings: &str) {
+pub(super) fn create(client: &Client, name: &str, settings: &str) {
     let configs = settings.split_whitespace().filter_map(|setting| setting.split_once('='));
     let configs = configs.map(|(key, value)| ConfigEntry { key: key.into(), value: value.into() }).collect();
     client.create_topic(CreateTopicRequest { configs, ..CreateTopicRequest::new(name, 1) }).unwrap();
@@ -79,7 +79,7 @@ fn read(client: &Client, topic: &str) -> Vec<i64> {
     consumer.records().map(Result::unwrap).map(check).collect()
 }
 
-fn list_offset(node: &Beside, timestamp: i64) -> i64 {
+pub(super) fn list_offset(node: &Beside, timestamp: i64) -> i64 {
     let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
     let topics = vec![ListOffsetsTopic { name: "orders", partitions }];
     let response =
@@ -99,7 +99,7 @@ pub(super) fn delete_records(node: &Beside, offset: i64) {
 }
 
 /// Returns the files below a directory.
-fn files(directory: &Path) -> Vec<PathBuf> {
+pub(super) fn files(directory: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
     paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
 }

@@ -50,7 +50,9 @@ pub use marker::{CoordinatorPosition, Marker};
 pub use record_check::{RecordCheck, RecordFacts};
 pub use records::{Headers, Record, RecordReader, Records};
 pub use retain::{blank, blanks, edit_values, emptied, retain};
-pub use stamp::{stamp, stamp_append_time, stamp_max_timestamp, stamp_producer, strip_producer};
+pub use stamp::{
+    rewrite_header, stamp, stamp_append_time, stamp_max_timestamp, stamp_producer, strip_producer,
+};
 pub use validate::{ProduceLimits, check, check_produced};
 
 #[cfg(test)]

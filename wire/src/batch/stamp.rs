@@ -1,10 +1,10 @@
 //! Overwrites header fields of a finished batch.
 
-use super::Attributes;
 use super::header::{
     ATTRIBUTES, BASE_OFFSET, BASE_SEQUENCE, CHECKED_FROM, CRC, HEADER_BYTES, LEADER_EPOCH, MAX_TIMESTAMP,
     PRODUCER_EPOCH, PRODUCER_ID,
 };
+use super::{Attributes, BatchHeader};
 use crate::ids::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
 /// Sets a batch's base offset and leader epoch. Both precede the checksummed bytes, so the producer's checksum stays valid.
@@ -58,6 +58,16 @@ pub fn stamp_producer(
     batch[PRODUCER_ID].copy_from_slice(&producer.get().to_be_bytes());
     batch[PRODUCER_EPOCH].copy_from_slice(&producer_epoch.get().to_be_bytes());
     batch[BASE_SEQUENCE].copy_from_slice(&base_sequence.get().to_be_bytes());
+    stamp_crc(batch);
+}
+
+/// Writes `header` to the start of one whole batch whose records have been replaced, with the batch's new length and checksum.
+///
+/// # Panics
+/// Panics if `batch` is shorter than a header, or longer than any batch.
+pub fn rewrite_header(batch: &mut [u8], header: &BatchHeader) {
+    BatchHeader { length: u32::try_from(batch.len()).expect("batches are below 2 GiB"), ..*header }
+        .write(batch);
     stamp_crc(batch);
 }
 

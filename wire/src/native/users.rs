@@ -30,7 +30,7 @@ bodies! {
 
     /// A message of a SCRAM exchange (RFC 5802), sent after the hello: first the user name, then the proof.
     pub struct LoginRequest {
-        /// As in [`LoginChange`].
+        /// As in [`LoginChange`], or [`OAUTHBEARER`].
         pub mechanism: u8,
         /// The client's message.
         pub message: Vec<u8>,
@@ -63,6 +63,9 @@ bodies! {
         pub iterations: u32,
     }
 }
+
+/// The mechanism of a [`LoginRequest`] whose only message has a token, as in RFC 7628.
+pub const OAUTHBEARER: u8 = 3;
 
 /// A stored SCRAM credential (RFC 5802): enough to verify a password, but not to authenticate with.
 #[derive(Clone, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]

@@ -20,7 +20,7 @@ bodies! {
         pub address: [u8; 16],
         /// The authenticated user; `None` for an anonymous caller.
         pub user: Option<String>,
-        /// Whether it authenticated with a certificate, in which case the user may have no record.
+        /// Whether it authenticated with a certificate or a token, in which case the user may have no record.
         pub has_certificate: bool,
     }
 

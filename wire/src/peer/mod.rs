@@ -63,7 +63,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 15;
+pub const VERSION: u16 = 16;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -98,6 +98,8 @@ pub const SAFEGUARDS_VERSION: u16 = 13;
 pub const STORAGE_VERSION: u16 = 14;
 /// The first version in which a node can be drained.
 pub const DRAIN_VERSION: u16 = 15;
+/// The first version with roles and encrypted topics.
+pub const SECURITY_VERSION: u16 = 16;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;

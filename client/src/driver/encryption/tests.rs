@@ -82,7 +82,7 @@ async fn untrusted_broker_is_refused_with_the_reason() {
     assert!(matches!(expired, TlsProblem::Expired { days: 9_000.. }), "{expired:?}");
     let early = refused(showing(&authority.issue(HOST, (3000, 3001))), &tls).await;
     assert!(matches!(early, TlsProblem::NotYetValid { days: 300_000.. }), "{early:?}");
-    assert_eq!(refused(showing(&authority.itself()), &tls).await, TlsProblem::Authority);
+    assert_eq!(refused(showing(&Authority::new().itself()), &tls).await, TlsProblem::Authority);
 }
 
 #[tokio::test]

@@ -2,14 +2,16 @@
 
 use bytes::Bytes;
 use ringmain_wal::segment::{Scan, ScanEnd, ScannedBatch, SegmentDamage};
-use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES, RecordReader};
-use ringmain_wire::ids::{Offset, TimestampMs};
+use ringmain_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
+use ringmain_wire::ids::Offset;
 
 use super::indexes::CachedIndex;
 use super::read_ahead::StreamId;
 use super::request::{Purpose, ReadError, ReadRequest, ReadResult, ReadingConfig};
 use super::window::{Span, Window};
 use crate::compaction::DECOMPRESSED_BYTES_MAX;
+use crate::encryption::Keyring;
+use crate::partition::find_time;
 
 /// Extra bytes read to get from the last indexed batch to the wanted one.
 const SEARCH_BYTES: usize = 128 << 10;
@@ -97,22 +99,30 @@ impl Job {
     }
 
     /// Scans the window, and records the verified batches in `known`.
-    pub(super) fn step(&mut self, known: &mut CachedIndex, batch_bytes_max: usize) -> Step {
+    pub(super) fn step(
+        &mut self,
+        known: &mut CachedIndex,
+        keyring: &Keyring,
+        batch_bytes_max: usize,
+    ) -> Step {
         match self.request.purpose {
             Purpose::Fetch { offset, bytes_max } => self.fetch(offset, bytes_max, known, batch_bytes_max),
             Purpose::FindTime { timestamp, log_start, decompressed_bytes_max } => {
-                let mut found = None;
+                let (mut found, offsets) = (Ok(None), log_start..Offset(i64::MAX));
                 let scan_batches =
                     self.scan_batches(known, batch_bytes_max, |ScannedBatch { header, range }, bytes| {
                         let batch = &bytes[range];
                         let newest = || header.with_newest_time(batch, decompressed_bytes_max).max_timestamp;
                         let may_hold = || header.lacks_max_timestamp() || newest() >= timestamp;
                         if header.next_offset() > log_start && may_hold() {
-                            found = find_time(batch, timestamp, log_start, decompressed_bytes_max);
+                            found = find_time(keyring, batch, timestamp, &offsets, decompressed_bytes_max);
                         }
-                        if found.is_some() { ScanAction::Stop } else { ScanAction::Skip }
+                        if found == Ok(None) { ScanAction::Skip } else { ScanAction::Stop }
                     });
-                self.end(scan_batches, ReadResult::Found(found))
+                match found {
+                    Ok(found) => self.end(scan_batches, ReadResult::Found(found)),
+                    Err(error) => Step::Done(Err(ReadError::Key(error))),
+                }
             }
             Purpose::FindBatch { offset } => {
                 let mut found = None;
@@ -312,22 +322,6 @@ fn overrun_error(header: &BatchHeader, position: u64) -> ScanOutcome {
         last_offset_delta: header.last_offset_delta,
     };
     ScanOutcome::Damaged { position, reason: SegmentDamage::Batch(error) }
-}
-
-fn find_time(
-    batch: &[u8],
-    timestamp: TimestampMs,
-    log_start: Offset,
-    decompressed_bytes_max: usize,
-) -> Option<(Offset, TimestampMs)> {
-    // A batch whose producer garbled its records is unreadable, so the search continues after it.
-    let mut records = RecordReader::new(batch, decompressed_bytes_max).ok()?;
-    while let Some(Ok(record)) = records.next() {
-        if record.timestamp >= timestamp && record.offset >= log_start {
-            return Some((record.offset, record.timestamp));
-        }
-    }
-    None
 }
 
 /// Returns the bytes, copied if they would otherwise keep alive a buffer of more than twice their size.

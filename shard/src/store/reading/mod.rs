@@ -24,6 +24,7 @@ use ringmain_wal::segment::{Index, IndexEntry};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::Effects;
+use crate::encryption::Keyring;
 use crate::event::{FileError, FileOutcome};
 
 pub(super) use request::{Purpose, ReadDone, ReadError, ReadRequest, ReadResult, ReadingConfig};
@@ -40,6 +41,7 @@ use request::{JobId, SegmentId};
 #[derive(Debug)]
 pub(super) struct Reading {
     config: ReadingConfig,
+    pub(super) keyring: Keyring,
     indexes: Indexes,
     index_files: IndexFiles,
     streams: Streams,
@@ -78,6 +80,7 @@ impl Reading {
             index_files: IndexFiles::default(),
             streams: Streams::new(config.read_ahead_bytes_max),
             operations: Operations::new(&config),
+            keyring: Keyring::default(),
             started: 0,
             jobs: BTreeMap::new(),
             done: VecDeque::new(),
@@ -312,7 +315,7 @@ impl Reading {
     fn run(&mut self, id: JobId, mut job: Job, turn: QueuePosition) {
         let segment = job.request.segment();
         let mut known = self.indexes.take(segment);
-        let step = job.step(&mut known, self.config.batch_bytes_max);
+        let step = job.step(&mut known, &self.keyring, self.config.batch_bytes_max);
         let may_lead_past_damage = !job.has_awaited_index && known.may_lead_past_damage();
         self.indexes.put(segment, known);
         match (step, job.stream) {

@@ -9,6 +9,7 @@ use ringmain_wal::segment::SegmentDamage;
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
+use crate::encryption::KeyError;
 use crate::event::FileError;
 use crate::store::{SEGMENT_FILES_MAX, Ticket};
 
@@ -133,6 +134,8 @@ pub(in crate::store) enum ReadError {
     },
     /// The segment was forgotten during the read. This is not a fault; the caller must locate the offset again.
     Forgotten,
+    /// A batch that had to be searched cannot be decrypted.
+    Key(KeyError),
 }
 
 impl fmt::Display for ReadError {
@@ -140,6 +143,7 @@ impl fmt::Display for ReadError {
         match self {
             Self::Damaged { path, position, reason } => write!(out, "{path} at byte {position}: {reason}"),
             Self::Failed { path, error } => write!(out, "{path}: {error}"),
+            Self::Key(error) => error.fmt(out),
             Self::Forgotten => out.write_str("the segment was removed while it was being read"),
         }
     }

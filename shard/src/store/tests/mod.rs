@@ -6,6 +6,7 @@ mod compaction;
 mod disk;
 mod flush;
 mod history;
+mod keys;
 mod limits;
 mod lost_files;
 mod node;

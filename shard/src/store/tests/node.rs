@@ -397,7 +397,12 @@ impl Node {
             let is_requested =
                 self.store.find_timestamp_in_segment(Ticket(0), id, wanted, &mut effects).unwrap();
             if !is_requested {
-                return self.store.partition(id).unwrap().find_timestamp(timestamp, 1 << 20);
+                return self
+                    .store
+                    .partition(id)
+                    .unwrap()
+                    .find_timestamp(keyring(&self.store), timestamp, 1 << 20)
+                    .unwrap();
             }
             self.carry(effects);
             let ReadCompletion { base, result, .. } = self.read_done();

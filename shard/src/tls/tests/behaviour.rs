@@ -197,6 +197,9 @@ fn silent_or_incomplete_hello_is_closed_after_a_while() {
 }
 
 mod dialling {
+    use core::sync::atomic::{AtomicU64, Ordering};
+    use std::sync::Arc;
+
     use rustls::ServerConnection;
     use rustls::version::TLS13;
 
@@ -205,7 +208,7 @@ mod dialling {
     use crate::effect::{DialToken, Effect, Effects};
     use crate::event::{DialError, Event};
     use crate::tls::tests::frames::Frames;
-    use crate::tls::{NodesConfig, TlsConfig, TlsHost};
+    use crate::tls::{NodesConfig, RevocationCheck, TlsConfig, TlsHost};
 
     /// A host that dials.
     fn host(certificates: &Certificates, allows_plaintext: bool) -> TlsHost<Frames> {
@@ -245,6 +248,37 @@ mod dialling {
         assert!(other.heard == said);
         let (_, encryption) = ring.inner().accepted.first().expect("it was told");
         assert_eq!(encryption.as_ref().map(|encryption| encryption.certificates.len()), Some(1));
+    }
+
+    /// Lists that revoke every certificate from generation 2 on.
+    #[derive(Debug, Default)]
+    struct Lists(AtomicU64);
+
+    impl RevocationCheck for Lists {
+        fn generation(&self) -> u64 {
+            self.0.load(Ordering::Relaxed)
+        }
+
+        fn is_revoked(&self, chain: &[&[u8]]) -> bool {
+            !chain.is_empty() && self.generation() >= 2
+        }
+    }
+
+    #[test]
+    fn idle_connection_is_closed_once_its_certificate_is_revoked() {
+        let (certificates, lists) = (Certificates::make(), Arc::new(Lists::default()));
+        let mut ring = connected(&certificates, false);
+        ring.host.config.revocations = Some(Arc::clone(&lists) as _);
+        let other = ServerConnection::new(certificates.accepting()).expect("a good configuration");
+        let mut other = Client::of(other.into());
+        other.settle(&mut ring);
+        for generation in 0..3 {
+            assert!(!ring.is_closed, "{generation}");
+            lists.0.store(generation, Ordering::Relaxed);
+            ring.now.mono = ring.host.deadline().expect("the next check");
+            other.settle(&mut ring);
+        }
+        assert!(ring.is_closed && ring.inner().closed.len() == 1 && ring.host.table.is_empty());
     }
 
     #[test]

@@ -78,7 +78,7 @@ impl Certificates {
 
     pub(super) fn layer(&self) -> TlsConfig {
         let counters = Arc::new(TlsCounters::default());
-        TlsConfig { clients: self.accepting(), nodes: None, counters }
+        TlsConfig { clients: self.accepting(), nodes: None, revocations: None, counters }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The table of broker settings, with the name, flag, unit, default and parser of each.
 
 pub(in crate::cli) mod deployment;
+pub(in crate::cli) mod security;
 pub(in crate::cli) mod tier;
 pub(in crate::cli) mod traces;
 pub(in crate::cli) mod transactions;
@@ -244,6 +245,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "certificate authorities for node certificates; if set, nodes connect to each other with TLS",
         check: check_path,
     },
+    security::TLS_CRL,
     Key {
         name: "listen.auth",
         flag: "--auth",
@@ -391,6 +393,7 @@ pub(in crate::cli) const KEYS: &[Key] = &[
         what: "maximum size of a log write; auto is what `tune disk` found, else 1MiB",
         check: |text| parse_auto(text, parse_group_size).map(drop),
     },
+    security::MASTER_KEY_FILE,
     Key {
         name: "storage.write_once",
         flag: "--write-once",
@@ -432,6 +435,14 @@ pub(in crate::cli) const KEYS: &[Key] = &[
     traces::HEADERS_FILE,
     traces::CA,
     traces::RATE,
+    security::OIDC_ISSUER,
+    security::OIDC_AUDIENCE,
+    security::OIDC_JWKS,
+    security::OIDC_CA,
+    security::OIDC_USER_CLAIM,
+    security::OIDC_ROLES_CLAIM,
+    security::OIDC_CLIENT_ID,
+    security::OIDC_CLIENT_SECRET_FILE,
 ];
 
 impl Key {

@@ -4,9 +4,11 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::*;
+use crate::mirror::NewTopic;
 use crate::storage::*;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::mirror::MirrorSpec;
 
 const TOPIC: TopicId = TopicId([1; 16]);
 const PARTITION: PartitionId = PartitionId::new(TOPIC, PartitionIndex(1));
@@ -182,4 +184,20 @@ fn a_restored_topic_is_hidden_fits_the_cluster_and_takes_no_name_in_use() {
         matches!(catalog.storage().hidden[&id], Hidden::Restoring(_)) && catalog.by_name("old").is_none()
     );
     assert_eq!(catalog.by_id(id).unwrap().replication_factor, 1);
+}
+
+#[test]
+fn a_mirror_creates_an_encrypted_topic_only_once_all_nodes_can_encrypt() {
+    let (mut catalog, mirror) = (Catalog::default(), "dr".to_owned());
+    let spec = MirrorSpec { name: mirror.clone(), ..MirrorSpec::default() };
+    let set =
+        MirrorChange::Set { spec, cluster: String::new(), scratch: None, producers_from: ProducerId(0) };
+    request(&mut catalog, StorageChange::Mirror(Box::new(set))).unwrap();
+    let configs = entries(&[("encryption", "on")]);
+    let new = Some(NewTopic { name: "orders".to_owned(), partitions: 1, replication_factor: 1, configs });
+    let follow = MirrorChange::Follow { mirror, id: TOPIC, source: TOPIC, at: TimestampMs(0), new };
+    let follow = StorageChange::Mirror(Box::new(follow));
+    assert_eq!(request(&mut catalog, follow.clone()), Err(Reason::Unsupported));
+    let change = decide(&catalog, follow, Level::SECURITY).unwrap().1.unwrap();
+    assert_eq!((change.level(), change.encode()[2]), (Level::SECURITY, 2), "older releases reject version 2");
 }

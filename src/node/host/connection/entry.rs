@@ -22,13 +22,19 @@ impl Connection {
         }
     }
 
-    /// Starts the session of a client that has authenticated.
+    /// Starts the session of a client that has authenticated, with the roles that its token lists.
     ///
     /// # Errors
     /// Returns an error if the client was previously authenticated as another user.
-    pub(crate) fn begin_session(&mut self, session: Session) -> Result<(), Refusal> {
+    pub(crate) fn begin_session(
+        &mut self,
+        session: Session,
+        roles: Option<Arc<[String]>>,
+    ) -> Result<(), Refusal> {
         let user = Arc::clone(&session.user);
         self.admission.begin(session)?;
+        self.admission.is_fetch_revoked |= self.fetch().is_some() && self.client.roles != roles;
+        self.client.roles = roles;
         self.log_in(user);
         Ok(())
     }
@@ -39,16 +45,17 @@ impl Connection {
         self.start_serving();
     }
 
-    /// Marks the connection as this node's gateway, acting for a client at `address` (with its user and session, if any), or for the node
+    /// Marks the connection as this node's gateway, acting for a client at `address` (with its user, session and roles, if any), or for the node
     /// itself if there is no address.
     pub(crate) fn vouch(
         &mut self,
         address: Option<IpAddr>,
         user: Option<Arc<str>>,
         session: Option<Session>,
+        roles: Option<Arc<[String]>>,
     ) {
         self.admission.session = session;
-        let client = Requester { user, is_node_itself: true, ..self.client.clone() };
+        let client = Requester { user, roles, is_node_itself: true, ..self.client.clone() };
         self.client = match address {
             Some(address) => client.on_behalf_of_address(address),
             None => client,

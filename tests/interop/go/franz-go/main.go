@@ -5,9 +5,12 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
+	"net/url"
 	"os"
 	"slices"
 	"strings"
@@ -18,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/oauth"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
@@ -113,6 +117,7 @@ func (c *Client) logIn(ctx context.Context, command lines.Command) error {
 		"SCRAM-SHA-256": known.AsSha256Mechanism(),
 		"SCRAM-SHA-512": known.AsSha512Mechanism(),
 		"PLAIN":         plain.Auth{User: command.User, Pass: command.Password}.AsMechanism(),
+		"OAUTHBEARER":   oauth.Oauth(func(context.Context) (oauth.Auth, error) { return token(command.Password, command.User) }),
 	}
 	c.login = []kgo.Opt{kgo.DialTLSConfig(&tls.Config{RootCAs: trusted}), kgo.SASL(mechanisms[command.Mechanism])}
 	for _, producer := range c.producers {
@@ -340,4 +345,23 @@ func (c *Client) administer(ctx context.Context, command lines.Command, answer l
 		err = lines.Unknown(command)
 	}
 	return err
+}
+
+// token requests an access token for a client of the identity provider.
+func token(endpoint, client string) (oauth.Auth, error) {
+	address, err := url.Parse(endpoint)
+	if err != nil {
+		return oauth.Auth{}, err
+	}
+	address.User = url.UserPassword(client, "secret")
+	response, err := http.PostForm(address.String(), url.Values{"grant_type": {"client_credentials"}})
+	if err != nil {
+		return oauth.Auth{}, err
+	}
+	defer response.Body.Close()
+	var body struct {
+		Token string `json:"access_token"`
+	}
+	err = json.NewDecoder(response.Body).Decode(&body)
+	return oauth.Auth{Token: body.Token}, err
 }

@@ -66,7 +66,12 @@ fn config(trusted: &Arc<RootCertStore>, certificate: &CertificateDer<'static>, k
     let server = Arc::new(server);
     let nodes =
         NodesConfig { server: Arc::clone(&server), client: Arc::new(client), allows_plaintext: false };
-    TlsConfig { clients: server, nodes: Some(nodes), counters: Arc::new(TlsCounters::default()) }
+    TlsConfig {
+        clients: server,
+        nodes: Some(nodes),
+        revocations: None,
+        counters: Arc::new(TlsCounters::default()),
+    }
 }
 
 #[expect(deprecated, reason = "only the provider that is quick to build is there")]
