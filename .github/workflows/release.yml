@@ -37,7 +37,10 @@ jobs:
           apt-get --quiet update
           apt-get --quiet --yes --no-install-recommends install \
             libc6-dev libc6-dev:arm64 ca-certificates gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user
-      - run: cargo packages --arch amd64 --arch arm64
+      - name: Build the packages, the host's with profile-guided optimization
+        run: |
+          binary=$(packaging/build-pgo)
+          cargo packages --binary "$binary" --arch arm64
       - name: Add the source of glibc, as its license requires
         run: packaging/add-glibc-source
       - uses: actions/upload-artifact@v4

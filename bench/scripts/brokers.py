@@ -33,7 +33,7 @@ def argument_parser(description: str | None) -> argparse.ArgumentParser:
 
 @contextmanager
 def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequence[str] = ()) -> Iterator[Cluster]:
-    """Starts nodes on new directories, and shuts them down cleanly at the end. `wrapper` is a command that runs each of them."""
+    """Starts nodes on new directories, and stops them at the end. `wrapper` is a command that runs each of them."""
     numbers = range(1, nodes + 1)
     peers = ",".join(f"{node}@127.0.0.1:{RPC + node}" for node in numbers)
     with ExitStack() as stack:
@@ -44,7 +44,8 @@ def brokers(options: argparse.Namespace, nodes: int, flags: str, wrapper: Sequen
             line += f" --node-id {node} --peers {peers} --no-pin" if nodes > 1 else " --rpc off"
             command = [*wrapper, options.ringmain, "serve", "--data-dir", f"{directory}/{node}", *line.split()]
             processes.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL)))
-            stack.callback(processes[-1].terminate)
+            # Under valgrind, a shard that waits in io_uring blocks the thread that handles signals.
+            stack.callback(processes[-1].kill if wrapper else processes[-1].terminate)
         for node in numbers:
             health = [options.ringmain, "cluster", "health", "--wait", "60", "--broker", f"127.0.0.1:{NATIVE + node}"]
             subprocess.run(health, check=True, stdout=subprocess.DEVNULL)
