@@ -440,15 +440,8 @@ fn metrics_say_what_the_broker_holds_under_the_names_that_dashboards_ask_for() {
             .filter(|name| ["ringmain_", "kafka_", "process_"].iter().any(|start| name.starts_with(start)))
             // This node has no certificates, no tier, no mirror and no missing key.
             .filter(|name| {
-                ![
-                    "ringmain_certificate_",
-                    "ringmain_tier_",
-                    "ringmain_backup_",
-                    "ringmain_mirror_",
-                    "ringmain_master_key_",
-                ]
-                .iter()
-                .any(|start| name.starts_with(start))
+                let absent = ["certificate", "tier", "backup", "mirror", "master_key"];
+                !absent.iter().any(|subject| name.starts_with(&format!("ringmain_{subject}_")))
             });
         let mut count = 0;
         for name in names {
