@@ -135,5 +135,8 @@ fn work(program: &mut Program, sent: &mut usize, login: &Value) -> Result<(), In
         send(program, *sent..*sent + RECORDS_AT_A_TIME)?;
         *sent += RECORDS_AT_A_TIME;
     }
-    check(program, *sent)
+    check(program, *sent)?;
+    // The check has sent one more.
+    *sent += 1;
+    Ok(())
 }
