@@ -19,6 +19,8 @@ LOADS = [
     Load("light", "--rate 500", ("ack_p50_us",)),
     Load("busy", "--producers 8", ("records_per_second",)),
     Load("batches", "--producers 8 --saturate --batch-records 64", ("megabytes_per_second", "ack_p99_us")),
+    Load("batches-5", "--producers 8 --in-flight 5 --batch-records 64", ("megabytes_per_second", "ack_p99_us")),
+    Load("light-consumer", "--rate 500 --consumers 1", ("end_to_end_p50_us", "end_to_end_p99_us")),
     Load("consumer", "--rate 5000 --consumers 1", ("end_to_end_p50_us", "end_to_end_p99_us", "end_to_end_p999_us")),
 ]
 
