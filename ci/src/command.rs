@@ -94,6 +94,12 @@ impl Invocation {
         let mut command = Command::new(program);
         // Test programs are run from the output directory of a native build.
         command.env_remove("CARGO_BUILD_TARGET");
+        // `cargo run` sets these for this program. Build scripts watch them, so a later plain `cargo build` would rebuild everything.
+        for (name, _) in std::env::vars_os() {
+            if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+                command.env_remove(name);
+            }
+        }
         if !io::stdout().is_terminal() {
             // Non-interactive builds are one-off. A user at a terminal will build again.
             let unset = ONE_OFF_BUILD_ENV.iter().filter(|(name, _)| std::env::var_os(name).is_none());
