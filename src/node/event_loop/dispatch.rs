@@ -109,11 +109,11 @@ impl ShardHost {
         self.hot
             .windows
             .handle_progress(now.mono, |id| Some(self.state.store.partition(id)?.high_watermark()));
-        while let Some(source) = self
-            .data
-            .congestion
-            .admit(now.mono, |demand| demand.fits(&mut self.state.store, &self.hot.windows))
-        {
+        while let Some(source) = self.data.congestion.admit(
+            now.mono,
+            |id| self.hot.windows.is_full(id),
+            |demand| demand.fits(&mut self.state.store, &self.hot.windows),
+        ) {
             match source {
                 RequestSource::Connection(id) => {
                     self.resume_connection(now, id, effects);

@@ -2,7 +2,7 @@
 //!
 //! They wait for a while instead of being rejected. Data that a connection has sent after such a request stays in its socket; batches that
 //! other shards and nodes have forwarded are held here. Requests are admitted in order of arrival, except that those with
-//! [`Priority::High`] do not join the queue while the store can accept them.
+//! [`Priority::High`] do not join the queue while the store can accept them, and that a full window holds back only its own partition.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -26,6 +26,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Memory limit for queued forwarded batches. Beyond it, the oldest are passed to the store, which accepts or rejects them. Passing the
 /// newest instead would reorder a producer's batches.
 const FORWARDED_BYTES_MAX: usize = 16 << 20;
+/// How far the queue is searched for a request whose window is not full.
+const OVERTAKEN_MAX: usize = 256;
 
 /// The requests waiting for capacity in one shard's store.
 #[derive(Debug, Default)]
@@ -206,7 +208,10 @@ impl Congestion {
     /// Whether a forwarded batch for `partition` is queued. Later batches must not overtake it, even if another node leads the partition
     /// and they need no capacity.
     fn holds(&self, partition: PartitionId) -> bool {
-        self.waiting.iter().any(|waiting| waiting.source.has_forwarded_batch(partition))
+        self.waiting
+            .iter()
+            .flat_map(|waiting| waiting.source.forwarded_partitions())
+            .any(|held| held == partition)
     }
 
     /// Queues forwarded batches.
@@ -222,19 +227,42 @@ impl Congestion {
         self.waits += 1;
     }
 
-    /// Dequeues the first request if its batches fit now or it has timed out.
-    pub(crate) fn admit(&mut self, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<RequestSource> {
+    /// Dequeues the first request if it has timed out, or else the first that no full window holds back, if its batches fit now.
+    pub(crate) fn admit(
+        &mut self,
+        now: Mono,
+        is_window_full: impl Fn(PartitionId) -> bool,
+        fits: impl FnOnce(Demand) -> bool,
+    ) -> Option<RequestSource> {
         if self.waiting.is_empty() {
             (self.waited, self.occupied_since) = (self.waited(now), None);
         }
-        let Waiting { source, due, .. } = self
-            .waiting
-            .pop_front_if(|first| first.due <= now || first.demand.bytes == 0 || fits(first.demand))?;
+        let index = if self.waiting.front()?.due <= now {
+            0
+        } else {
+            let index = self.first_unblocked(is_window_full)?;
+            let demand = self.waiting[index].demand;
+            (demand.bytes == 0 || fits(demand)).then_some(index)?
+        };
+        let Waiting { source, due, .. } = self.waiting.remove(index)?;
         if let RequestSource::Connection(connection) = source {
             self.admitted = Some(Admitted { connection, is_overdue: due <= now, is_served: false });
         }
         self.forwarded_bytes -= source.held_bytes();
         Some(source)
+    }
+
+    /// Finds the first request whose window is not full, and whose forwarded batches would overtake none of the same partition.
+    fn first_unblocked(&self, is_window_full: impl Fn(PartitionId) -> bool) -> Option<usize> {
+        let mut blocked = BTreeSet::new();
+        self.waiting.iter().take(OVERTAKEN_MAX).position(|Waiting { source, demand, .. }| {
+            let is_blocked = matches!(demand.priority, Priority::Bulk(partition) if is_window_full(partition))
+                || source.forwarded_partitions().any(|partition| blocked.contains(&partition));
+            if is_blocked {
+                blocked.extend(source.forwarded_partitions());
+            }
+            !is_blocked
+        })
     }
 
     /// Dequeues the oldest forwarded request if the forwarded batches exceed their memory limit.
@@ -284,17 +312,14 @@ impl RequestSource {
         }
     }
 
-    /// Whether this request holds a forwarded batch for `partition`.
-    fn has_forwarded_batch(&self, partition: PartitionId) -> bool {
-        match self {
-            Self::Connection(_) => false,
-            Self::ForwardedProduce(ForwardedProduce::Shard { batches, .. }) => {
-                batches.iter().any(|sent| sent.partition == partition)
-            }
-            Self::ForwardedProduce(ForwardedProduce::Peer { partition: waiting, .. }) => {
-                *waiting == partition
-            }
-        }
+    /// Iterates over the partitions of the forwarded batches that this request holds.
+    fn forwarded_partitions(&self) -> impl Iterator<Item = PartitionId> {
+        let (from_shard, from_peer) = match self {
+            Self::Connection(_) => (&[][..], None),
+            Self::ForwardedProduce(ForwardedProduce::Shard { batches, .. }) => (&batches[..], None),
+            Self::ForwardedProduce(ForwardedProduce::Peer { partition, .. }) => (&[][..], Some(*partition)),
+        };
+        from_shard.iter().map(|sent| sent.partition).chain(from_peer)
     }
 }
 

@@ -36,7 +36,7 @@ fn hold(congestion: &mut Congestion, node: u32, request: u64, bytes: usize) {
 
 /// Admits the next waiter and returns its connection slot, or its request number if another node forwarded it.
 fn admit(congestion: &mut Congestion, now: Mono, fits: impl FnOnce(Demand) -> bool) -> Option<u32> {
-    congestion.admit(now, fits).map(number)
+    congestion.admit(now, |_| false, fits).map(number)
 }
 
 fn number(source: RequestSource) -> u32 {
@@ -195,8 +195,11 @@ fn batch_that_needs_no_capacity_keeps_its_partition_order() {
         host.handle_forwarded_by_peer(now, (peer(2), 8), partition, Acks::All, &[], &mut Vec::new());
         assert_eq!(host.data.congestion.waiting.len(), waiting);
     }
-    assert!(host.data.congestion.admit(NOW, |_| true).is_some());
-    assert!(host.data.congestion.admit(NOW, |_| false).is_some(), "they need no room and follow at once");
+    assert!(host.data.congestion.admit(NOW, |_| false, |_| true).is_some());
+    assert!(
+        host.data.congestion.admit(NOW, |_| false, |_| false).is_some(),
+        "they need no room and follow at once"
+    );
 }
 
 #[test]
@@ -259,4 +262,25 @@ fn all_waiting_work_is_reported_and_bounded() {
             (2 * half.len() as u64, Some(FORWARDED_BYTES_MAX as u64))
         );
     }
+}
+
+#[test]
+fn a_full_window_holds_back_only_its_own_partition() {
+    let [full, open] =
+        [0, 1].map(|index| PartitionId { index: PartitionIndex(index), ..PartitionId::default() });
+    let mut congestion = Congestion::default();
+    let requests = [(full, Priority::Bulk(full)), (full, Priority::Normal), (open, Priority::Bulk(open))];
+    for (request, (partition, priority)) in (0..).zip(requests) {
+        let peer = Peer { node: NodeId(2), shard: ShardId(0) };
+        let forwarded =
+            ForwardedProduce::Peer { peer, request, partition, acks: Acks::All, batch: Bytes::new() };
+        congestion.hold(Mono(0), forwarded, Demand { bytes: 1, priority });
+    }
+    let admitted = [true, true, false, false].map(|is_full| {
+        match congestion.admit(Mono(0), |id| is_full && id == full, |_| true)? {
+            RequestSource::ForwardedProduce(ForwardedProduce::Peer { request, .. }) => Some(request),
+            other => panic!("{other:?}"),
+        }
+    });
+    assert_eq!(admitted, [Some(2), None, Some(0), Some(1)]);
 }
