@@ -24,6 +24,8 @@ pub struct Admission {
     pub session: Option<Session>,
     /// The client was rejected and has until this time to receive the response.
     pub close_at: Option<Mono>,
+    /// Until when a login waits for its token's key to be fetched.
+    pub key_deadline: Option<Mono>,
     /// Rights have changed since its running fetch was authorized, so the response carries no records.
     pub is_fetch_revoked: bool,
 }

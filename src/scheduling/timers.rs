@@ -10,6 +10,8 @@ use ringmain_shard::time::Mono;
 pub enum Task {
     /// Resumes connections whose quota delay has passed.
     Unmute,
+    /// Resumes logins that wait for an identity provider's keys.
+    TokenKeys,
     /// Retries the removal of the WAL files of previous runs.
     OldLogRemoval,
     /// Applies topic changes to partitions.

@@ -75,10 +75,11 @@ impl TargetUrl {
         }
     }
 
-    /// Takes out all parameters with a dot in their name: settings of the run's topics, under Kafka's own keys.
+    /// Takes out the settings of the run's topics: `encryption`, and Kafka's keys, which all contain a dot.
     pub fn take_topic_settings(&mut self) -> Vec<(String, String)> {
+        let is_setting = |key: &str| key.contains('.') || key == "encryption";
         let (settings, rest) =
-            std::mem::take(&mut self.parameters).into_iter().partition(|(key, _)| key.contains('.'));
+            std::mem::take(&mut self.parameters).into_iter().partition(|(key, _)| is_setting(key));
         self.parameters = rest;
         settings
     }

@@ -10,7 +10,7 @@ use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 
 /// Tasks that make connections ready to be processed.
-pub(super) const BEFORE_REQUESTS: &[Task] = &[Task::Unmute];
+pub(super) const BEFORE_REQUESTS: &[Task] = &[Task::Unmute, Task::TokenKeys];
 /// Tasks that use the store, so that their work is part of this iteration's write.
 pub(super) const BEFORE_WRITE: &[Task] =
     &[Task::OldLogRemoval, Task::PartitionUpdates, Task::PartitionRemovals, Task::OffsetLookups];
@@ -45,6 +45,7 @@ pub(super) fn run_due(host: &mut ShardHost, tasks: &[Task], now: Mono, effects: 
 fn run(host: &mut ShardHost, task: Task, now: Mono, effects: &mut Effects<Mail>) {
     match task {
         Task::Unmute => host.unmute(now),
+        Task::TokenKeys => host.clients.resumed.extend(host.access.login_manager.due_retries(now)),
         Task::OldLogRemoval => host.retry_old_log_removal(now, effects),
         Task::PartitionUpdates => host.poll_adjusting(effects),
         Task::PartitionRemovals => host.poll_partition_removals(effects),
@@ -71,6 +72,7 @@ fn next_run(host: &ShardHost, task: Task) -> Option<Mono> {
         // Connections schedule it while they are sending.
         Task::SlowClients => None,
         Task::Logins => host.access.login_manager.deadline(),
+        Task::TokenKeys => host.access.login_manager.next_retry(),
         Task::Audit => host.access.audit.deadline(),
         Task::IncrementalResponses => host.clients.incremental_responses.deadline(),
     }

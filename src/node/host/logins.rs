@@ -31,6 +31,8 @@ use crate::host::views::{Authorizer, RequestContext};
 const CLIENT_LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a rejected client's connection stays open so that it can read the rejection.
 const REJECTION_LINGER: Duration = Duration::from_millis(100);
+/// How often a login checks whether the key of its token has been fetched.
+const KEY_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of connections waiting to log in. Beyond it, the oldest is closed.
 const UNAUTHENTICATED_MAX: usize = 4_096;
 
@@ -45,6 +47,8 @@ pub(crate) struct LoginManager {
     awaiting_login: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were rejected, with the times at which they are closed.
     rejected: VecDeque<(Mono, ConnectionId)>,
+    /// Connections whose logins wait for a token's key, with the times at which they are resumed.
+    awaiting_keys: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose failed login is not reported yet, keyed by when it will be. Each has an empty response reserved ahead of the
     /// rejection, which holds it back.
     delayed: BTreeMap<(Mono, ConnectionId), AnswerKey>,
@@ -101,6 +105,22 @@ impl LoginManager {
         let fronts = [self.awaiting_login.front(), self.rejected.front()];
         let fronts = fronts.into_iter().chain([self.delayed.keys().next()]).flatten().map(|(due, _)| *due);
         fronts.chain(self.seating.deadline()).chain(self.failure_log.deadline()).min()
+    }
+
+    /// Schedules another attempt at a login whose token has an unknown key.
+    pub(super) fn retry_later(&mut self, now: Mono, id: ConnectionId) {
+        self.awaiting_keys.push_back((now + KEY_CHECK_INTERVAL, id));
+        self.timers.schedule(Task::TokenKeys, now + KEY_CHECK_INTERVAL);
+    }
+
+    /// Returns when the next of those attempts is due.
+    pub(crate) fn next_retry(&self) -> Option<Mono> {
+        self.awaiting_keys.front().map(|&(due, _)| due)
+    }
+
+    /// Takes the connections whose next attempt is due.
+    pub(crate) fn due_retries(&mut self, now: Mono) -> impl Iterator<Item = ConnectionId> {
+        core::iter::from_fn(move || self.awaiting_keys.pop_front_if(|(due, _)| *due <= now).map(|(_, id)| id))
     }
 
     /// Passes the result of a password check through the throttle. Returns the result to send to the client, and after what delay.

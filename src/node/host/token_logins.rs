@@ -1,6 +1,7 @@
 //! Authenticates clients with the tokens of an identity provider. A token cannot be guessed, so failures are not throttled.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use ringmain_access::login::{Login, Way};
 use ringmain_access::session::Session;
@@ -11,11 +12,16 @@ use super::connection::Protocol;
 use super::requester::Requester;
 use super::views::RequestContext;
 
+/// How long a Kafka client's login waits for an unknown key, because kafkajs does not retry. Keys are refreshed at most every 5 s.
+const KEY_TIMEOUT: Duration = Duration::from_secs(6);
+
 /// The next step of a login with a token.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum TokenStep {
     /// The client is authenticated.
     Accepted,
+    /// The keys are being refreshed. The message is handled again when the connection is resumed.
+    AwaitingKeys,
     /// The token is refused. A Kafka client is first sent [`sasl::REFUSAL`].
     Refused(TokenError),
     /// The client has acknowledged that.
@@ -51,6 +57,13 @@ impl RequestContext<'_> {
             connection.begin_session(session, Some(roles)).map_err(|_| TokenError::OtherUser)
         });
         let Err(error) = begun else { return Some(TokenStep::Accepted) };
+        if error.is_transient()
+            && connection.protocol() == Protocol::Kafka
+            && now.mono < *connection.admission.key_deadline.get_or_insert(now.mono + KEY_TIMEOUT)
+        {
+            self.access.login_manager.retry_later(now.mono, from.connection);
+            return Some(TokenStep::AwaitingKeys);
+        }
         connection.admission.login = Login::TokenRefused(error);
         self.access.login_manager.log_failure(now.mono, from, (Some(Way::Token), None), error.message());
         Some(TokenStep::Refused(error))

@@ -134,6 +134,7 @@ fn respond_to_token(
 ) -> Result<Flow, Closing> {
     let response = match step {
         TokenStep::Accepted => authenticated_response(context.clients, asked.from.connection, &[]),
+        TokenStep::AwaitingKeys => return Ok(Flow::Wait),
         // Clients reconnect if they get no response.
         TokenStep::Refused(error) if error.is_transient() => return Err(Closing::NotLoggedIn),
         TokenStep::Refused(_) => {
@@ -172,6 +173,7 @@ pub(super) fn handle_raw_sasl(
     let step = match context.continue_token_login(now, from, message) {
         Some(TokenStep::Accepted) => Ok(Step::Challenge(String::new())),
         Some(TokenStep::Refused(error)) if !error.is_transient() => Ok(Step::Challenge(REFUSAL.to_owned())),
+        Some(TokenStep::AwaitingKeys) => return Flow::Wait,
         Some(_) => Err(Refusal::WrongProof),
         None => context.continue_login(now.mono, from, message),
     };
@@ -493,6 +495,27 @@ mod tests {
             client.node.pass(Duration::from_secs(1));
             assert!(client.node.is_closed(bob));
         }
+    }
+
+    #[test]
+    fn a_login_waits_for_a_rotated_key() {
+        let (mut client, new) = (client(), Signer::new("new"));
+        let verifier = std::sync::Arc::new(Signer::new("old").verifier(|| {}));
+        client.node.shard_mut(0).access.login_manager.logins.tokens = Some(verifier.clone());
+        let expires = client.node.now.wall.get() / 1000 + 600;
+        let [rotated, unknown] = [&new, &Signer::new("unknown")].map(|signer| {
+            let connection = client.node.connect(0, Listener::KafkaTls);
+            choose(&mut client, connection, 1, "OAUTHBEARER");
+            let message = format!("n,,\x01auth=Bearer {}\x01\x01", signer.token("bob", &[], expires));
+            client.send(connection, 2, &SaslAuthenticateRequest { auth_bytes: message.as_bytes() });
+            connection
+        });
+        client.node.pass(Duration::from_secs(5));
+        verifier.set_keys(ringmain_access::tokens::KeySet::parse(&new.key_set()).unwrap());
+        client.node.pass(Duration::from_secs(2));
+        assert!(client.answer(rotated, 2).is_some() && is_served(&mut client, rotated));
+        assert!(client.answer(unknown, 2).is_none());
+        assert_eq!(client.node.shard_mut(0).access.login_manager.failed(), 1);
     }
 
     #[test]

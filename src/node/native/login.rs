@@ -64,6 +64,7 @@ fn log_in_with_token(
     context.clients.begin_login(now.mono, from, Way::Token);
     let (code, problem) = match context.continue_token_login(now, from, message) {
         Some(TokenStep::Accepted) => return reply(context.clients, from, frame, &LoginResponse::default()),
+        Some(TokenStep::AwaitingKeys) => return Flow::Wait,
         Some(TokenStep::Refused(error) | TokenStep::Acknowledged(error)) => (
             if error.is_transient() { ErrorCode::NotLeader } else { ErrorCode::InvalidRequest },
             error.message(),
