@@ -288,8 +288,9 @@ mod tests {
         fs::create_dir(demo.join("node-1")).unwrap();
         let told = |refused: Result<File, Failure>| format!("{:?}", refused.unwrap_err());
         assert!(told(lock(&demo)).contains("another demo runs in"));
-        drop(held);
-        assert!(lock(&demo).is_ok());
+        // Closing is not enough: a child that another test is starting may have inherited the descriptor.
+        held.unlock().unwrap();
+        lock(&demo).unwrap().unlock().unwrap();
         fs::write(demo.join("thesis.txt"), "").unwrap();
         assert!(told(lock(&demo)).contains("holds thesis.txt"));
     }
