@@ -96,7 +96,10 @@ impl Invocation {
         command.env_remove("CARGO_BUILD_TARGET");
         // `cargo run` sets these for this program. Build scripts watch them, so a later plain `cargo build` would rebuild everything.
         for (name, _) in std::env::vars_os() {
-            if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|prefix| name.to_string_lossy().starts_with(prefix)) {
+            if ["CARGO_PKG_", "CARGO_MANIFEST_"]
+                .iter()
+                .any(|prefix| name.to_string_lossy().starts_with(prefix))
+            {
                 command.env_remove(name);
             }
         }

@@ -118,6 +118,7 @@ pub(crate) const STEPS: &[Step] = &[
     proof("sim-cluster", 900, SIM_CLUSTER).at_low_priority(),
     proof("sim-tier", 900, SIM_TIER).at_low_priority(),
     proof("sim-mirror", 900, SIM_MIRROR).at_low_priority(),
+    proof("sim-queue", 900, SIM_QUEUE).at_low_priority(),
     proof("failover", 300, FAILOVER).run_concurrently(),
     proof("failover-groups", 120, &["failover", "--groups"]).run_concurrently(),
     proof("workers", 300, &["failover", "--workers"]).run_concurrently(),
@@ -161,6 +162,7 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("sim-identity", 900, SIM_IDENTITY) },
     Step { when: When::Full, ..proof("sim-tiers", 1800, SIM_TIERS) },
     Step { when: When::Full, ..proof("sim-mirrors", 1800, SIM_MIRRORS) },
+    Step { when: When::Full, ..proof("sim-queues", 1800, SIM_QUEUES) },
     Step { when: When::Full, ..proof("sim-transactions", 1800, SIM_TRANSACTIONS) },
     Step { when: When::Full, ..proof("mishaps", 300, &["failover", "--mishaps", "--rate", "1000"]) },
     Step { when: When::Full, ..proof("chaos", 1200, CHAOS) },
@@ -198,6 +200,8 @@ pub(crate) const STEPS: &[Step] = &[
     Step { when: When::Full, ..proof("mirror-kafka", 300, &["mirror", "kafka"]) },
     Step { when: When::Full, ..proof("interop-tokens", 300, &["interop", "tokens"]) },
     Step { when: When::Full, ..proof("interop-rest", 1200, INTEROP_REST) },
+    Step { when: When::Full, ..proof("interop-queues", 900, INTEROP_QUEUES) },
+    Step { when: When::Full, ..proof("failover-queues", 600, &["failover", "--queues", "180"]) },
     Step { when: When::Full, ..proof("interop-moves", 600, &["interop", "moves", "--clients", "java"]) },
     Step { when: When::Full, ..proof("interop-transactions", 900, INTEROP_TRANSACTIONS) },
     Step { when: When::Full, ..proof("http", 600, HTTP) },
@@ -264,6 +268,8 @@ const SIM_TIER: &[&str] = &["sim", "cluster", "--tier", "--seeds", "0..12", "--j
 const SIM_TIERS: &[&str] = &["sim", "cluster", "--tier", "--seeds", "12..500", "--jobs", "2"];
 const SIM_MIRROR: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "0..16", "--jobs", "1"];
 const SIM_MIRRORS: &[&str] = &["sim", "cluster", "--mirror", "--seeds", "16..200", "--jobs", "2"];
+const SIM_QUEUE: &[&str] = &["sim", "cluster", "--queues", "--seeds", "0..12", "--jobs", "1"];
+const SIM_QUEUES: &[&str] = &["sim", "cluster", "--queues", "--seeds", "12..1000", "--jobs", "2"];
 const SIM_TRANSACTIONS: &[&str] = &["sim", "cluster", "--transactions", "--seeds", "0..5000", "--jobs", "2"];
 const SIM_CLUSTERS: &[&str] = &["sim", "cluster", "--seeds", "60..10000", "--jobs", "2"];
 const SIM_RECOVERIES: &[&str] =
@@ -348,6 +354,9 @@ const INTEROP_REST: &[&str] =
 /// Copy jobs in four clients, and Kafka Streams, while they and the nodes are killed.
 const INTEROP_TRANSACTIONS: &[&str] =
     &["interop", "transactions", "--clients", "java,franz-go,librdkafka,kafka-python"];
+
+/// The clients that have a share consumer.
+const INTEROP_QUEUES: &[&str] = &["interop", "queues", "--clients", "java,franz-go,librdkafka"];
 
 /// Everything in `/openapi.json`.
 const HTTP: &[&str] = &["interop", "http"];
@@ -503,9 +512,10 @@ mod tests {
     #[test]
     fn a_full_run_enforces_goals_with_nothing_else_running() {
         for step in STEPS.iter().filter(|step| step.when == When::Full) {
-            // `--mishaps` measures nothing.
+            // `--mishaps` and `--queues` measure nothing.
             if let Work::Proof(line @ ["siege" | "failover", ..]) = step.work
                 && !line.contains(&"--mishaps")
+                && !line.contains(&"--queues")
             {
                 assert!(
                     line.contains(&"--strict") && step.company == StepConcurrency::Alone,

@@ -7,6 +7,7 @@ use ringmain_wire::batch::BatchError;
 use ringmain_wire::native::errors::{Blame, ErrorCode, NOT_PERMITTED};
 use ringmain_wire::native::frame::FrameError;
 use ringmain_wire::native::groups::GroupErrorCode;
+use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use crate::core::Endpoint;
@@ -114,6 +115,13 @@ pub enum ClientError {
     },
     /// The consumer has returned all records of its [range](crate::Consumer::assign_range). This is not a failure.
     EndOfRange,
+    /// A queue request was rejected.
+    Queue {
+        /// The queue's group.
+        group: String,
+        /// What is wrong.
+        code: QueueError,
+    },
 }
 
 impl ClientError {
@@ -128,6 +136,11 @@ impl ClientError {
             Self::Tls { problem, .. } => problem.fault(),
             Self::Transaction { code, .. } if code.may_pass() => Fault::Retriable,
             Self::Transaction { .. } => Fault::Caller,
+            Self::Queue { code, .. } if code.is_retriable() => Fault::Retriable,
+            // A new cluster reports this until all its nodes have registered.
+            Self::Queue { code: QueueError::UpgradeIncomplete, .. } => Fault::Retriable,
+            Self::Queue { code: QueueError::Unreadable | QueueError::Full, .. } => Fault::Fatal,
+            Self::Queue { .. } => Fault::Caller,
             Self::CommitUnknown { cause, .. } => cause.fault(),
             Self::Group { code, .. } => match code {
                 GroupErrorCode::Loading
@@ -159,6 +172,16 @@ impl ClientError {
                 TransactionErrorCode::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
                 TransactionErrorCode::BatchRefused => ErrorCode::InvalidBatch,
                 _ if code.may_pass() => ErrorCode::NotLeader,
+                _ => ErrorCode::InvalidRequest,
+            },
+            Self::Queue { code, .. } => match code {
+                QueueError::UnknownPartition => ErrorCode::UnknownTopicOrPartition,
+                QueueError::Unreadable => ErrorCode::Internal,
+                QueueError::Full => ErrorCode::OverBudget,
+                QueueError::GroupNotPermitted
+                | QueueError::TopicNotPermitted
+                | QueueError::UpgradeIncomplete => ErrorCode::Unsupported,
+                _ if code.is_retriable() => ErrorCode::NotLeader,
                 _ => ErrorCode::InvalidRequest,
             },
             Self::CommitUnknown { .. } => ErrorCode::TimedOut,
@@ -214,6 +237,14 @@ impl ClientError {
     /// Returns whether the broker denied the operation to this user.
     pub fn is_not_permitted(&self) -> bool {
         matches!(self, Self::Refused { code: ErrorCode::Unsupported, message } if message.contains(NOT_PERMITTED))
+            || matches!(
+                self,
+                Self::Queue { code: QueueError::GroupNotPermitted | QueueError::TopicNotPermitted, .. }
+            )
+    }
+
+    pub(crate) fn queue(group: &str, code: QueueError) -> Self {
+        Self::Queue { group: group.to_owned(), code }
     }
 
     /// Builds an error from a response's error number and message. An unknown number from a newer broker becomes [`ErrorCode::Internal`].
@@ -279,6 +310,7 @@ impl fmt::Display for ClientError {
                 "groups cannot be listed now, because a node that coordinates some of them does not answer; \
                  `ringmain cluster health` says which nodes are missing",
             ),
+            Self::Queue { group, code } => write!(out, "queue {group:?}: {code}"),
             Self::Group { group, code } => write!(out, "group {group:?}: {code}"),
             Self::Transaction { id, code, .. } if id.is_empty() && code.may_pass() => out.write_str(
                 "transactions cannot be listed now, because a node that coordinates some of them does not answer; \

@@ -86,7 +86,7 @@ pub use self::core::{
     Fetched, PartitionEnds, Position, ProduceRecord, ProducerConfig, ProducerIdentity, Record, Topic,
 };
 #[doc(inline)]
-pub use self::core::{Latencies, Metric, MetricValue};
+pub use self::core::{Latencies, Metric, MetricValue, QueueRecord};
 #[doc(inline)]
 pub use self::driver::PartitionLag;
 #[doc(inline)]
@@ -99,6 +99,8 @@ pub use self::driver::{
     RebalanceKind, Records, Start, Transaction, TransactionalProducer, assigned_partitions,
     subscribed_topics,
 };
+#[doc(inline)]
+pub use self::driver::{QueueConfig, QueueJob, QueueWorker, ReceivedJobs};
 pub use self::error::{ClientError, Fault};
 pub use self::progress::Progress;
 #[doc(hidden)]
@@ -125,6 +127,9 @@ pub use ringmain_wire::native::groups::{
 pub use ringmain_wire::native::messages::{
     AlterTopicRequest, ConfigEntry, CreateTopicRequest, ListedOffset, PartitionMetadata, TopicDescription,
     TopicMetadata, TopicSummary,
+};
+pub use ringmain_wire::native::queues::{
+    AcknowledgeType, QueueDescription, QueueError, QueueHeartbeat, QueueMember, QueuePartition,
 };
 pub use ringmain_wire::native::transactions::{
     Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,

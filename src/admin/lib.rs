@@ -2,3 +2,4 @@
 
 pub mod consumers;
 pub mod documents;
+pub mod queues;

@@ -64,7 +64,7 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: TopicVerb,
     },
-    /// Consumer groups: their assignments and progress.
+    /// Consumer groups and queues: their assignments and progress.
     #[command(arg_required_else_help = true)]
     Group {
         #[command(subcommand)]

@@ -256,6 +256,9 @@ impl From<ClientError> for Failure {
             ClientError::Transaction { code: TransactionErrorCode::InvalidTimeout, .. } => {
                 Self::usage(error.to_string())
             }
+            ClientError::Queue { code, .. } => {
+                Self::from_message(EXIT_FAILED, ringmain_admin::queues::error_name(*code), &error.to_string())
+            }
             ClientError::Group { code, .. } => {
                 Self::from_message(EXIT_FAILED, code.name(), &error.to_string())
             }

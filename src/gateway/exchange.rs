@@ -36,7 +36,8 @@ pub(super) async fn answer(
     let is_safe = request.method().is_safe();
     let is_whole = Arc::new(AtomicBool::new(request.body().is_end_stream()));
     connection.begin_request(now(), connections::Request { is_safe, is_whole: Arc::clone(&is_whole) });
-    let request = request.map(|body| RequestBody { body, is_whole: Arc::clone(&is_whole) });
+    let mut request = request.map(|body| RequestBody { body, is_whole: Arc::clone(&is_whole) });
+    request.extensions_mut().insert(link.clone());
     let is_gone = async {
         link.wait_for_eof().await;
         sleep(HALF_CLOSED_TIMEOUT).await;
@@ -60,7 +61,8 @@ pub(super) async fn answer(
     response.map(|body| Body::new(Events { body, client_eof }))
 }
 
-fn waits_in_vain() -> Problem {
+/// Returns the response to a waiting request whose client has stopped sending.
+pub(super) fn waits_in_vain() -> Problem {
     let detail =
         "a client that waits for something to happen has to keep its side of the connection open meanwhile";
     Problem::new(StatusCode::REQUEST_TIMEOUT, "timed_out", detail)

@@ -27,6 +27,7 @@ mod port;
 mod problem;
 mod protocol_detection;
 mod query;
+mod queues;
 mod rate;
 mod response;
 mod response_budget;

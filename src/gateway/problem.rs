@@ -5,7 +5,8 @@ use std::time::Duration;
 use axum::http::header::{ACCEPT_ENCODING, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use ringmain_client::{ClientError, ErrorCode, Fault, GroupErrorCode};
+use ringmain_admin::queues::error_name;
+use ringmain_client::{ClientError, ErrorCode, Fault, GroupErrorCode, QueueError};
 use serde_json::{Value, json};
 
 /// The retry delay for a transient error.
@@ -106,6 +107,11 @@ pub(super) fn schema() -> Value {
             "status": { "type": "integer" },
             "detail": { "type": "string", "description": "What was wrong, which input, and what to do about it." },
             "code": { "type": "string", "description": "A stable name of what was wrong." },
+            "failed": {
+                "type": "array",
+                "description": "The acknowledgements that are not confirmed, each with receipt, code and detail. All others are.",
+                "items": { "type": "object" },
+            },
             "messages": {
                 "type": "array",
                 "description": "The result of each record, if several were sent: its position, or code and detail.",
@@ -120,6 +126,18 @@ impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Self {
         if error.is_not_permitted() {
             return Self::forbidden(error.to_string());
+        }
+        if let ClientError::Queue { code, .. } = error {
+            let (status, retry_after) = match code {
+                QueueError::UnknownGroup | QueueError::UnknownPartition => (StatusCode::NOT_FOUND, None),
+                QueueError::InvalidGroupName | QueueError::InvalidRequest => (StatusCode::BAD_REQUEST, None),
+                QueueError::LockNotHeld | QueueError::NotShareGroup | QueueError::NotEmpty => {
+                    (StatusCode::CONFLICT, None)
+                }
+                QueueError::Full => (StatusCode::TOO_MANY_REQUESTS, Some(RETRY_SOON)),
+                _ => (StatusCode::SERVICE_UNAVAILABLE, Some(RETRY_SOON)),
+            };
+            return Self { retry_after, ..Self::new(status, error_name(code), error.to_string()) };
         }
         if let ClientError::Group { code, .. } = &error {
             let status = match code {

@@ -19,6 +19,7 @@ use super::messages::produce::{self, PRODUCE};
 use super::messages::read::{self, MessagesDocument, READ};
 use super::problem::Problem;
 use super::query::Parameter;
+use super::queues::{self, AcknowledgedDocument, Acknowledgements, JobsDocument};
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
 use super::{App, cluster, console, health, metrics, middleware, openapi};
 
@@ -219,9 +220,31 @@ pub(super) const ROUTES: &[Route] = &[
         by: || put(groups::commit),
     },
     Route {
+        method: "post",
+        path: "/v1/topics/{topic}/queues/{group}/receive",
+        summary: "Takes jobs from a queue, which is created on first use. Each is locked until it is acknowledged or its lock expires.",
+        query: queues::RECEIVE,
+        headers: &[],
+        takes: &[],
+        success: (&[200], JobsDocument::schema),
+        error_statuses: &[400, 404, 408, 409],
+        by: || post(queues::receive),
+    },
+    Route {
+        method: "post",
+        path: "/v1/topics/{topic}/queues/{group}/acknowledge",
+        summary: "Accepts, retries, rejects or renews jobs by their receipts; responds once the outcomes are on stable storage.",
+        query: &[],
+        headers: &[],
+        takes: &[(JSON, Acknowledgements::schema)],
+        success: (&[200], AcknowledgedDocument::schema),
+        error_statuses: &[404, 409],
+        by: || post(queues::acknowledge),
+    },
+    Route {
         method: "get",
         path: "/v1/groups",
-        summary: "Lists consumer groups.",
+        summary: "Lists consumer groups and queues.",
         query: groups::LIST,
         headers: &[],
         takes: &[],

@@ -13,6 +13,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 use super::auth::{AUTH_SETTINGS, AuthSettings};
 pub use super::change::{Change, UnreadableChange};
+use super::share_values::ShareSettings;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::Permissions;
 use ringmain_access::quotas::Quotas;
@@ -50,6 +51,8 @@ pub struct Topic {
     settings: SettingsInForce,
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
+    /// In the offsets topic, the share groups whose settings differ from the defaults.
+    pub(super) share_groups: BTreeMap<String, ShareSettings>,
     /// The placement of the partitions' replicas.
     #[doc(hidden)]
     pub places: Places,
@@ -80,6 +83,11 @@ impl Topic {
     /// Returns the number of replicas that must have a record before it is acknowledged with acks=all (`min.insync.replicas`).
     pub const fn min_insync_replicas(&self) -> u32 {
         self.settings.min_insync_replicas
+    }
+
+    /// Returns whether share groups may write their dead letters to this topic.
+    pub const fn accepts_dead_letters(&self) -> bool {
+        self.settings.accepts_dead_letters
     }
 
     /// Returns a message for users if the topic can never accept records with acks=all, because it requires more in-sync replicas than it
@@ -114,6 +122,8 @@ impl Topic {
         self.configs = configs.iter().map(|entry| (entry.key.clone(), entry.value.clone())).collect();
         self.settings = SettingsInForce::of(&self.configs);
         self.has_group_changes = false;
+        self.share_groups.clear();
+        self.parse_share_groups(configs);
     }
 }
 
@@ -260,6 +270,7 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
+                    share_groups: BTreeMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
                         && usize::from(*replication_factor) >= self.staying().count(),
                     places: Places::default(),

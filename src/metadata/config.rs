@@ -57,6 +57,9 @@ pub struct SettingsInForce {
     /// `encryption`: records are stored encrypted.
     #[doc(hidden)]
     pub is_encrypted: bool,
+    /// `errors.deadletterqueue.group.enable`: share groups may write dead letters.
+    #[doc(hidden)]
+    pub accepts_dead_letters: bool,
 }
 
 /// How old records are cleaned up (`cleanup.policy`).
@@ -107,6 +110,12 @@ pub const READ_ONLY: &str = "read.only";
 /// The key of the setting that encrypts records. Kafka has none.
 #[doc(hidden)]
 pub const ENCRYPTION: &str = "encryption";
+/// The key of the setting that lets share groups write dead letters to a topic.
+#[doc(hidden)]
+pub const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+/// The key of the topic that receives a group's dead letters.
+#[doc(hidden)]
+pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const CLEANUP_POLICY: &str = "cleanup.policy";
 const DIRTY_RATIO: &str = "min.cleanable.dirty.ratio";
 /// Kafka's keys for the minimum and maximum age at which records are compacted.
@@ -147,6 +156,7 @@ impl Default for SettingsInForce {
             tier: TierSettings::default(),
             is_read_only: false,
             is_encrypted: false,
+            accepts_dead_letters: false,
         }
     }
 }
@@ -231,6 +241,7 @@ impl SettingsInForce {
         let listed = SETTINGS.iter().filter(|setting| match setting.key {
             READ_ONLY => self.is_read_only,
             ENCRYPTION => self.is_encrypted,
+            DEAD_LETTERS => self.accepts_dead_letters,
             _ => true,
         });
         listed.map(|setting| (setting.key, (setting.show)(self)))
@@ -277,6 +288,10 @@ pub fn check(entry: &ConfigEntry) -> Result<(), String> {
 #[doc(hidden)]
 pub fn normalized<'a>(key: &str, value: &'a str) -> Cow<'a, str> {
     let value = value.trim_matches(|character| character <= ' ');
+    if key.starts_with(DEAD_LETTER_TOPIC) {
+        // A name may look like a number.
+        return value.into();
+    }
     if key == DIRTY_RATIO {
         let number = value.strip_suffix(['d', 'D', 'f', 'F']).filter(|number| number.parse::<f64>().is_ok());
         return number.unwrap_or(value).into();

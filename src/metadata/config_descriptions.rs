@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use crate::config::{self, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
+use crate::config::{self, DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY};
 use crate::coordinator_settings::GroupSettings;
 use crate::group_settings::GroupSetting;
 use ringmain_wire::kafka::create_topics::CreatableTopicConfigs;
@@ -141,6 +141,7 @@ const TOPIC_SETTINGS: &[SettingDefinition] = &[
     known("segment.index.bytes", Kind::Int, "10485760", Some("log.index.size.max.bytes"), "Maximum size of an index."),
     known(READ_ONLY, Kind::Boolean, "false", None, "Whether producers are refused."),
     known(ENCRYPTION, Kind::Text, "off", None, "Whether records are stored encrypted."),
+    known(DEAD_LETTERS, Kind::Boolean, "false", None, "Whether share groups may write dead letters to the topic."),
     known(INTERNAL_SEGMENT_BYTES, Kind::Int, "", None, "Size of a segment in Kafka's own tests."),
 ];
 
@@ -197,7 +198,7 @@ fn trim(value: &str) -> &str {
 /// Describes all settings of a topic whose overrides are `configs`.
 pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSetting<'_>> {
     let is_listed = |known: &&SettingDefinition| {
-        ![ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
+        ![DEAD_LETTERS, ENCRYPTION, INTERNAL_SEGMENT_BYTES, READ_ONLY].contains(&known.key)
             || configs.contains_key(known.key)
     };
     let known = TOPIC_SETTINGS
@@ -217,28 +218,29 @@ pub fn describe_topic(configs: &BTreeMap<String, String>) -> Vec<DescribedSettin
     known.chain(foreign).collect()
 }
 
-/// Describes a consumer group setting. Its value is `set` if the group overrides it, and otherwise comes from the broker-wide `settings`.
+/// Describes a group setting. Its value is `set` if the group overrides it, and otherwise comes from the broker-wide `settings`.
 pub fn describe_group<'a>(
     setting: &GroupSetting,
     set: Option<&'a str>,
     settings: &GroupSettings,
 ) -> DescribedSetting<'a> {
-    let milliseconds = |settings: &GroupSettings| (setting.default_value)(settings).as_millis().to_string();
-    let default_value = milliseconds(settings);
-    let source = if default_value == milliseconds(&GroupSettings::default()) {
+    let default_value = setting.default_value(settings);
+    let source = if default_value == setting.default_value(&GroupSettings::default()) {
         Source::Default
     } else {
         Source::Broker
     };
-    let broker_key = format!("group.{}", setting.key);
-    let mut synonyms = vec![(Cow::Owned(broker_key), Cow::Owned(default_value.clone()), source)];
+    // In Kafka, only the numbers have a default among the broker's settings.
+    let default_key =
+        if setting.kind == Kind::Int { format!("group.{}", setting.key) } else { setting.key.to_owned() };
+    let mut synonyms = vec![(Cow::Owned(default_key), Cow::Owned(default_value.clone()), source)];
     if let Some(value) = set {
         synonyms.insert(0, (Cow::Borrowed(setting.key), Cow::Borrowed(value), Source::Group));
     }
     DescribedSetting {
         key: Cow::Borrowed(setting.key),
         value: set.map_or(Cow::Owned(default_value), Cow::Borrowed),
-        kind: Kind::Int,
+        kind: setting.kind,
         source: if set.is_some() { Source::Group } else { source },
         read_only: false,
         about: setting.about,
@@ -369,8 +371,8 @@ mod tests {
         let descriptions = describe_topic(&configs);
         assert_eq!(
             descriptions.len(),
-            TOPIC_SETTINGS.len() - 2,
-            "one more of another version, and none of the three that are listed only when set"
+            TOPIC_SETTINGS.len() - 3,
+            "one more of another version, and none of the four that are listed only when set"
         );
         let of = |key: &str| descriptions.iter().find(|descriptions| descriptions.key == key).unwrap();
         let retention = of("retention.bytes").clone().described(true, false);

@@ -418,6 +418,7 @@ impl Controller {
             return Err(Refusal { reason: Reason::InvalidPartitions, message });
         }
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
+        settings::check_queues_level(&name, &configs, self.level)?;
         let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
         if config::has_encryption(&configs) {

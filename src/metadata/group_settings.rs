@@ -1,4 +1,4 @@
-//! Per-group settings of consumer groups, under Kafka's keys. They are stored among the settings of the offsets topic, where every version
+//! Per-group settings, under Kafka's keys. They are stored among the settings of the offsets topic, where every version
 //! can read them and versions that do not know them ignore them. The metadata log records only the entries that change.
 
 use core::ops::RangeInclusive;
@@ -11,57 +11,101 @@ use ringmain_wire::native::messages::ConfigEntry;
 use super::catalog::{Catalog, Change, Topic};
 use super::controller::AlterTopic;
 use super::level::Level;
+use crate::config_descriptions::Kind;
 use crate::coordinator_settings::{GroupSettings, OwnTimes};
+use crate::share_settings::{SHARE_SETTINGS, ShareSettings};
 
 /// The maximum number of characters of a value that is quoted in a message.
 const QUOTED_VALUE_CHARS_MAX: usize = 64;
 
-/// A duration that a group can override.
+/// A setting that a group can override.
 #[derive(Debug)]
 pub struct GroupSetting {
     /// Kafka's key.
     pub key: &'static str,
-    /// The valid range in milliseconds, as in Kafka.
-    range: RangeInclusive<i32>,
-    /// Returns the value for groups that do not override it.
-    pub default_value: fn(&GroupSettings) -> Duration,
+    /// The type of its values.
+    pub kind: Kind,
     /// A description for users.
     pub about: &'static str,
+    pub(crate) values: Values,
 }
+
+/// The default and the valid values of a setting.
+#[derive(Debug)]
+pub(crate) enum Values {
+    /// A duration for consumer groups, with Kafka's range in milliseconds.
+    Consumer {
+        range: RangeInclusive<i32>,
+        default: fn(&GroupSettings) -> Duration,
+    },
+    Share {
+        default: &'static str,
+        parse: Parse,
+    },
+}
+
+/// Parses a value into its field, or says what is wrong with it.
+pub(crate) type Parse = fn(&mut ShareSettings, &str) -> Result<(), String>;
 
 const HEARTBEAT_INTERVAL: GroupSetting = GroupSetting {
     key: "consumer.heartbeat.interval.ms",
-    range: 5_000..=15_000,
-    default_value: |settings| settings.consumer_heartbeat_every,
+    kind: Kind::Int,
+    values: Values::Consumer { range: 5_000..=15_000, default: |settings| settings.consumer_heartbeat_every },
     about: "How often members of the consumer protocol send heartbeats.",
 };
 const SESSION_TIMEOUT: GroupSetting = GroupSetting {
     key: "consumer.session.timeout.ms",
-    range: 45_000..=60_000,
-    default_value: |settings| settings.consumer_session_timeout,
+    kind: Kind::Int,
+    values: Values::Consumer {
+        range: 45_000..=60_000,
+        default: |settings| settings.consumer_session_timeout,
+    },
     about: "Time without heartbeats after which the partitions of a member of the consumer protocol are reassigned.",
 };
 
-/// All per-group settings.
-pub const GROUP_SETTINGS: &[GroupSetting] = &[HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
+const CONSUMER_SETTINGS: &[GroupSetting] = &[HEARTBEAT_INTERVAL, SESSION_TIMEOUT];
 
 impl GroupSetting {
+    /// Returns all per-group settings.
+    pub fn all() -> impl Iterator<Item = &'static Self> {
+        CONSUMER_SETTINGS.iter().chain(SHARE_SETTINGS)
+    }
+
+    /// Returns the value for groups that do not override it.
+    pub fn default_value(&self, settings: &GroupSettings) -> String {
+        match self.values {
+            Values::Consumer { default, .. } => default(settings).as_millis().to_string(),
+            Values::Share { default, .. } => default.to_owned(),
+        }
+    }
+
+    pub(crate) const fn is_for_share_groups(&self) -> bool {
+        matches!(self.values, Values::Share { .. })
+    }
+
     /// Validates a value. Errors use Kafka's wording, which its tools print.
     pub(super) fn check(&self, value: &str) -> Result<(), String> {
         let key = self.key;
+        let invalid = |problem: &str| {
+            let value: String = value.chars().take(QUOTED_VALUE_CHARS_MAX).collect();
+            format!("Invalid value {value} for configuration {key}: {problem}")
+        };
+        let range = match &self.values {
+            Values::Consumer { range, .. } => range,
+            Values::Share { parse, .. } => {
+                return parse(&mut ShareSettings::default(), value).map_err(|problem| invalid(&problem));
+            }
+        };
         let time = key.trim_start_matches("consumer.");
         match value.parse::<i32>() {
-            Ok(number) if number < *self.range.start() => {
+            Ok(number) if number < *range.start() => {
                 Err(format!("{key} must be greater than or equal to group.consumer.min.{time}"))
             }
-            Ok(number) if number > *self.range.end() => {
+            Ok(number) if number > *range.end() => {
                 Err(format!("{key} must be less than or equal to group.consumer.max.{time}"))
             }
             Ok(_) => Ok(()),
-            Err(_) => {
-                let value: String = value.chars().take(QUOTED_VALUE_CHARS_MAX).collect();
-                Err(format!("Invalid value {value} for configuration {key}: Not a number of type INT"))
-            }
+            Err(_) => Err(invalid("Not a number of type INT")),
         }
     }
 }
@@ -74,7 +118,7 @@ pub fn stored_key(key: &str, group: &str) -> String {
 /// Parses a topic's key into the group setting and the group that it stands for.
 pub(super) fn find_stored<'a>(topic: &str, key: &'a str) -> Option<(&'static GroupSetting, &'a str)> {
     let (key, group) = key.split_once(':').filter(|_| topic == OFFSETS_TOPIC)?;
-    Some((GROUP_SETTINGS.iter().find(|setting| setting.key == key)?, group))
+    Some((GroupSetting::all().find(|setting| setting.key == key)?, group))
 }
 
 /// The group whose setting is stored under this key of a topic, if any.
@@ -84,7 +128,8 @@ pub fn group_of_key<'a>(topic: &str, key: &'a str) -> Option<&'a str> {
 
 impl AlterTopic {
     /// Returns whether the request changes only group settings. The offsets topic's own settings cannot be changed.
-    pub(super) fn changes_only_groups(&self) -> bool {
+    #[doc(hidden)]
+    pub fn changes_only_groups(&self) -> bool {
         let Self { name, set, unset, lists, replaces_all } = self;
         let mut keys = set.iter().map(|entry| &entry.key).chain(unset);
         let names_others = keys.any(|key| find_stored(name, key).is_none());
@@ -115,6 +160,34 @@ impl Topic {
             } else {
                 self.configs.insert(key.clone(), value.clone());
             }
+        }
+        self.parse_share_groups(configs);
+    }
+
+    /// Updates the parsed settings of the share groups that `changed` concerns.
+    pub(super) fn parse_share_groups(&mut self, changed: &[ConfigEntry]) {
+        let groups: BTreeSet<&str> =
+            changed.iter().filter_map(|entry| group_of_key(&self.name, &entry.key)).collect();
+        for group in groups {
+            let settings = ShareSettings::of(&self.configs, group);
+            if settings == ShareSettings::default() {
+                self.share_groups.remove(group);
+            } else {
+                self.share_groups.insert(group.to_owned(), settings);
+            }
+        }
+    }
+}
+
+impl Change {
+    /// Returns whether this changes the settings of a group. The first such change also creates the offsets topic.
+    #[doc(hidden)]
+    pub fn alters_groups(&self) -> bool {
+        match self {
+            Self::CreateTopic { name, configs, .. } => {
+                configs.iter().any(|entry| find_stored(name, &entry.key).is_some())
+            }
+            change => matches!(change, Self::AlterGroups { .. }),
         }
     }
 }

@@ -6,8 +6,8 @@
 //! permanently miss changes.
 
 use ringmain_wire::peer::{
-    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION, SECURITY_VERSION,
-    STORAGE_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
+    LAYOUT_VERSION, METADATA_KINDS_VERSION, QUEUES_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION,
+    SECURITY_VERSION, STORAGE_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
 };
 
 /// A level of the metadata log.
@@ -15,7 +15,7 @@ use ringmain_wire::peer::{
 pub struct Level(u8);
 
 /// For each level, the first version of the inter-node protocol that reads it.
-const FIRST_PROTOCOL_VERSIONS: [u16; 9] = [
+const FIRST_PROTOCOL_VERSIONS: [u16; 10] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
     USERS_VERSION,
@@ -25,6 +25,7 @@ const FIRST_PROTOCOL_VERSIONS: [u16; 9] = [
     SAFEGUARDS_VERSION,
     STORAGE_VERSION,
     SECURITY_VERSION,
+    QUEUES_VERSION,
 ];
 
 impl Level {
@@ -47,8 +48,10 @@ impl Level {
     pub const STORAGE: Self = Self(7);
     /// Adds the members of roles, and encrypted topics.
     pub const SECURITY: Self = Self(8);
+    /// Adds share groups.
+    pub const QUEUES: Self = Self(9);
     /// The highest level that this release reads.
-    pub const NEWEST: Self = Self::SECURITY;
+    pub const NEWEST: Self = Self::QUEUES;
 
     /// The error message for transactions while the level is too low.
     #[doc(hidden)]

@@ -22,6 +22,8 @@ pub mod mirror;
 pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;
+pub mod share_settings;
+mod share_values;
 pub mod storage;
 pub mod timestamps;
 pub mod trash;

@@ -12,5 +12,6 @@ mod hot;
 pub mod kafka;
 mod metadata;
 mod native;
+mod queues;
 pub mod tier;
 pub mod transactions;

@@ -8,6 +8,7 @@ use core::convert::Infallible;
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
@@ -158,6 +159,7 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
     let (id, mut end) = (status.partition, status.end);
     let is_offsets =
         backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
+    let offsets_cut = is_offsets.then(|| Arc::new(backup.cut.clone()));
     let aborted: BTreeMap<_, _> =
         entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
     let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
@@ -167,8 +169,9 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
         let batches;
         (batches, end) = match piece {
             Piece::Batches(batches) => {
-                let aborted = aborted.clone();
-                compute(&*service.runtime, move || resolve(&batches, end, &aborted, is_offsets)).await
+                let (aborted, offsets_cut) = (aborted.clone(), offsets_cut.clone());
+                compute(&*service.runtime, move || resolve(&batches, end, &aborted, offsets_cut.as_deref()))
+                    .await
             }
             Piece::Lost(offsets, problem) => {
                 let loss =
@@ -238,12 +241,12 @@ fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -
 }
 
 /// Converts batches for a log that ends at `end`, and returns them with the new end. `aborted` has the first offsets of the open
-/// transactions that were not committed.
+/// transactions that were not committed. `offsets_cut` is set if the batches are of the offsets topic.
 fn resolve(
     batches: &[u8],
     mut end: Offset,
     aborted: &BTreeMap<ProducerId, Offset>,
-    is_offsets: bool,
+    offsets_cut: Option<&Cut>,
 ) -> (Vec<u8>, Offset) {
     let (mut out, mut next) = (Vec::with_capacity(batches.len()), end);
     for (header, batch) in Batches::new(batches).map_while(Result::ok) {
@@ -260,7 +263,8 @@ fn resolve(
         }
         out.extend(blanks(end..header.base_offset));
         let position = out.len();
-        match is_offsets.then(|| record::without_leader_epochs(batch)).flatten() {
+        let end_in = |cut: &Cut, id| cut.entry(id).map_or(Offset::ZERO, |entry| entry.end);
+        match offsets_cut.and_then(|cut| record::for_restored_cluster(batch, |id| end_in(cut, id))) {
             Some(rewritten) => out.extend(rewritten),
             None => out.extend_from_slice(batch),
         }
@@ -293,7 +297,7 @@ mod tests {
     #[test]
     fn committed_records_become_plain_and_the_rest_leaves_no_gap() {
         let batches = [transactional(1, 5), transactional(2, 6), transactional(1, 7)].concat();
-        let (out, end) = resolve(&batches, Offset(0), &[(ProducerId(1), Offset(7))].into(), false);
+        let (out, end) = resolve(&batches, Offset(0), &[(ProducerId(1), Offset(7))].into(), None);
         let row = |(_, batch)| {
             let header = check(batch).unwrap();
             assert!(!header.is_transactional() && !header.is_idempotent());

@@ -27,6 +27,7 @@ const PAGES: &[(&str, &str)] = &[
     ("#/topics/orders/settings", "retention.ms"),
     ("#/groups", "billing"),
     ("#/groups/billing", "has had no consumer"),
+    ("#/groups/packers", "Pending dead letters"),
     ("#/nodes", "batches appended"),
     ("#/nowhere", "There is no such page."),
 ];
@@ -56,6 +57,8 @@ fn the_console_works_at_three_widths_light_and_dark() {
         http.post("/v1/groups/billing/seek", &json!({ "to": "start", "topic": "orders" })).status,
         200
     );
+    let queue = json!({ "to": "start", "topic": "orders", "queue": true });
+    assert_eq!(http.post("/v1/groups/packers/seek", &queue).status, 200);
 
     let axe = interop::axe();
     if let Err(error) = &axe {
@@ -134,7 +137,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
 
     // Tables sort by a column, and keep that order during live updates.
     browser.open(&format!("{address}#/topics"));
-    browser.wait_for("document.querySelector('tbody tr')?.children[3].textContent === '250'");
+    browser.wait_for("document.querySelector('tbody tr')?.children[4].textContent === '250'");
     browser.evaluate("document.querySelectorAll('button.sort')[3].click()");
     browser.evaluate("document.querySelectorAll('button.sort')[3].click()");
     let first = "document.querySelector('tbody tr').children[0].textContent";

@@ -21,6 +21,7 @@ const LOGIC: &[&str] = &[
     "src/coordinators/",
     "src/peer/",
     "src/hot/",
+    "src/queues/",
     "src/scheduling/",
     "src/mirror/",
     "src/tier/",

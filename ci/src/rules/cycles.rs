@@ -14,7 +14,18 @@ pub(super) const RULE: Rule =
 /// The folders of `node` that share one `ShardHost`, and may form a cycle among themselves. The client protocols may not be part of it.
 const EXEMPT: (&str, &[&str]) = (
     "src/node/",
-    &["cluster", "coordinator_runtime", "data", "groups", "host", "hot", "metadata", "tier", "transactions"],
+    &[
+        "cluster",
+        "coordinator_runtime",
+        "data",
+        "groups",
+        "host",
+        "hot",
+        "metadata",
+        "queues",
+        "tier",
+        "transactions",
+    ],
 );
 
 /// For each top-level module, the modules that it uses, with the file and line of the first use.

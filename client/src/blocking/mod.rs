@@ -5,6 +5,7 @@
 
 mod group;
 mod layout;
+mod queue;
 mod reading;
 mod storage;
 #[cfg(feature = "opentelemetry")]
@@ -36,6 +37,7 @@ use crate::error::ClientError;
 use crate::security::Security;
 
 pub use self::group::{Committer, DeadLetters, GroupConsumer};
+pub use self::queue::{QueueJob, QueueWorker};
 pub use self::transactions::{Transaction, TransactionalProducer};
 
 /// A client of one cluster; see [`driver::Client`].

@@ -31,6 +31,7 @@ mod named_metrics;
 mod outages;
 mod polling;
 pub(crate) mod producer;
+pub(crate) mod queue;
 mod receiving;
 mod request;
 mod routes;
@@ -56,6 +57,7 @@ pub use self::producer::{
     Acks, AppendError, Appended, BatchSerial, Delivery, ProduceRecord, ProducerConfig, ProducerIdentity,
     RecordTag, SentRecord, Stored,
 };
+pub use self::queue::QueueRecord;
 pub use self::request::{Answer, Request};
 
 use self::backoff::Jitter;

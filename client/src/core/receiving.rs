@@ -98,7 +98,7 @@ impl ClientCore {
                     self.metrics.commits_answered += 1;
                     self.metrics.commit_time += now.saturating_sub(sent_at);
                 }
-                self.groups.handle_response(id, body);
+                self.groups.handle_response(id, body.map(|body| (body, payload)));
                 Ok(())
             }
             Purpose::Identity(key) => {

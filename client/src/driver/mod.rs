@@ -15,6 +15,7 @@ mod layout;
 mod metrics;
 mod permissions;
 mod producer;
+mod queue;
 mod quotas;
 mod range;
 mod receipt;
@@ -38,6 +39,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
+use crate::core::group::GroupOutcome;
 use crate::core::{
     Answer, ClientConfig, ClientCore, ConsumerKey, Endpoint, Ends, Event, Outage, ProducerKey, Request,
     RequestId,
@@ -52,6 +54,7 @@ pub use self::group::{
 };
 pub use self::lag::PartitionLag;
 pub use self::producer::Producer;
+pub use self::queue::{QueueConfig, QueueJob, QueueWorker, ReceivedJobs};
 pub use self::receipt::{Delivered, PendingDelivery};
 pub use self::records::Records;
 pub use self::storage::{BackupReport, NodeTier, PartitionTier};
@@ -129,6 +132,7 @@ impl Client {
                 ends: BTreeMap::new(),
                 admin_requests: BTreeMap::new(),
                 group_responses: BTreeMap::new(),
+                idle_queue_connections: Vec::new(),
                 members: BTreeMap::new(),
                 receipts: BTreeMap::new(),
                 wall_clock: WallClock::default(),
@@ -258,7 +262,8 @@ struct State {
     responses: BTreeMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
     ends: BTreeMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
     admin_requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
-    group_responses: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
+    group_responses: BTreeMap<RequestId, oneshot::Sender<GroupOutcome>>,
+    idle_queue_connections: Vec<ConsumerKey>,
     members: BTreeMap<ConsumerKey, MemberState>,
     receipts: BTreeMap<ProducerKey, Receipts>,
     wall_clock: WallClock,

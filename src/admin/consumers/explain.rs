@@ -36,6 +36,9 @@ pub struct Finding {
 
 /// Returns all findings for a group, the most important first. There is always at least one.
 pub fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
+    if status.is_queue() {
+        return super::explain_queue::explain(status, now);
+    }
     let diagnosis = Diagnosis { standing: status, now };
     let uncommitted = diagnosis.uncommitted().into_iter().collect();
     let mut findings: Vec<Finding> = [

@@ -30,6 +30,7 @@ fn standing(state: &str, members: &[&str]) -> GroupStatus {
 /// `waits_ms`.
 fn share(partition: u32, lag: i64, member: Option<&str>, committed_ms: i64, waits_ms: i64) -> Share {
     Share {
+        queue: None,
         topic: "orders".to_owned(),
         partition: PartitionIndex(partition),
         committed: Some((Offset(100), ago(committed_ms))),

@@ -4,20 +4,23 @@
 
 mod blocked_readers;
 mod explain;
+mod explain_queue;
+pub(crate) mod queues;
 mod seek;
 mod waiting;
 
 use std::collections::BTreeMap;
 
 use ringmain_client::{
-    Client, ClientError, DescribeGroupResponse, GroupOffset, Offset, PartitionEnds, PartitionIndex,
-    TimestampMs, assigned_partitions,
+    Client, ClientError, DescribeGroupResponse, GroupErrorCode, GroupOffset, Offset, PartitionEnds,
+    PartitionIndex, QueuePartition, TimestampMs, assigned_partitions,
 };
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
 
 pub use self::blocked_readers::open_transactions;
 pub use self::explain::{Finding, age, explain};
-pub use self::seek::{Move, Place, carry_out, plan};
+pub use self::seek::{Move, Place, carry_out, seek};
 pub use self::waiting::{Unread, first_unread};
 
 /// Returns the message for a partition whose start and end offsets are unknown.
@@ -38,6 +41,13 @@ pub struct GroupStatus {
     pub shares: Vec<Share>,
 }
 
+impl GroupStatus {
+    /// Returns whether the group is a queue (share group).
+    pub fn is_queue(&self) -> bool {
+        self.group.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE)
+    }
+}
+
 /// A partition that a group reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Share {
@@ -53,11 +63,16 @@ pub struct Share {
     pub member: Option<String>,
     /// The timestamp of the first record that the group has not read.
     pub waits_since: Option<TimestampMs>,
+    /// The state of the jobs, if the group is a queue.
+    pub queue: Option<QueuePartition>,
 }
 
 impl Share {
     /// Returns the number of stored records that the group has not read.
     pub fn lag(&self) -> Option<i64> {
+        if let Some(queue) = &self.queue {
+            return queue.lag.map(u64::cast_signed);
+        }
         let (committed, _) = self.committed?;
         let ends = self.ends?;
         Some((ends.stored_end.get() - committed.max(ends.start).get()).max(0))
@@ -74,14 +89,21 @@ impl Share {
 /// # Errors
 /// Returns an error if the group does not exist or a request times out.
 pub async fn look(client: &Client, name: &str) -> Result<GroupStatus, ClientError> {
-    let (group, offsets) = tokio::try_join!(client.describe_group(name), client.committed_offsets(name))?;
-    let mut shares = shares(client, offsets, &group).await?;
-    let unread = shares.iter().filter_map(Unread::of).collect();
+    let mut status = match tokio::join!(client.describe_group(name), client.committed_offsets(name)) {
+        (Err(unknown @ ClientError::Group { code: GroupErrorCode::UnknownGroup, .. }), _) => {
+            queues::status(client, name, queues::find(client, name).await?.ok_or(unknown)?).await?
+        }
+        (group, offsets) => {
+            let group = group?;
+            GroupStatus { name: name.to_owned(), shares: shares(client, offsets?, &group).await?, group }
+        }
+    };
+    let unread = status.shares.iter().filter_map(Unread::of).collect();
     let waiting = first_unread(client, unread).await;
-    for share in &mut shares {
+    for share in &mut status.shares {
         share.waits_since = waiting.get(&(share.topic.clone(), share.partition)).copied();
     }
-    Ok(GroupStatus { name: name.to_owned(), group, shares })
+    Ok(status)
 }
 
 async fn shares(

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringmain_client::{Client, ClientError, ErrorCode, GroupOffset, Offset, PartitionIndex, Start};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, TimestampMs};
 
-use super::unknown_ends;
+use super::{queues, unknown_ends};
 
 /// The partitions to move.
 #[derive(Clone, Debug, Default)]
@@ -14,6 +14,8 @@ pub struct Place {
     pub topic: Option<String>,
     /// If empty, all partitions.
     pub partitions: Vec<u32>,
+    /// Whether a missing group is created as a queue.
+    pub is_queue: bool,
 }
 
 /// The change of a group's offset in one partition.
@@ -29,14 +31,45 @@ pub struct Move {
     pub to: Offset,
 }
 
-/// Resolves `to` to a current offset in each partition. An offset outside a partition is clamped to its nearest end.
+/// Moves a consumer group or a queue to `to`, unless this is a dry run. An offset outside a partition is clamped to its nearest end.
 ///
 /// # Errors
-/// Returns an error if the topic or a partition does not exist, or a request times out.
-pub async fn plan(client: &Client, group: &str, scope: &Place, to: Start) -> Result<Vec<Move>, ClientError> {
+/// Returns an error if the topic or a partition does not exist, the group has members, or a request times out.
+pub async fn seek(
+    client: &Client,
+    group: &str,
+    scope: &Place,
+    to: Start,
+    dry_run: bool,
+) -> Result<Vec<Move>, ClientError> {
     let committed = client.committed_offsets(group).await?;
-    let committed: BTreeMap<(String, PartitionIndex), Offset> =
-        committed.into_iter().map(|offset| ((offset.topic, offset.partition), offset.offset)).collect();
+    let queue = if committed.is_empty() { queues::find(client, group).await? } else { None };
+    let is_queue = scope.is_queue || queue.is_some();
+    let starts =
+        queue.into_iter().flat_map(|it| it.partitions).map(|it| ((it.topic, it.partition.index), it.start));
+    let committed =
+        committed.into_iter().map(|it| ((it.topic, it.partition), it.offset)).chain(starts).collect();
+    let (ids, moves): (Vec<_>, Vec<_>) = plan(client, &committed, scope, to).await?.into_iter().unzip();
+    if dry_run || moves.is_empty() {
+        return Ok(moves);
+    }
+    if is_queue {
+        client
+            .alter_queue_offsets(group, ids.into_iter().zip(moves.iter().map(|it| it.to)).collect())
+            .await?;
+    } else {
+        carry_out(client, group, &moves).await?;
+    }
+    Ok(moves)
+}
+
+/// Resolves `to` to a current offset in each partition.
+async fn plan(
+    client: &Client,
+    committed: &BTreeMap<(String, PartitionIndex), Offset>,
+    scope: &Place,
+    to: Start,
+) -> Result<Vec<(PartitionId, Move)>, ClientError> {
     let partitions: Vec<(String, PartitionIndex)> = match &scope.topic {
         None => committed.keys().cloned().collect(),
         Some(topic) => {
@@ -56,7 +89,7 @@ pub async fn plan(client: &Client, group: &str, scope: &Place, to: Start) -> Res
     let mut moves = Vec::new();
     for (topic, partition) in partitions {
         let id = ids.get(topic.as_str()).map(|&id| PartitionId::new(id, partition));
-        let Some(ends) = id.and_then(|id| ends.get(&id)) else {
+        let Some((&id, ends)) = id.and_then(|id| ends.get_key_value(&id)) else {
             return Err(without_ends(&topic, partition));
         };
         let to = match to {
@@ -66,7 +99,7 @@ pub async fn plan(client: &Client, group: &str, scope: &Place, to: Start) -> Res
             start => client.offset_of(&topic, partition, start).await?,
         };
         let from = committed.get(&(topic.clone(), partition)).copied();
-        moves.push(Move { topic, partition, from, to });
+        moves.push((id, Move { topic, partition, from, to }));
     }
     Ok(moves)
 }

@@ -5,6 +5,7 @@ use ringmain_client::{
 };
 
 use super::answers;
+use super::queue::QueuePartitionDocument;
 use crate::consumers::{Finding, GroupStatus, Move, Share};
 
 answers! {
@@ -18,12 +19,12 @@ answers! {
         group: String,
         /// Empty, PreparingRebalance, CompletingRebalance or Stable.
         state: String,
-        /// Null if the group has only ever committed offsets.
+        /// "share" for a queue; null if the group has only ever committed offsets.
         protocol_type: Option<String>,
         members: u32,
     }
 
-    /// A group, its members and its progress.
+    /// A group, its members and its progress. A queue has the protocol type "share", and 0 in the times of the group and its members.
     struct GroupDocument {
         group: String,
         /// Empty, PreparingRebalance, CompletingRebalance or Stable.
@@ -68,7 +69,7 @@ answers! {
     struct GroupPartitionDocument {
         topic: String,
         partition: u32,
-        /// The next offset to read; null if the group has not committed one.
+        /// The next offset to read; null if the group has not committed one. For a queue, the first unfinished offset.
         committed_offset: Option<i64>,
         committed_at_ms: Option<i64>,
         end_offset: Option<i64>,
@@ -77,6 +78,9 @@ answers! {
         waits_since_ms: Option<i64>,
         /// The member that the partition is assigned to.
         member: Option<String>,
+        /// Present if the group is a queue.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        queue: Option<QueuePartitionDocument>,
     }
 
     /// A past rebalance.
@@ -191,11 +195,12 @@ impl GroupPartitionDocument {
             topic: share.topic.clone(),
             partition: share.partition.get(),
             committed_offset: share.committed.map(|(offset, _)| offset.get()),
-            committed_at_ms: share.committed.map(|(_, at)| at.get()),
+            committed_at_ms: share.committed.filter(|_| share.queue.is_none()).map(|(_, at)| at.get()),
             end_offset: share.ends.map(|ends| ends.stored_end.get()),
             lag: share.lag(),
             waits_since_ms: share.waits_since.map(TimestampMs::get),
             member: share.member.clone(),
+            queue: share.queue.as_ref().map(QueuePartitionDocument::new),
         }
     }
 }

@@ -190,6 +190,11 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
             ),
         ),
         (
+            count("queue_dead_letters_stuck"),
+            "a queue cannot write its dead letters; `ringmain group list` shows the queues, and `ringmain group explain GROUP` the cause"
+                .to_owned(),
+        ),
+        (
             count("inspections_held_up"),
             "segments cannot be inspected, so corruption would go unnoticed; raise the limits of open files and of threads \
              (ulimit -n, ulimit -u)"

@@ -91,6 +91,22 @@ const PANELS: &[Panel] = &[
         )],
     },
     Panel {
+        title: "Unfinished jobs of queues",
+        unit: "short",
+        lines: &[(
+            "sum by (group, topic) (max by (group, topic, partition) (ringmain_queue_lag{instance=~\"$instance\"}))",
+            "{{group}} {{topic}}",
+        )],
+    },
+    Panel {
+        title: "Age of the oldest job of queues",
+        unit: "s",
+        lines: &[(
+            "max by (group, topic) (ringmain_queue_oldest_job_age_seconds{instance=~\"$instance\"})",
+            "{{group}} {{topic}}",
+        )],
+    },
+    Panel {
         title: "Log size relative to its limit",
         unit: "percentunit",
         lines: &[(

@@ -154,6 +154,22 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} has a consumer lag of {{ $value }} records in {{ $labels.topic }}"
           description: "Its consumers receive new records late, and miss any that expire before they are read. `ringmain group explain {{ $labels.consumergroup }}` shows the cause and suggests a fix."
+      - alert: RingmainQueueJobsOld
+        expr: max by (group, topic) (ringmain_queue_oldest_job_age_seconds) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The oldest job of {{ $labels.group }} in {{ $labels.topic }} is {{ $value | humanizeDuration }} old"
+          description: "Its workers are missing, too slow, or keep failing. `ringmain group explain GROUP` shows the cause and suggests a fix."
+      - alert: RingmainDeadLettersStuck
+        expr: sum by (instance) (ringmain_queue_dead_letters_stuck) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the dead letters of a queue"
+          description: "They stay pending, and stop their partition once they reach its limit of record locks. `ringmain group explain GROUP` shows the cause."
       - alert: RingmainDiskFull
         expr: max by (instance) (ringmain_disk_full) > 0
         labels:

@@ -1,4 +1,4 @@
-//! `group describe`: shows the state, offsets and members of a consumer group.
+//! `group describe`: shows the state, offsets and members of a consumer group or a queue.
 
 use clap::Args;
 use ringmain_admin::consumers::{GroupStatus, Share, age, look};
@@ -32,6 +32,7 @@ pub(super) fn run(arguments: &DescribeArguments, format: Format) -> Result<(), F
         })?;
     match format {
         Format::Json => write_document(&GroupDocument::new(&status)),
+        Format::Text if status.is_queue() => write_text(&render_queue(&status, now().get())),
         Format::Text => write_text(&render(&status, now().get())),
     }
 }
@@ -79,6 +80,56 @@ fn render(status: &GroupStatus, now_ms: i64) -> String {
     text
 }
 
+fn render_queue(GroupStatus { name, group, shares }: &GroupStatus, now_ms: i64) -> String {
+    let lag = shares
+        .iter()
+        .map(Share::lag)
+        .sum::<Option<i64>>()
+        .map_or("unknown".to_owned(), |lag| lag.to_string());
+    let (state, workers) = (&group.state, group.members.len());
+    let mut text = format!(
+        "name     {name}\ntype     share (queue)\nstate    {state}\nworkers  {workers}\nlag      {lag}\n"
+    );
+    if !shares.is_empty() {
+        let mut table = Table::new(&[
+            "TOPIC",
+            ">PARTITION",
+            ">START",
+            ">END",
+            ">LAG",
+            ">LOCKED",
+            ">DELAYED",
+            ">PENDING-LETTERS",
+            ">OLDEST",
+        ]);
+        for (share, queue) in shares.iter().filter_map(|share| Some((share, share.queue.as_ref()?))) {
+            let count = |count: u32| queue.lag.map(|_| count.to_string());
+            let cells = [
+                Some(share.topic.clone()),
+                Some(share.partition.to_string()),
+                Some(queue.start.to_string()),
+                share.ends.map(|ends| ends.stored_end.to_string()),
+                queue.lag.map(|lag| lag.to_string()),
+                count(queue.locked),
+                count(queue.delayed),
+                count(queue.pending_dead_letters),
+                share.waits_since.map(|since| age(now_ms.saturating_sub(since.get()))),
+            ];
+            table.row(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).into());
+        }
+        text = format!("{text}\n{}", table.render());
+    }
+    if workers > 0 {
+        let mut table = Table::new(&["WORKER", "CLIENT", "HOST"]);
+        for member in &group.members {
+            let host = member.host.trim_start_matches('/');
+            table.row(vec![member.member.clone(), member.client.clone(), host.to_owned()]);
+        }
+        text = format!("{text}\n{}", table.render());
+    }
+    text
+}
+
 #[cfg(test)]
 mod tests {
     use ringmain_client::{GroupMemberDescription, Offset, PartitionEnds, PartitionIndex, TimestampMs};
@@ -104,6 +155,7 @@ mod tests {
             ends: Some(PartitionEnds::new(Offset(0), Offset(10))),
             member: Some("app-1".to_owned()),
             waits_since: Some(TimestampMs(1_000)),
+            queue: None,
         };
         let silent = Share { topic: "quiet".to_owned(), ..Share::default() };
         status.shares = vec![share, silent];

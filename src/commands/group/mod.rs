@@ -1,18 +1,22 @@
-//! `ringmain group …`: commands that manage consumer groups.
+//! `ringmain group …`: commands that manage consumer groups and queues.
 
+mod configure;
 mod delete;
 mod describe;
 mod explain;
 mod list;
+mod redrive;
 mod seek;
 mod unknown;
 
 use clap::Subcommand;
 
+use self::configure::ConfigureArguments;
 use self::delete::DeleteArguments;
 use self::describe::DescribeArguments;
 use self::explain::ExplainArguments;
 use self::list::ListArguments;
+use self::redrive::RedriveArguments;
 use self::seek::SeekArguments;
 use super::failure::Failure;
 use crate::common::Format;
@@ -20,7 +24,7 @@ use crate::common::Format;
 /// The subcommands of `ringmain group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupVerb {
-    /// List the consumer groups.
+    /// List the consumer groups and queues.
     List(ListArguments),
     /// Show a group's consumers, their assignments and their progress.
     Describe(DescribeArguments),
@@ -28,6 +32,10 @@ pub enum GroupVerb {
     Explain(ExplainArguments),
     /// Set the offsets of a group without consumers.
     Seek(SeekArguments),
+    /// Show or change a group's settings, such as a queue's retries and dead-letter topic.
+    Configure(ConfigureArguments),
+    /// Send a queue's dead letters back to their topics.
+    Redrive(RedriveArguments),
     /// Delete groups without consumers, and their offsets.
     Delete(DeleteArguments),
 }
@@ -39,6 +47,8 @@ pub fn run(verb: &GroupVerb, format: Format) -> Result<(), Failure> {
         GroupVerb::Describe(arguments) => describe::run(arguments, format),
         GroupVerb::Explain(arguments) => explain::run(arguments, format),
         GroupVerb::Seek(arguments) => seek::run(arguments, format),
+        GroupVerb::Configure(arguments) => configure::run(arguments, format),
+        GroupVerb::Redrive(arguments) => redrive::run(arguments, format),
         GroupVerb::Delete(arguments) => delete::run(arguments, format),
     }
 }

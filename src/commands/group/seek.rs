@@ -1,7 +1,7 @@
-//! `group seek`: resets the committed offsets of a consumer group.
+//! `group seek`: resets the committed offsets of a consumer group, or the start offsets of a queue.
 
 use clap::Args;
-use ringmain_admin::consumers::{Move, Place, carry_out, plan};
+use ringmain_admin::consumers::{Move, Place, seek};
 use ringmain_admin::documents::SeekDocument;
 use ringmain_client::{ClientError, GroupErrorCode};
 use ringmain_metadata::controller::PARTITIONS_MAX;
@@ -20,7 +20,8 @@ Examples:
   ringmain group seek billing --to @-1h --dry-run   # where it would resume
   ringmain group seek billing --topic orders -p 3 --to 1042   # past a record
 
-Its consumers have to be stopped first. With --topic, a group that does not exist is created.")]
+Its consumers have to be stopped first. With --topic, a group that does not exist is created. A queue forgets which of the later \
+jobs were finished.")]
 pub struct SeekArguments {
     /// Name of the group.
     group: String,
@@ -33,6 +34,9 @@ pub struct SeekArguments {
     /// Only these partitions; may be repeated or separated by commas.
     #[arg(short = 'p', long = "partition", value_name = "PARTITION", requires = "topic", value_delimiter = ',', value_parser = within(0..=PARTITIONS_MAX - 1))]
     partitions: Vec<u32>,
+    /// Create a group that does not exist as a queue.
+    #[arg(long)]
+    queue: bool,
     /// Only print the new offsets, without committing them.
     #[arg(long)]
     dry_run: bool,
@@ -42,17 +46,15 @@ pub struct SeekArguments {
 
 /// Resets a group's offsets and prints the old and new values.
 pub(super) fn run(arguments: &SeekArguments, format: Format) -> Result<(), Failure> {
-    let SeekArguments { group, to, topic, partitions, dry_run, broker } = arguments;
-    let place = Place { topic: topic.clone(), partitions: partitions.clone() };
+    let SeekArguments { group, to, topic, partitions, queue, dry_run, broker } = arguments;
+    let place = Place { topic: topic.clone(), partitions: partitions.clone(), is_queue: *queue };
     let moves = with_client(broker, async |client| {
-        let moves = plan(&client, group, &place, to.0).await?;
+        let moves =
+            seek(&client, group, &place, to.0, *dry_run).await.map_err(|error| refusal(group, error))?;
         if moves.is_empty() {
             let what = format!("group {group:?} has read nothing yet");
             return Err(Failure::failed(GroupErrorCode::UnknownGroup.name(), what)
                 .hint("name a topic for it to begin with: --topic TOPIC"));
-        }
-        if !dry_run {
-            carry_out(&client, group, &moves).await.map_err(|error| refusal(group, error))?;
         }
         Ok(moves)
     })?;

@@ -20,6 +20,7 @@ use self::hot::HotArguments;
 pub use self::hot::text as hot_text;
 use self::list::ListArguments;
 use self::produce::ProduceArguments;
+pub(crate) use self::setting::Setting;
 use self::trash::UndeleteArguments;
 use super::failure::Failure;
 use crate::common::Format;

@@ -4,7 +4,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 
 /// A topic setting to be changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Setting {
+pub(crate) struct Setting {
     key: String,
     value: String,
 }
@@ -14,7 +14,7 @@ impl Setting {
     ///
     /// # Errors
     /// Returns a description of the expected format.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         match text.split_once('=') {
             Some((key, value)) if !key.is_empty() => {
                 Ok(Self { key: key.to_owned(), value: value.to_owned() })
@@ -29,7 +29,7 @@ impl Setting {
     }
 
     /// Converts the setting to its wire form.
-    pub(super) fn into_entry(self) -> ConfigEntry {
+    pub(crate) fn into_entry(self) -> ConfigEntry {
         ConfigEntry { key: self.key, value: self.value }
     }
 }

@@ -111,6 +111,7 @@ impl Coordinator {
             Record::Consumer { group, record: ConsumerRecord::Epoch(None) } => {
                 self.with_group(now, &group, |group, _| group.is_logged = false);
             }
+            Record::Share { group, record } => self.shares.handle_committed(&group, record),
             Record::Consumer { .. } | Record::Offset { .. } => {}
         }
     }
@@ -120,7 +121,7 @@ impl Coordinator {
         let (group, record) = match record {
             Record::Consumer { group, record } => (group, Some(record)),
             Record::Group { group, generation: None } => (group, None),
-            Record::Group { .. } | Record::Offset { .. } => return,
+            Record::Group { .. } | Record::Offset { .. } | Record::Share { .. } => return,
         };
         self.with_group(now, &group, |group, _| match (&mut group.consumers, &record) {
             (Some(consumers), Some(record)) => consumers.handle_refused(record),

@@ -17,6 +17,7 @@ use super::offsets::Offsets;
 use super::pending::Pending;
 use super::record::Record;
 use super::retention::{PendingChange, Sweep};
+use super::share::ShareGroups;
 use super::timers::Timer;
 use super::topic_log::TopicLog;
 use super::uncertain_offsets::GroupOffsetKey;
@@ -47,7 +48,8 @@ pub struct Coordinator {
     pub(super) pending: Pending,
     /// Groups whose leader may not notice when a topic gains partitions.
     may_miss_growth: BTreeSet<Name>,
-    ids: MemberIds,
+    pub(super) ids: MemberIds,
+    pub(super) shares: ShareGroups,
     /// The log of topic changes.
     topic_log: TopicLog,
     /// Topic changes that are being applied to the groups incrementally.
@@ -82,6 +84,7 @@ impl Coordinator {
             pending: Pending::default(),
             may_miss_growth: BTreeSet::new(),
             ids: MemberIds::new(seed),
+            shares: ShareGroups::default(),
             topic_log: TopicLog::default(),
             walks: VecDeque::new(),
             readers: GroupsByTopic::default(),
@@ -97,12 +100,12 @@ impl Coordinator {
 
     /// Returns the number of groups.
     pub fn groups(&self) -> usize {
-        self.groups.len()
+        self.groups.len() + self.shares.by_name.len()
     }
 
     /// Returns the memory used by the groups, in bytes.
     pub fn held_bytes(&self) -> usize {
-        self.held_bytes + self.pending.bytes()
+        self.held_bytes + self.pending.bytes() + self.shares.bytes
     }
 
     /// Sets how much additional memory the groups may use. At the limit, new members, groups and offsets are rejected.
@@ -118,9 +121,15 @@ impl Coordinator {
     /// Lists the groups whose names begin with `prefix`, in name order, optionally starting after the name `after`.
     pub fn list(&self, prefix: &str, after: Option<&str>) -> impl Iterator<Item = GroupSummary> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
-        let groups = self.groups.range::<str, _>((from, Bound::Unbounded));
-        let groups = groups.take_while(move |(name, _)| name.starts_with(prefix));
-        groups.map(|(_, group)| group.summary())
+        let mut groups = self.groups.range::<str, _>((from, Bound::Unbounded)).peekable();
+        let mut shares = self.shares.by_name.range::<str, _>((from, Bound::Unbounded)).peekable();
+        let merged = core::iter::from_fn(move || {
+            match shares.next_if(|(name, _)| groups.peek().is_none_or(|(other, _)| name < other)) {
+                Some((name, group)) => Some(group.summary(name)),
+                None => groups.next().map(|(_, group)| group.summary()),
+            }
+        });
+        merged.take_while(move |summary| summary.group.starts_with(prefix))
     }
 
     /// Handles a request. `topics` has the existing topics; offsets for any other topic are rejected.
@@ -129,6 +138,7 @@ impl Coordinator {
             self.behind.push((ticket, request));
             return;
         }
+        let Some(request) = self.intercept_for_share_group(now, ticket, request) else { return };
         let Some(request) = self.wait_for_commit(ticket, request) else { return };
         match request {
             Request::Join(join) => {
@@ -228,6 +238,9 @@ impl Coordinator {
     /// Handles the creation, deletion or growth of a topic.
     pub fn handle_topic(&mut self, now: Now, change: TopicChange) {
         self.topic_log.note(change.topic());
+        if let TopicChange::Deleted { id, .. } = &change {
+            self.forget_share_topics(now, id.as_slice());
+        }
         if matches!(change, TopicChange::Deleted { .. }) {
             // The topic still existed when these commits were validated. Clients retry and then get a result for each offset.
             self.refuse_commits(Some(change.topic()), &GroupError::Loading);
@@ -272,6 +285,8 @@ impl Coordinator {
                 }
                 Timer::Round { group } => self.busy.insert(group),
                 Timer::Retention => self.sweep(now),
+                Timer::ShareSession { group, member } => self.expire_share_member(&group, &member),
+                Timer::DeadLetters => self.remind_of_dead_letters(now),
                 Timer::Topics => {
                     for change in core::mem::take(&mut self.topic_changes) {
                         self.begin_scan(now, TopicEvent::Change(change));

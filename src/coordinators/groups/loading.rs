@@ -11,6 +11,7 @@ use super::membership::Membership;
 use super::offsets::Offsets;
 use super::pending::Pending;
 use super::record::{ConsumerRecord, Generation, Record};
+use super::share::ShareGroups;
 use super::{BATCH_BYTES_MAX, Coordinator, Name, Topics};
 
 /// Counts of the records that were skipped during loading.
@@ -27,6 +28,7 @@ pub struct Passed {
 pub struct Loading {
     groups: BTreeMap<Name, LoadedGroup>,
     pending: Pending,
+    shares: ShareGroups,
     passed: Passed,
 }
 
@@ -95,6 +97,8 @@ impl Loading {
     pub fn restore_next(&mut self, now: Now, coordinator: &mut Coordinator, topics: &dyn Topics) -> bool {
         let Some((name, loaded)) = self.groups.pop_first() else {
             coordinator.pending = core::mem::take(&mut self.pending);
+            coordinator.shares = core::mem::take(&mut self.shares);
+            coordinator.schedule_reminders(now);
             return false;
         };
         coordinator.restore(now, &name, loaded, topics);
@@ -117,6 +121,7 @@ impl Loading {
 
     fn apply(&mut self, record: Record) {
         let (name, is_void) = match record {
+            Record::Share { group, record } => return self.shares.apply(&group, record),
             Record::Offset { group: name, topic, partition, committed } => {
                 let group = self.groups.entry(name.clone()).or_default();
                 group.offsets.set(&name, topic, partition, committed);

@@ -27,7 +27,7 @@ impl MemberIds {
     }
 
     /// SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).
-    fn next_random(&mut self) -> u64 {
+    pub(super) fn next_random(&mut self) -> u64 {
         self.state = self.state.wrapping_add(SEED_STEP);
         mix(self.state)
     }

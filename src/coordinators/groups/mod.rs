@@ -30,6 +30,7 @@ mod pending;
 pub mod record;
 mod request;
 mod retention;
+mod share;
 mod timers;
 mod topic_log;
 mod topics;
@@ -54,6 +55,7 @@ pub use request::{
 };
 pub use ringmain_access::internal_topics::OFFSETS_TOPIC;
 pub use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
+pub use share::ShareMetadata;
 pub use topics::{TopicChange, TopicShape, Topics};
 
 /// The name of a group, or the id of a member.

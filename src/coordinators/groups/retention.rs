@@ -163,6 +163,8 @@ impl Coordinator {
         deletions: &BTreeMap<String, (Vec<TopicId>, TimestampMs)>,
     ) {
         if !deletions.is_empty() {
+            let ids: Vec<TopicId> = deletions.values().flat_map(|(ids, _)| ids).copied().collect();
+            self.forget_share_topics(now, &ids);
             self.begin_scan(now, TopicEvent::Deletions(Arc::new(deletions.clone())));
         }
     }

@@ -44,6 +44,10 @@ pub(super) enum Timer {
     Topics,
     /// Offsets whose value in the log is uncertain are logged again.
     UncertainOffsets,
+    /// The session of a share group's member ends.
+    ShareSession { group: Name, member: Name },
+    /// Leaders are reminded of pending dead letters.
+    DeadLetters,
 }
 
 /// The active timers, each with one deadline.

@@ -1,4 +1,4 @@
-// Consumer groups: offsets, members and consumer lag.
+// Consumer groups and queues: offsets, members and consumer lag.
 
 import { ask, counted, dialog, field, h, notice, number, path, table, time, utc, watch } from "./lib.js";
 
@@ -11,6 +11,8 @@ const SHOWN = 1000;
 
 const lagging = (lag) => (lag > 0 ? h("span", { class: "bad" }, number(lag)) : number(lag));
 
+const isQueue = (group) => group.protocol_type === "share";
+
 export async function groups(content, signal) {
   const list = h("div");
   const silence = h("p", { class: "wrong", role: "status" });
@@ -21,14 +23,15 @@ export async function groups(content, signal) {
   const wanted = () => known.filter(({ group }) => group.toLowerCase().includes(search.value.toLowerCase()));
   const show = () => {
     const found = wanted();
-    const rows = found.slice(0, SHOWN).map(({ group, state, members }) => [
-      h("th", { scope: "row", class: "name" }, h("a", { href: path`#/groups/${group}` }, group)),
-      state, number(members), lags.has(group) ? lagging(lags.get(group)) : "…",
+    const rows = found.slice(0, SHOWN).map((listed) => [
+      h("th", { scope: "row", class: "name" }, h("a", { href: path`#/groups/${listed.group}` }, listed.group)),
+      isQueue(listed) ? "Queue" : "Consumer group", listed.state, number(listed.members),
+      lags.has(listed.group) ? lagging(lags.get(listed.group)) : "…",
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     list.replaceChildren(known.length === 0
-      ? h("p", { class: "quiet" }, "There are no consumer groups yet.")
-      : table(`Groups: ${shown}`, ["Name", "State", ">Consumers", ">Lag"], rows));
+      ? h("p", { class: "quiet" }, "There are no consumer groups or queues yet.")
+      : table(`Groups: ${shown}`, ["Name", "Type", "State", ">Consumers", ">Lag"], rows));
   };
   const measure = async () => {
     for (const { group } of wanted().slice(0, LOOKED_AT)) {
@@ -91,18 +94,27 @@ export async function group(content, signal, name) {
     const fact = (term, value) => h("div", {}, h("dt", {}, term), h("dd", {}, value));
     const partitions = [...found.partitions].sort((one, other) => (other.lag ?? 0) - (one.lag ?? 0));
     const scrolled = [...body.querySelectorAll(".scroll")].map((element) => element.scrollLeft);
+    const queue = isQueue(found);
+    const members = queue ? "Workers" : "Consumers";
+    const columns = queue
+      ? [">Start offset", ">End offset", ">Lag", ">Locked", ">Delayed", ">Pending dead letters", "Oldest job, UTC"]
+      : [">Committed offset", ">End offset", ">Lag", "Oldest unread, UTC"];
+    const jobs = ({ locked, delayed, pending_dead_letters }) => [number(locked), number(delayed), lagging(pending_dead_letters)];
     body.replaceChildren(
-      h("dl", { class: "facts" }, fact("State", found.state), fact("Consumers", number(found.members.length)), fact("Lag", lagging(found.lag))),
+      h("dl", { class: "facts" }, fact("State", found.state), fact(members, number(found.members.length)),
+        fact(queue ? "Unfinished jobs" : "Lag", lagging(found.lag))),
       found.members.length
-        ? table("Consumers", ["Member", "Client", "Host", ">Partitions", ">Since last contact"], found.members.map((member) => [
-          member.instance ?? member.member, member.client, member.host, number(member.partitions.length), `${Math.round(member.silent_ms / 1000)} s`,
+        ? table(members, ["Member", "Client", "Host", ">Partitions", ...(queue ? [] : [">Since last contact"])], found.members.map((member) => [
+          member.instance ?? member.member, member.client, member.host, number(member.partitions.length),
+          ...(queue ? [] : [`${Math.round(member.silent_ms / 1000)} s`]),
         ]))
-        : h("p", { class: "quiet" }, "The group has no active consumers."),
+        : h("p", { class: "quiet" }, queue ? "The queue has no connected workers. HTTP workers are not listed." : "The group has no active consumers."),
       h("h2", {}, "Partitions"),
       table(partitions.length > SHOWN ? `The ${SHOWN} of ${number(partitions.length)} with the highest lag` : "Highest lag first",
-        ["Topic", ">Partition", ">Committed offset", ">End offset", ">Lag", "Oldest unread, UTC"], partitions.slice(0, SHOWN).map((place) => [
+        ["Topic", ">Partition", ...columns], partitions.slice(0, SHOWN).map((place) => [
           h("a", { href: path`#/topics/${place.topic}` }, place.topic), String(place.partition), String(place.committed_offset ?? "–"),
-          String(place.end_offset ?? "?"), place.lag === null ? "?" : lagging(place.lag), place.waits_since_ms === null ? "–" : time(place.waits_since_ms),
+          String(place.end_offset ?? "?"), place.lag === null ? "?" : lagging(place.lag), ...(place.queue ? jobs(place.queue) : []),
+          place.waits_since_ms === null ? "–" : time(place.waits_since_ms),
         ])),
     );
     body.querySelectorAll(".scroll").forEach((element, place) => { element.scrollLeft = scrolled[place] ?? 0; });

@@ -10,7 +10,7 @@ use axum::response::Response;
 use ringmain_client::{Start, TimestampMs};
 
 pub(super) use self::progress::{CommittedDocument, Progress, ProgressDocument, commit, committed};
-use ringmain_admin::consumers::{Place, carry_out, explain as findings, look, plan};
+use ringmain_admin::consumers::{self, Place, explain as findings, look};
 use ringmain_admin::documents::{
     DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, Schema, SeekDocument, requests,
 };
@@ -43,6 +43,8 @@ requests! {
         topic: Option<String>,
         /// Only in these partitions of the topic.
         partitions: Option<Vec<u32>>,
+        /// Create a group that does not exist as a queue.
+        queue: Option<bool>,
         /// Only report the new offsets.
         dry_run: Option<bool>,
     }
@@ -101,7 +103,7 @@ pub(super) async fn seek(
     PathParameters(group): PathParameters<String>,
     request: Request,
 ) -> Result<Response, Problem> {
-    let GroupSeek { to, time_ms, topic, partitions, dry_run } = command(request).await?;
+    let GroupSeek { to, time_ms, topic, partitions, queue, dry_run } = command(request).await?;
     let to = match (to, time_ms) {
         (Some(to), None) => start_of(&to)?,
         (None, Some(time)) => Start::Time(TimestampMs(time)),
@@ -110,13 +112,10 @@ pub(super) async fn seek(
     if partitions.is_some() && topic.is_none() {
         return Err(Problem::invalid("partitions are those of a topic: name it, too"));
     }
-    let place = Place { topic, partitions: partitions.unwrap_or_default() };
+    let place = Place { topic, partitions: partitions.unwrap_or_default(), is_queue: queue.unwrap_or(false) };
     let client = caller.broker.client().await?;
-    let moves = plan(client, &group, &place, to).await?;
     let dry_run = dry_run.unwrap_or(false);
-    if !dry_run {
-        carry_out(client, &group, &moves).await?;
-    }
+    let moves = consumers::seek(client, &group, &place, to, dry_run).await?;
     Ok(json(&SeekDocument::new(&group, dry_run, &moves)))
 }
 

@@ -8,13 +8,15 @@ use ringmain_client::{
 };
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::messages::TopicMetadata;
+use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
 use tokio::task::JoinSet;
 
 use super::exposition::{Exposition, Kind, label};
+use super::queues::{self, Queues};
 
 /// Maximum number of groups with their own series, and of their partitions in total. Clients choose group names.
 const GROUPS_MAX: usize = 1_000;
-const GROUP_PARTITIONS_MAX: usize = 10_000;
+pub(super) const GROUP_PARTITIONS_MAX: usize = 10_000;
 /// Maximum number of concurrent requests for group offsets.
 const CONCURRENT_QUERIES_MAX: usize = 64;
 
@@ -25,6 +27,7 @@ pub(super) struct Groups {
     shares: Vec<(String, Share)>,
     oldest_unread: BTreeMap<(String, PartitionIndex, i64), TimestampMs>,
     omitted: usize,
+    queues: Queues,
 }
 
 /// Fetches the groups and their offsets. `ends` are those of the partitions that are reported anyway.
@@ -36,6 +39,8 @@ pub(super) async fn find(
     let mut listed = client.list_groups("").await?;
     let mut omitted = listed.len().saturating_sub(GROUPS_MAX);
     listed.truncate(GROUPS_MAX);
+    let (queues, listed): (Vec<_>, Vec<_>) =
+        listed.into_iter().partition(|group| group.protocol_type.as_deref() == Some(SHARE_PROTOCOL_TYPE));
     let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
     let mut shares = Vec::new();
     for groups in listed.chunks(CONCURRENT_QUERIES_MAX) {
@@ -65,8 +70,9 @@ pub(super) async fn find(
     shares.sort_by(|(one, one_share), (other, other_share)| {
         (one, &one_share.topic, one_share.partition).cmp(&(other, &other_share.topic, other_share.partition))
     });
-    let oldest_unread = oldest_unread(client, &shares).await;
-    Ok(Groups { listed, shares, oldest_unread, omitted })
+    let (oldest_unread, queues) =
+        tokio::join!(oldest_unread(client, &shares), queues::find(client, queues, ends));
+    Ok(Groups { listed, shares, oldest_unread, omitted: omitted + queues.omitted, queues })
 }
 
 /// Returns the timestamps of the oldest unread records. Groups at the same offset of a partition share the result; of several offsets, only
@@ -93,7 +99,8 @@ async fn oldest_unread(
 
 /// Writes all group metrics.
 pub(super) fn write(exposition: &mut Exposition, groups: &Groups, now_ms: i64) {
-    let Groups { listed, shares, oldest_unread, omitted } = groups;
+    let Groups { listed, shares, oldest_unread, omitted, queues } = groups;
+    queues::write(exposition, queues, now_ms);
     let help = "Groups without series of their own, because there are too many.";
     exposition.single("ringmain_metrics_groups_left_out", Kind::Gauge, help, omitted);
     exposition.family("kafka_consumergroup_members", Kind::Gauge, "Consumers of the group.");
@@ -203,6 +210,7 @@ mod tests {
             ],
             oldest_unread: [(("orders".to_owned(), PartitionIndex(0), 7), TimestampMs(1_000))].into(),
             omitted: 3,
+            queues: Queues::default(),
         };
         let mut exposition = Exposition::default();
         write(&mut exposition, &groups, 3_500);

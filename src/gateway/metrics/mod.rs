@@ -9,6 +9,7 @@ mod groups;
 mod hot;
 mod latest;
 mod process;
+mod queues;
 mod replicas;
 mod shards;
 mod topics;

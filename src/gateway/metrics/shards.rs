@@ -239,6 +239,25 @@ const COUNTERS: &[(&str, &str, &str)] = &[
         "tier_backup_overdue",
         "1 if the backup's age exceeds three backup intervals and a minute.",
     ),
+    (
+        "queue_records_delivered",
+        "queue_records_delivered_total",
+        "Deliveries of jobs, including repeated ones.",
+    ),
+    ("queue_records_accepted", "queue_records_accepted_total", "Jobs that workers have accepted."),
+    (
+        "queue_records_released",
+        "queue_records_released_total",
+        "Jobs that were released for another delivery.",
+    ),
+    (
+        "queue_records_failed",
+        "queue_records_failed_total",
+        "Jobs that were rejected or reached the delivery limit.",
+    ),
+    ("queue_records_expired", "queue_records_expired_total", "Unfinished jobs that retention has deleted."),
+    ("queue_dead_letters", "queue_dead_letters_total", "Dead letters written."),
+    ("queue_dead_letters_stuck", "queue_dead_letters_stuck", "Dead letters that cannot be written."),
     ("mirror_copied_bytes", "mirror_copied_bytes_total", "Bytes copied from the sources of mirrors."),
     (
         "mirror_lag_records",

@@ -72,6 +72,11 @@ pub(super) const SETTINGS: &[Setting] = &[
         show: |settings| if settings.is_encrypted { "on" } else { "off" }.to_owned(),
     },
     Setting {
+        key: super::DEAD_LETTERS,
+        read: |settings, value| put(&mut settings.accepts_dead_letters, flag(value)),
+        show: |settings| settings.accepts_dead_letters.to_string(),
+    },
+    Setting {
         key: "flush.messages",
         read: |settings, value| put(&mut settings.records.flush_messages, number(value, 1, LONG_MAX)),
         show: |settings| settings.records.flush_messages.to_string(),

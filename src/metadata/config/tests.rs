@@ -156,8 +156,8 @@ fn values_in_force_are_those_that_would_be_read() {
         assert_eq!(SettingsInForce::of(&values.collect()), settings);
         assert_eq!(
             settings.values().count(),
-            SETTINGS.len() - 2,
-            "read.only and encryption are listed only if set"
+            SETTINGS.len() - 3,
+            "those that Kafka 4.3 lacks are listed only if set"
         );
     }
 }

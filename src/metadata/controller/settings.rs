@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::storage::check_tier_settings;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
@@ -26,6 +27,7 @@ pub(super) fn alter(
 ) -> Result<(Decided, Option<Change>), Refusal> {
     let topic = known(catalog, &request.name)?;
     let configs = altered(topic, request)?;
+    check_queues_level(&topic.name, &request.set, level)?;
     check_tier_settings(catalog, Some(topic.id), &configs)?;
     let configs =
         for_level(configs.into_iter().map(|(key, value)| ConfigEntry { key, value }).collect(), level)?;
@@ -112,6 +114,18 @@ fn bytes_of(configs: &[ConfigEntry]) -> usize {
 pub(super) fn check_config(topic: &str, entry: &ConfigEntry) -> Result<(), Refusal> {
     let of_group = find_stored(topic, &entry.key).map(|(setting, _)| setting.check(&entry.value));
     of_group.unwrap_or_else(|| config::check(entry)).map_err(refuse_config)
+}
+
+/// Refuses settings for share groups while some member would ignore them.
+pub(super) fn check_queues_level(topic: &str, set: &[ConfigEntry], level: Level) -> Result<(), Refusal> {
+    let needs_queues = |entry: &ConfigEntry| {
+        entry.key == config::DEAD_LETTERS
+            || find_stored(topic, &entry.key).is_some_and(|(setting, _)| setting.is_for_share_groups())
+    };
+    if level < Level::QUEUES && set.iter().any(needs_queues) {
+        return Err(refuse_config(QueueError::UpgradeIncomplete.to_string()));
+    }
+    Ok(())
 }
 
 /// Normalizes a setting for storage.

@@ -69,7 +69,8 @@ impl LeaseGrants {
     }
 }
 
-/// Whether a node that lacks this change would serve a deleted topic, or a client that has lost a right.
+/// Whether a node that lacks this change would serve a deleted topic or a client that has lost a right, or start a share group at the
+/// wrong offset.
 pub(super) fn is_revocation(change: &Change) -> bool {
     matches!(
         change,
@@ -78,6 +79,7 @@ pub(super) fn is_revocation(change: &Change) -> bool {
             | Change::AlterAcls(_)
             | Change::AlterTopic { id: AUTH_SETTINGS, .. }
     ) || matches!(StorageChange::of_change(change), Some(StorageChange::Trash { .. }))
+        || change.alters_groups()
 }
 
 /// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.

@@ -239,6 +239,8 @@ impl ShardHost {
             Kind::GroupAnswered => self.handle_group_response_frame(frame),
             Kind::AskTransaction => self.handle_peer_transaction_request(from, frame),
             Kind::TransactionAnswered => self.handle_peer_transaction_response(frame),
+            Kind::ShareRequest => crate::queues::handle_peer_request(&mut self.data.queues, from, frame),
+            Kind::ShareResponse => crate::queues::handle_peer_response(self, frame),
             Kind::DiskFull => cluster.replicas.handle_disk_full(now.mono, from),
             Kind::Drained => handle_drained(&mut cluster.replicas, now.mono, from),
             Kind::GivenUp => cluster.replicas.handle_abandoned(now.mono, from),

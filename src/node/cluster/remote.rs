@@ -9,6 +9,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::native::transactions::TransactionErrorCode;
 
 use super::forwarding::no_decision_error;
@@ -45,6 +46,8 @@ pub(crate) enum RemoteRequest {
     Group(ForwardedGroupRequest),
     /// A transaction request.
     Transaction(TransactionOrigin),
+    /// A share group's request with this ticket.
+    Queue(u64),
     /// A request relayed for another local shard, which has no connection to the destination.
     Carried,
 }
@@ -180,7 +183,7 @@ impl ShardHost {
         );
     }
 
-    fn abandon_requests_where(
+    pub(crate) fn abandon_requests_where(
         &mut self,
         now: Mono,
         is_over: impl Fn(Peer, &RemoteRequest) -> bool,
@@ -231,6 +234,7 @@ impl ShardHost {
             RemoteRequest::Transaction(origin) => {
                 self.transactions.answer(origin, TransactionErrorCode::NotLeader);
             }
+            RemoteRequest::Queue(ticket) => self.data.queues.respond(ticket, QueueError::NotLeader),
             RemoteRequest::Group(waiting) => self.handle_group_no_response(waiting),
             RemoteRequest::Carried => self.return_to_requester(number, Relayed::Unanswered),
         }

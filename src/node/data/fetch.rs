@@ -490,6 +490,9 @@ impl ShardHost {
                 }
             };
             self.trace_fetched(part, &batches);
+            if let RequestSender::Queue(number) = here.asker {
+                return crate::queues::handle_read(self, number, &fetched_part, &batches);
+            }
             if let RequestSender::Peer(peer, request) = here.asker {
                 // Data for another node is queued on its connection, which has its own limit.
                 self.state.respond_to_remote_read(peer, request, &fetched_part, batches);
@@ -505,7 +508,7 @@ impl ShardHost {
             RequestSender::Shard(shard, request) => {
                 self.peers.fetch_outbox.push(shard, FetchMail::Answer { request, parts: fetched });
             }
-            RequestSender::Peer(..) => {}
+            RequestSender::Peer(..) | RequestSender::Queue(_) => {}
         }
     }
 }

@@ -61,6 +61,8 @@ pub enum FetchMail {
         /// Slices that have been sent.
         segments: Vec<Bytes>,
     },
+    /// A message of share groups.
+    Queues(crate::queues::QueueMessage),
 }
 
 impl ShardHost {
@@ -94,6 +96,7 @@ impl ShardHost {
                 FetchMail::Step { request, step_bytes } => {
                     self.set_fetch_step(from, request, step_bytes, effects);
                 }
+                FetchMail::Queues(message) => self.data.queues.handle_message(message),
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
                 FetchMail::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
                 FetchMail::Release { segments } => {

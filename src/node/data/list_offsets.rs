@@ -351,6 +351,11 @@ impl ShardHost {
                 RequestSender::Shard(shard, request) => {
                     effects.push(Effect::Mail { to: shard, mail: Mail::ListedOffsets { request, parts } });
                 }
+                RequestSender::Queue(number) => {
+                    parts
+                        .into_iter()
+                        .for_each(|(_, listed)| crate::queues::handle_found_time(self, number, listed));
+                }
                 RequestSender::Peer(peer, request) => {
                     parts.into_iter().for_each(|(_, listed)| {
                         self.state.respond_to_forwarded_lookup(peer, request, listed);

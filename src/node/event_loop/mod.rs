@@ -115,6 +115,10 @@ impl Host for ShardHost {
         }
         self.poll_transactions(now, effects);
         self.poll_groups(now, effects);
+        if crate::queues::poll(self, now, effects) {
+            // Coordinators append the state that share partitions have sent them.
+            self.poll_groups(now, effects);
+        }
         tasks::run_due(self, tasks::BEFORE_WRITE, now.mono, effects);
         // Runs before the store, so that closing the log submits its last commit group in this same iteration.
         self.poll_lifecycle(now.mono, effects);
@@ -170,6 +174,7 @@ impl Host for ShardHost {
             self.state.timers.deadline(),
             self.groups.deadline(),
             self.transactions.deadline(),
+            self.data.queues.deadline(),
             self.throttling.report_deadline(),
             self.state.controller.as_ref().and_then(Controller::deadline),
             self.clients.turns.deadline(),

@@ -12,12 +12,14 @@ mod messages;
 mod multi_group;
 mod routing;
 mod scheduling;
+mod share;
 mod slot;
 mod topic;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use self::routing::commit_for_mirror;
+pub(crate) use self::share::submit_share_operation;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -68,6 +70,8 @@ enum RequestSender {
     Node { peer: Peer, request: u64, form: NativeHeader },
     /// The writer of a transaction marker, which waits under this number.
     Marker(u64),
+    /// A share group's request with this ticket.
+    Queue(u64),
 }
 
 /// The consumer group state of one shard.

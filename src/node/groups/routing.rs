@@ -249,6 +249,12 @@ impl ShardHost {
     pub(super) fn respond_to_sender(&mut self, sender: RequestSender, response: Answer) {
         let (shard, request, place) = match sender {
             RequestSender::Shard { shard, request, place } => (shard, request, place),
+            RequestSender::Queue(ticket) => {
+                let Answer::Commit(result) = response else {
+                    unreachable!("a share group only waits for commits")
+                };
+                return self.data.queues.handle_committed(ticket, result.map(drop));
+            }
             RequestSender::Marker(number) if response == Answer::EndTransaction(Ok(())) => {
                 return self.transactions.respond_by_number(number, TransactionReply::Marked);
             }

@@ -8,12 +8,14 @@ use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::{
     Answer, Append, Coordinator, GroupError, Loading, Passed, Ticket, TopicChange,
 };
+use ringmain_queues::Key;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, ProduceOutcome};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
+use ringmain_wire::peer::queues::LeaderOperation;
 
 use super::refusal;
 use super::scheduling::GroupScheduler;
@@ -170,6 +172,9 @@ impl ShardHost {
                 }
                 response => self.respond_to_sender(requester, response),
             }
+        }
+        while let Some((group, partition)) = slot.coordinator().and_then(Coordinator::poll_reminder) {
+            self.data.queues.notify(Key { partition, group }, LeaderOperation::Resume);
         }
         self.groups.scheduler.note(index, &slot);
         self.groups.slots.open.insert(index, slot);

@@ -1,6 +1,7 @@
 //! The audit log: denied requests (this file) and changes made by clients (`changes`). Repeats are counted instead of logged.
 
 mod changes;
+pub(crate) mod queues;
 #[cfg(test)]
 pub(crate) mod testing;
 

@@ -35,6 +35,7 @@ use crate::host::frame_budget::FrameBudget;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
+use crate::queues::Queues;
 
 /// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.
 #[derive(Debug)]
@@ -93,6 +94,7 @@ pub(crate) struct DataPath {
     pub(crate) refusals: Refusals,
     pub(crate) lending: BorrowedMemory,
     pub(crate) offset_lookups: PendingOffsetLookups,
+    pub(crate) queues: Queues,
 }
 
 /// Work that follows from metadata changes, and producer ids.

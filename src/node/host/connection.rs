@@ -12,7 +12,7 @@ use bytes::{Buf, BytesMut};
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
-use ringmain_wire::ids::ShardId;
+use ringmain_wire::ids::{PartitionId, ShardId};
 
 use super::mail::RequestNumber;
 pub use super::phase::Phase;
@@ -105,6 +105,8 @@ pub struct Connection {
     pub(crate) fetch_order: FetchOrder,
     /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
     pub(crate) has_older_versions: bool,
+    /// The group and member of the last share fetch for which ACLs kept partitions out of the session, and those partitions.
+    pub(crate) denied_shares: Option<Box<(String, String, Vec<PartitionId>)>>,
     /// The client's authentication progress.
     pub(crate) admission: Admission,
     /// See [`partial_request`](super::partial_request).
@@ -143,6 +145,7 @@ impl Connection {
             records_bytes_max: FIRST_RECORDS_BYTES,
             fetch_order: FetchOrder::default(),
             has_older_versions: false,
+            denied_shares: None,
             admission: Admission::default(),
             partial_request: None,
             standing: Standing::default(),

@@ -102,7 +102,7 @@ impl ShardHost {
             }
             // First return the memory borrowed from other shards.
             self.poll_fetch_outbox(effects);
-            let is_idle = self.peers.is_idle() && self.transactions.is_idle();
+            let is_idle = self.peers.is_idle() && self.transactions.is_idle() && self.data.queues.is_idle();
             if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
                 self.life = Lifecycle::Drained;
                 for other in (0..self.state.identity.shards)

@@ -143,6 +143,7 @@ impl ShardHost {
         }
         while let Some(peer) = self.state.links.as_mut().and_then(Links::poll_hung_up) {
             self.data.congestion.forget_peer(peer);
+            self.data.queues.cancel_fetches_of(peer);
         }
     }
 }

@@ -210,6 +210,7 @@ impl ShardHost {
                 refusals: Refusals::default(),
                 lending: BorrowedMemory::within(lent_bytes_max),
                 offset_lookups: PendingOffsetLookups::default(),
+                queues: crate::queues::Queues::new(identity.shard, identity.seed),
             },
             access: AccessControl {
                 encryption: None,
@@ -331,6 +332,7 @@ impl ShardHost {
                 self.requests.remove(request);
                 self.groups.note_appended(partition, append, result.map_err(PartError::for_broker));
             }
+            Some(Waiting::QueueAppend(_)) => crate::queues::handle_appended(self, request, result),
             Some(Waiting::ForTransaction(_)) => self.handle_stored_for_transaction(request, result),
             other => unreachable!("a batch was taken that nobody waits for: {other:?}"),
         }

@@ -31,6 +31,7 @@ impl ShardHost {
         if let Some(fetch) = connection.fetch() {
             self.expedite_fetch(fetch, effects);
         }
+        crate::queues::handle_disconnect(self, id);
     }
 
     pub(crate) fn handle_closed(
@@ -43,6 +44,7 @@ impl ShardHost {
         self.access.login_manager.seating.handle_closed(id);
         self.clients.frame_memory_budget.give_back(id);
         self.data.congestion.forget(id);
+        crate::queues::handle_disconnect(self, id);
         self.data.chunked_produces.requests.remove(&id);
         self.throttling.forget(id, connection.standing.muted_until);
         let owners = connection.take_sending().into_iter().map(|sending| sending.owner);

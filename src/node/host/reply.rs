@@ -14,6 +14,7 @@ use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ProducerId;
 use ringmain_wire::native::frame::{Api, NativeHeader};
 use ringmain_wire::native::groups::GroupListing;
+use ringmain_wire::native::queues::{QueueFetchResponse, QueueGroupResponse};
 use ringmain_wire::peer::TransactionReply;
 
 use super::ShardHost;
@@ -60,6 +61,10 @@ pub(crate) enum Response<'a> {
     GroupList(Result<Vec<GroupListing>, GroupError>),
     /// All per-group requests of a multi-group request have completed.
     MultiGroupDone,
+    /// The result of a share group's fetch, with the batches of each partition.
+    QueueFetch(QueueFetchResponse, Vec<Vec<Segment>>),
+    /// The responses of share groups' coordinators, in the order of the requests.
+    QueueGroups(Vec<QueueGroupResponse>),
     /// A password was checked at this time: the user, or the reason for the rejection.
     Password(Mono, Result<Arc<str>, scram::Refusal>),
     Reports(Question, Box<ShardReports>),

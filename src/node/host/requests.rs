@@ -110,6 +110,12 @@ pub(crate) enum Waiting {
     ForTransaction(StoreOperation),
     /// The creation of the topic that stores transactional IDs.
     TransactionsTopic,
+    /// A share partition's read from this offset.
+    QueueRead(ringmain_queues::Handle, Offset),
+    /// A share partition's search by time.
+    QueueLookup(ringmain_queues::Handle),
+    /// An append of dead letters for the request with this ticket.
+    QueueAppend(u64),
 }
 
 impl Waiting {
@@ -148,6 +154,8 @@ pub(crate) enum RequestSender {
     Shard(ShardId, RequestNumber),
     /// A shard of another node, and its request number.
     Peer(Peer, u64),
+    /// A share partition of this shard, which waits under this number.
+    Queue(RequestNumber),
 }
 
 /// A sub-fetch: the part of a fetch that one shard serves.

@@ -196,6 +196,7 @@ impl ShardHost {
             self.data.lending.memory(),
             self.groups.memory(),
             self.transactions.memory(),
+            self.data.queues.memory(),
             self.data.congestion.memory(),
             self.throttling.memory(),
         ];
@@ -311,6 +312,7 @@ impl ShardHost {
         let tier = self.state.service_port().filter(|_| self.state.identity.shard == ShardId(0));
         let counters =
             counters.into_iter().chain(tier.into_iter().flat_map(ringmain_tier::shard::ShardPort::counters));
+        let counters = counters.chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         // These follow the counters that every shard has.
         counters

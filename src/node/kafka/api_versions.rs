@@ -1,6 +1,7 @@
 //! ApiVersions: reports the APIs that this broker supports. It is the first request of nearly every client.
 
 use ringmain_access::login::Demand;
+use ringmain_metadata::level::Level;
 use ringmain_wire::kafka::api_versions::{
     ApiVersion, ApiVersionsRequest, ApiVersionsResponse, FinalizedFeatureKey, SupportedFeatureKey,
 };
@@ -27,6 +28,11 @@ const GROUP_VERSION: &str = "group.version";
 /// The group version from which coordinators compute assignments (KIP-848).
 const GROUP_VERSION_SERVER_ASSIGNMENT: i16 = 1;
 const VERSION_OF_FEATURES_FROM_0: i16 = 4;
+
+/// Kafka's feature for share groups.
+const SHARE_VERSION: &str = "share.version";
+/// The share version with dead letters (KIP-1191).
+const SHARE_VERSION_DEAD_LETTERS: i16 = 2;
 
 /// Kafka's feature for the transaction protocol.
 const TRANSACTION_VERSION: &str = "transaction.version";
@@ -57,8 +63,11 @@ pub(super) fn kafka_api_versions(
         min_version: METADATA_VERSION_MIN,
         max_version: METADATA_VERSION_MAX,
     };
-    let from_0 =
-        [(GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT), (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS)];
+    let from_0 = [
+        (GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT),
+        (SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS),
+        (TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS),
+    ];
     let from_0 = from_0.map(|(name, max_version)| SupportedFeatureKey {
         name: name.into(),
         min_version: 0,
@@ -91,6 +100,8 @@ pub(super) fn kafka_api_versions(
     };
     let transactions =
         supports_transactions.then(|| finalized(TRANSACTION_VERSION, TRANSACTIONS_WITH_EPOCHS));
+    let supports_queues = context.state.metadata_level() >= Level::QUEUES;
+    let queues = supports_queues.then(|| finalized(SHARE_VERSION, SHARE_VERSION_DEAD_LETTERS));
     let always = [
         finalized(GROUP_VERSION, GROUP_VERSION_SERVER_ASSIGNMENT),
         finalized(METADATA_VERSION, METADATA_VERSION_MAX),
@@ -98,8 +109,8 @@ pub(super) fn kafka_api_versions(
     let response = ApiVersionsResponse {
         api_keys: rows.map(reported).collect(),
         supported_features: [metadata].into_iter().chain(from_0).collect(),
-        finalized_features_epoch: i64::from(supports_transactions),
-        finalized_features: always.into_iter().chain(transactions).collect(),
+        finalized_features_epoch: i64::from(supports_transactions) + i64::from(supports_queues),
+        finalized_features: always.into_iter().chain(queues).chain(transactions).collect(),
         ..Default::default()
     };
     Ok(respond(context.clients, asked, &response))

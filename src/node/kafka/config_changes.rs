@@ -6,7 +6,7 @@ use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::{AlterTopic, Command, Decision, check_alter};
-use ringmain_metadata::group_settings::{GROUP_SETTINGS, stored_key};
+use ringmain_metadata::group_settings::{GroupSetting, stored_key};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -197,17 +197,16 @@ impl Wanted<'_> {
         self.check()?;
         let (mut set, mut unset) = (Vec::new(), Vec::new());
         for &(key, change) in &self.changes {
-            let is_known = GROUP_SETTINGS.iter().any(|setting| setting.key == key);
-            match change {
-                Change::Set(value) if is_known => {
+            match (change, GroupSetting::all().find(|setting| setting.key == key)) {
+                (Change::Set(value), Some(setting)) => {
                     set.push(ConfigEntry {
                         key: stored_key(key, self.name),
-                        value: Kind::Int.plain(value).into_owned(),
+                        value: setting.kind.plain(value).into_owned(),
                     });
                 }
-                Change::Unset if is_known => unset.push(stored_key(key, self.name)),
-                Change::Append(_) => return Err(not_a_list(key, true)),
-                Change::Subtract(_) => return Err(not_a_list(key, false)),
+                (Change::Unset, Some(_)) => unset.push(stored_key(key, self.name)),
+                (Change::Append(_), _) => return Err(not_a_list(key, true)),
+                (Change::Subtract(_), _) => return Err(not_a_list(key, false)),
                 _ => {
                     let message = format!("Unknown group config name: {key}");
                     return Err(refuse(KafkaError::InvalidConfig, message));
@@ -216,7 +215,7 @@ impl Wanted<'_> {
         }
         if self.replaces_all {
             let is_named = |key: &str| self.changes.iter().any(|&(named, _)| named == key);
-            let others = GROUP_SETTINGS.iter().filter(|setting| !is_named(setting.key));
+            let others = GroupSetting::all().filter(|setting| !is_named(setting.key));
             unset.extend(others.map(|setting| stored_key(setting.key, self.name)));
         }
         // Without the offsets topic no group has settings, so there is nothing to unset.

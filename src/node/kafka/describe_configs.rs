@@ -1,4 +1,4 @@
-//! DescribeConfigs: lists the settings of topics, of consumer groups and of this broker.
+//! DescribeConfigs: lists the settings of topics, of groups and of this broker.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::vec;
 use ringmain_access::permissions;
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::default_replication_factor;
-use ringmain_metadata::group_settings::GROUP_SETTINGS;
+use ringmain_metadata::group_settings::GroupSetting;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
 use ringmain_wire::kafka::describe_configs::{
@@ -165,7 +165,7 @@ fn visible_settings<'a>(
             Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
         }
         GROUP => {
-            let reported = GROUP_SETTINGS.iter().map(|setting| {
+            let reported = GroupSetting::all().map(|setting| {
                 let set = host.state.catalog.group_setting(name, setting);
                 config_descriptions::describe_group(setting, set, host.groups.settings())
             });

@@ -170,7 +170,7 @@ mod tests {
         (altered.error_code, altered.error_message.as_deref().unwrap_or_default().to_owned())
     }
 
-    /// Returns the values of the group's settings and their sources.
+    /// Returns the values of the group's consumer settings and their sources.
     fn described(client: &mut Client) -> Vec<(String, i8)> {
         let billing = DescribeConfigsResource {
             resource_type: GROUP,
@@ -179,7 +179,8 @@ mod tests {
         };
         let answer = client.ask(&DescribeConfigsRequest { resources: vec![billing], ..Default::default() });
         let response: DescribeConfigsResponse<'_> = answer.read();
-        let configs = response.results[0].configs.iter();
+        let configs =
+            response.results[0].configs.iter().filter(|config| config.name.starts_with("consumer."));
         configs.map(|config| (config.value.as_deref().unwrap().to_owned(), config.config_source)).collect()
     }
 

@@ -1,9 +1,10 @@
 //! ListGroups: lists all groups of this node.
 
-use ringmain_coordinators::groups::{GroupError, GroupSummary, ListGroups, Request};
+use ringmain_coordinators::groups::{GroupError, GroupSummary, GroupType, ListGroups, Request};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup};
 use ringmain_wire::kafka::{Elements, Written};
+use ringmain_wire::native::queues::SHARE_PROTOCOL_TYPE;
 
 use super::groups::code;
 use super::groups::kafka_forward_to_group;
@@ -48,12 +49,16 @@ impl ResponseContext {
         let has = |wanted: &[String], name: &str| {
             wanted.is_empty() || wanted.iter().any(|wanted| wanted.eq_ignore_ascii_case(name))
         };
-        if has(types, group.kind.name()) && has(states, group.state.name()) {
+        let kind = match (group.kind, group.protocol_type.as_deref()) {
+            (GroupType::Consumer, Some(SHARE_PROTOCOL_TYPE)) => "share",
+            (kind, _) => kind.name(),
+        };
+        if has(types, kind) && has(states, group.state.name()) {
             encoded.push(&ListedGroup {
                 group_id: (&*group.group).into(),
                 protocol_type: group.protocol_type.as_deref().unwrap_or_default().into(),
                 group_state: group.state.name().into(),
-                group_type: group.kind.name().into(),
+                group_type: kind.into(),
             });
         }
     }

@@ -70,6 +70,7 @@ mod registry;
 mod response_context;
 mod sasl;
 mod settings;
+mod share;
 mod sync_group;
 #[cfg(test)]
 mod testing;

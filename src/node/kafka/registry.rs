@@ -19,7 +19,7 @@ use super::{
     describe_transactions, elect_leaders, end_txn, fetch, find_coordinator, heartbeat,
     incremental_alter_configs, init_producer_id, join_group, leave_group, list_config_resources, list_groups,
     list_offsets, list_partition_reassignments, list_transactions, metadata, offset_commit, offset_delete,
-    offset_fetch, offset_for_leader_epoch, produce, sasl, sync_group, txn_offset_commit, users,
+    offset_fetch, offset_for_leader_epoch, produce, sasl, share, sync_group, txn_offset_commit, users,
     write_txn_markers,
 };
 use crate::host::ShardHost;
@@ -430,6 +430,56 @@ pub(super) const APIS: &[ApiEntry] = &[
         needs: RequiredAcls::Topics(Describe),
         impact: ReadOnly,
         handle: describe_topic_partitions::kafka_describe_topic_partitions,
+    },
+    // Share groups have the versions of Kafka 4.3.
+    ApiEntry {
+        api: Api::ShareGroupHeartbeat,
+        versions: 1..=1,
+        needs: RequiredAcls::GroupsAndTopics(Read, Describe),
+        impact: Traffic,
+        handle: share::heartbeat::kafka_share_group_heartbeat,
+    },
+    ApiEntry {
+        api: Api::ShareGroupDescribe,
+        versions: 1..=1,
+        needs: RequiredAcls::GroupsAndTopics(Describe, Describe),
+        impact: ReadOnly,
+        handle: share::describe::kafka_share_group_describe,
+    },
+    ApiEntry {
+        api: Api::ShareFetch,
+        versions: 1..=2,
+        needs: RequiredAcls::GroupsAndTopics(Read, Read),
+        impact: Traffic,
+        handle: share::fetch::kafka_share_fetch,
+    },
+    ApiEntry {
+        api: Api::ShareAcknowledge,
+        versions: 1..=2,
+        needs: RequiredAcls::GroupsAndTopics(Read, Read),
+        impact: Traffic,
+        handle: share::fetch::kafka_share_acknowledge,
+    },
+    ApiEntry {
+        api: Api::DescribeShareGroupOffsets,
+        versions: 0..=1,
+        needs: RequiredAcls::GroupsAndTopics(Describe, Describe),
+        impact: ReadOnly,
+        handle: share::describe::kafka_describe_share_group_offsets,
+    },
+    ApiEntry {
+        api: Api::AlterShareGroupOffsets,
+        versions: 0..=0,
+        needs: RequiredAcls::GroupsAndTopics(Read, Read),
+        impact: Audited,
+        handle: share::offsets::kafka_alter_share_group_offsets,
+    },
+    ApiEntry {
+        api: Api::DeleteShareGroupOffsets,
+        versions: 0..=0,
+        needs: RequiredAcls::GroupsAndTopics(Delete, Read),
+        impact: Audited,
+        handle: share::offsets::kafka_delete_share_group_offsets,
     },
 ];
 

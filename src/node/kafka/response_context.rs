@@ -26,12 +26,13 @@ use super::sasl::complete_kafka_login;
 use super::topics::Topics;
 use super::{
     IncomingRequest, acls, alter_client_quotas, alter_configs, describe_log_dirs, incremental_alter_configs,
-    list_transactions, metadata_listing, users, write_txn_markers,
+    list_transactions, metadata_listing, share, users, write_txn_markers,
 };
 use crate::data::list_offsets::Listed;
 use crate::data::partition_tasks::TaskResult;
 use crate::data::{FetchedPart, ProducedPart};
 use crate::host::ShardHost;
+use crate::host::audit::PendingChange;
 use crate::host::connection::{AnswerKey, Segment};
 use crate::host::permissions::AclEvaluator;
 use crate::host::reply::{self, ResponseEncoder, send_fetch_response};
@@ -99,6 +100,16 @@ pub(super) enum SavedRequest {
     Markers(write_txn_markers::Markers),
     DescribeTransactions(Vec<String>),
     ListTransactions(Box<list_transactions::Filter>),
+    ShareFetch(share::fetch::SavedFetch),
+    ShareHeartbeat {
+        group: String,
+        member: String,
+    },
+    ShareDescribe(Box<share::describe::MemberList>),
+    ShareOffsets(Box<share::describe::OffsetList>),
+    /// The group, the results if the change succeeds, and its audit line.
+    ShareAlterOffsets(String, Vec<share::offsets::AlteredTopic>, PendingChange),
+    ShareDeleteOffsets(String, Vec<share::offsets::DeletedTopic>, PendingChange),
     /// No state, or the state has been taken out to build the response.
     Nothing,
 }
@@ -198,6 +209,10 @@ impl ResponseEncoder for ResponseContext {
             }
             Response::GroupList(groups) => return host.answer(key, self.listing(groups.map(drop))),
             Response::MultiGroupDone => return host.answer(key, self.finish_group_responses()),
+            Response::QueueFetch(fetched, batches) => {
+                return share::fetch::complete(host, key, *self, fetched, batches);
+            }
+            Response::QueueGroups(responses) => return share::complete(host, key, *self, responses),
             Response::Offsets(parts) => self.offsets(parts),
             Response::Tasks(results) => self.tasks(results),
             Response::ProducerId(producer) => self.producer(producer),

@@ -230,6 +230,7 @@ impl ShardHost {
         revoke(self, change, effects);
         let changes = self.state.catalog.apply(change);
         trash::end_waiting_fetches(self, change, effects);
+        self.data.queues.note_moved();
         self.state.require_catalog_level();
         crate::tier::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);

@@ -16,6 +16,7 @@ mod metadata;
 mod permissions;
 mod produce;
 mod producer;
+mod queues;
 mod quotas;
 mod registry;
 mod response;
@@ -164,6 +165,8 @@ fn handle_native_frame(
         Some(Api::Hello) => native_hello(&mut host.context(), now, from, frame),
         Some(Api::Produce | Api::ProduceToLeader) => native_produce(host, now, from, frame, effects),
         Some(Api::Fetch) => native_fetch(host, now.mono, from, frame, effects),
+        Some(Api::QueueFetch) => queues::native_queue_fetch(host, now.mono, from, frame),
+        Some(Api::QueueGroup) => queues::native_queue_group(host, from, frame),
         Some(Api::ListOffsets) => native_list_offsets(host, from, frame, effects),
         Some(Api::Stats | Api::Stages) => native_stats(host, from, frame, effects),
         Some(Api::DescribeCluster) => native_query_first_shard(host, from, frame, Question::Cluster, effects),

@@ -26,6 +26,9 @@ use ringmain_wire::native::messages::{
     MetadataRequest, MetadataResponse, ProducePart, ProduceRequest, ProduceResponse, StatsRequest,
     TIMESTAMP_END, TopicDescription, TopicSizesResponse,
 };
+use ringmain_wire::native::queues::{
+    QueueAction, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
+};
 use ringmain_wire::native::quotas::QuotaEntry;
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
@@ -233,6 +236,38 @@ fn about_groups() -> Vec<Asked> {
     ]
 }
 
+const PARTITION: PartitionId = PartitionId { topic: TOPIC, index: PartitionIndex(0) };
+
+fn queue_request(action: QueueAction) -> Vec<u8> {
+    request(Api::QueueGroup, &QueueGroupRequest { group: "mailers".to_owned(), action }, &[])
+}
+
+fn join_queue() -> Vec<u8> {
+    let topics = Some(vec!["orders".to_owned()]);
+    queue_request(QueueAction::Heartbeat(QueueHeartbeat {
+        member: "ann".to_owned(),
+        topics,
+        ..Default::default()
+    }))
+}
+
+fn about_queues() -> Vec<Asked> {
+    use Operation::{Delete, Describe, Read};
+    let (group, topic) = (Resource::group("mailers"), Resource::topic("orders"));
+    let partitions = vec![(PARTITION, Vec::new())];
+    let fetch = QueueFetchRequest { group: "mailers".to_owned(), partitions, ..Default::default() };
+    let mut all = vec![(Api::QueueGroup, queue_request(QueueAction::Describe), Describe, group)];
+    for (api, request, on_group, on_topic) in [
+        (Api::QueueFetch, request(Api::QueueFetch, &fetch, &[]), Read, Read),
+        (Api::QueueGroup, join_queue(), Read, Describe),
+        (Api::QueueGroup, queue_request(QueueAction::AlterOffsets(vec![(PARTITION, Offset(0))])), Read, Read),
+        (Api::QueueGroup, queue_request(QueueAction::DeleteOffsets(vec![TOPIC])), Delete, Read),
+    ] {
+        all.extend([(api, request.clone(), on_group, group), (api, request, on_topic, topic)]);
+    }
+    all
+}
+
 fn about_transactions() -> Vec<Asked> {
     use Operation::{Describe, Read, Write};
     let id = || "transfers".to_owned();
@@ -308,7 +343,8 @@ fn about_the_cluster() -> Vec<Asked> {
 
 #[test]
 fn each_api_needs_its_permission_and_no_other() {
-    let all = [about_topics(), about_groups(), about_transactions(), about_the_cluster()].concat();
+    let all =
+        [about_topics(), about_groups(), about_queues(), about_transactions(), about_the_cluster()].concat();
     // Lists omit what the user may not see, hellos are open to everyone, and the node's gateway proves its own identity.
     let of_gateway = [Api::Vouch, Api::CheckPassword];
     let of_nobody = [
@@ -330,6 +366,10 @@ fn each_api_needs_its_permission_and_no_other() {
             }
             Api::ProduceInTransaction => permit(&mut node, Operation::Write, Resource::topic("orders")),
             Api::CommitInTransaction => permit(&mut node, Operation::Read, Resource::group("billing")),
+            Api::QueueFetch | Api::QueueGroup => {
+                let (group, topic) = (Resource::group("mailers"), Resource::topic("orders"));
+                permit(&mut node, Operation::All, if resource == group { topic } else { group });
+            }
             Api::CommitOffsets => permit(&mut node, Operation::Read, Resource::group("billing")),
             Api::DeleteOffsets => permit(&mut node, Operation::Delete, Resource::group("billing")),
             _ => {}
@@ -443,6 +483,44 @@ fn the_settings_of_a_group_need_its_permission_also_through_the_offsets_topic() 
     permit(&mut node, Operation::AlterConfigs, Resource::group("billing"));
     assert_eq!(shown_settings(&mut node, &describe), [GROUP_KEY]);
     assert_eq!(shown_settings(&mut node, &unset), [""; 0]);
+}
+
+#[test]
+fn the_settings_of_a_group_need_neither_the_offsets_topic_nor_a_permission_on_it() {
+    let mut node = node(false);
+    let (name, key) = (|| OFFSETS_TOPIC.to_owned(), "share.delivery.count.limit:mailers");
+    let set = vec![ConfigEntry { key: key.to_owned(), value: "3".to_owned() }];
+    let alter = request(Api::AlterTopic, &AlterTopicRequest { name: name(), set, unset: Vec::new() }, &[]);
+    let describe = request(Api::DescribeTopic, &DescribeTopicRequest { name: name() }, &[]);
+    assert!(is_refused(&mut node, &describe));
+    permit(&mut node, Operation::AlterConfigs, Resource::group("billing"));
+    assert!(is_refused(&mut node, &alter));
+    permit(&mut node, Operation::AlterConfigs, Resource::group("mailers"));
+    assert_eq!([alter, describe].map(|request| shown_settings(&mut node, &request)), [[key]; 2]);
+}
+
+#[test]
+fn a_queue_is_described_without_hidden_topics() {
+    let mut node = node(true);
+    permit(&mut node, Operation::Describe, Resource::group("mailers"));
+    // The first request may only create the offsets topic.
+    let seek = queue_request(QueueAction::AlterOffsets(vec![(PARTITION, Offset(0))]));
+    assert!([&seek, &seek, &join_queue()].iter().all(|request| !is_refused(&mut node, request)));
+    for is_trial in [true, false] {
+        node.apply(&Change::AlterAcls(AlterAcls { trial: Some(is_trial), ..AlterAcls::default() }));
+        let connection = greet(&mut node);
+        node.send(connection, &queue_request(QueueAction::Describe));
+        let sent = node.take_sent(connection);
+        let (response, _) = frame::split(&sent, FRAME_BYTES_MAX_DEFAULT).unwrap().unwrap();
+        let QueueGroupResponse::Described(queue) = body(&response) else { panic!("no description") };
+        let member = &queue.members[0];
+        let shown = [
+            queue.partitions.len(),
+            member.assignment.len(),
+            member.heartbeat.topics.iter().flatten().count(),
+        ];
+        assert_eq!(shown, [usize::from(is_trial); 3]);
+    }
 }
 
 #[test]

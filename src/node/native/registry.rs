@@ -57,6 +57,7 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::ProduceToLeader
         | Api::ProduceInTransaction
         | Api::EndTransaction
+        | Api::QueueFetch
         | Api::JoinGroup
         | Api::SyncGroup
         | Api::GroupHeartbeat => (RequiredPermission::Named, Traffic),
@@ -70,6 +71,7 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::CommitOffsets
         | Api::DeleteOffsets
         | Api::DeleteGroup
+        | Api::QueueGroup
         | Api::InitTransactions
         | Api::CommitInTransaction
         | Api::AbortTransaction => (RequiredPermission::Named, Audited),

@@ -37,6 +37,9 @@ impl ResponseEncoder for Encoder {
             Response::Fetched(parts) => {
                 send_fetch_response(host, key, super::fetch::encode_response(header, parts));
             }
+            Response::QueueFetch(response, batches) => {
+                send_fetch_response(host, key, super::queues::encode_fetched(header, &response, batches));
+            }
             Response::GroupList(listed) => {
                 host.answer(key, vec![Segment::made(groups::native::encode_listing(header, listed))]);
             }
@@ -69,6 +72,8 @@ fn encode(host: &ShardHost, key: AnswerKey, header: NativeHeader, response: Resp
         Response::Produced(..)
         | Response::Fetched(_)
         | Response::GroupList(_)
+        | Response::QueueFetch(..)
+        | Response::QueueGroups(_)
         | Response::Tasks(_)
         | Response::MultiGroupDone => {
             unreachable!("{header:?} does not have such a response")

@@ -1,12 +1,14 @@
 //! The native topic APIs. Reads are served from this shard's catalog; changes go to the controller.
 
 use bytes::Bytes;
-use ringmain_access::permissions::{Operation, Resource};
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_access::permissions::{Kind, Operation, Resource};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
     default_replication_factor,
 };
+use ringmain_metadata::group_settings::group_of_key;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -56,7 +58,15 @@ pub(super) fn native_describe_topic(
     let Some(request) = decode::<DescribeTopicRequest>(context.clients, from, frame) else {
         return Flow::Next;
     };
-    if !may(context, from, frame, Operation::Describe, Resource::topic(&request.name)) {
+    // The settings of groups are read through the offsets topic, which needs no ACL of its own for that.
+    let is_for_groups = is_hidden_offsets_topic(context.authorizer(), from, &request.name)
+        && context.authorizer().permits_anywhere(
+            from,
+            &Api::DescribeTopic,
+            Operation::DescribeConfigs,
+            Kind::Group,
+        );
+    if !is_for_groups && !may(context, from, frame, Operation::Describe, Resource::topic(&request.name)) {
         return Flow::Next;
     }
     match context.state.topic_named(&request.name) {
@@ -115,10 +125,14 @@ pub(super) fn native_alter_topic(
         return Flow::Next;
     };
     let AlterTopicRequest { name, set, unset } = request;
-    if !may(&mut host.context(), from, frame, Operation::AlterConfigs, Resource::topic(&name)) {
+    let alter = AlterTopic { name, set, unset, ..AlterTopic::default() };
+    // The ACLs of groups are checked when the command is submitted.
+    if !alter.changes_only_groups()
+        && !may(&mut host.context(), from, frame, Operation::AlterConfigs, Resource::topic(&alter.name))
+    {
         return Flow::Next;
     }
-    let command = Command::Alter(AlterTopic { name, set, unset, ..AlterTopic::default() });
+    let command = Command::Alter(alter);
     host.submit_to_controller(from, NativeHeader::of(frame).into(), [command].into(), effects)
 }
 
@@ -231,12 +245,17 @@ pub(super) fn topic_metadata(state: &ShardState, topic: &Topic) -> TopicMetadata
     }
 }
 
+fn is_hidden_offsets_topic(authorizer: Authorizer<'_>, from: &Requester, name: &str) -> bool {
+    name == OFFSETS_TOPIC && !authorizer.judge().shows(from, Resource::topic(name))
+}
+
 /// Describes a topic, with the settings that the client may see.
 fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> TopicDescription {
-    let shown = topic
-        .configs
-        .iter()
-        .filter(|(key, _)| is_setting_visible(authorizer.judge(), from, &topic.name, key));
+    let shown = topic.configs.iter().filter(|(key, _)| match group_of_key(&topic.name, key) {
+        Some(group) => authorizer.judge().grants(from, Operation::DescribeConfigs, Resource::group(group)),
+        None => is_setting_visible(authorizer.judge(), from, &topic.name, key),
+    });
+    let is_hidden = is_hidden_offsets_topic(authorizer, from, &topic.name);
     let config = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
     TopicDescription {
         name: topic.name.clone(),
@@ -244,6 +263,7 @@ fn description(authorizer: Authorizer<'_>, from: &Requester, topic: &Topic) -> T
         replication_factor: topic.replication_factor,
         partitions: partition_metadata(authorizer.state, topic)
             .into_iter()
+            .filter(|_| !is_hidden)
             .map(|part| with_leader(authorizer.state, topic, part))
             .collect(),
         configs: shown.map(config).collect(),

@@ -30,6 +30,9 @@ struct Arguments {
     /// Instead, runs the client's example worker to bill orders, while workers join, leave and crash, and a node is killed.
     #[arg(long, group = "instead")]
     workers: bool,
+    /// Instead, runs 200 workers of a queue for this many seconds, while workers and nodes are killed.
+    #[arg(long, value_name = "SECONDS", group = "instead")]
+    queues: Option<u64>,
     /// Instead, pauses a follower for 10 s, then gives it an empty disk, and compares latencies.
     #[arg(long, group = "instead")]
     follower: bool,
@@ -70,7 +73,9 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
-    if let Some(ended) = failover::be_node().or_else(failover::run_if_worker) {
+    if let Some(ended) =
+        failover::be_node().or_else(failover::run_if_worker).or_else(failover::run_if_queue_workers)
+    {
         return ended;
     }
     let arguments = Arguments::parse();
@@ -117,6 +122,9 @@ fn run(arguments: Arguments) -> Result<bool, FailoverError> {
     }
     if arguments.workers {
         return failover::run_workers(judgement).map(|()| true);
+    }
+    if let Some(seconds) = arguments.queues {
+        return failover::run_queues(Duration::from_secs(seconds)).map(|()| true);
     }
     if idle {
         return failover::run_idle(judgement).map(|()| true);

@@ -47,6 +47,8 @@ enum Trial {
     Cooperation,
     /// Consumer groups with broker-side assignment.
     ConsumerProtocol,
+    /// Share groups behave as with Kafka, on one node and on three.
+    Queues,
     /// Topics and groups through the clients' admin APIs.
     Administration,
     /// Java's own tools print the same as with Kafka.
@@ -129,6 +131,7 @@ fn run(
             Trial::Cooperation => interop::cooperation(&programs, &subject),
             Trial::ConsumerProtocol => interop::consumer_protocol(&programs, &subject),
             Trial::Administration => interop::administration(&programs, &subject),
+            Trial::Queues => interop::queues(&programs),
             Trial::Tools => interop::tools(&programs),
             Trial::Moves => interop::moves(&programs),
             Trial::Permissions => interop::permissions(&programs),

@@ -108,6 +108,8 @@ pub enum FailoverError {
     Panicked(usize, String),
     /// A node does not serve a group that another node coordinates.
     Groups(String),
+    /// A queue has lost a job, returned a finished one, or stopped.
+    Queue(String),
     /// What the clients observed violates the log's guarantees.
     Unsound,
     /// A node failed to report a problem.
@@ -127,6 +129,7 @@ impl fmt::Display for FailoverError {
                 write!(out, "something in node {} has panicked: {words}", node + 1)
             }
             Self::Groups(words) => write!(out, "groups do not work through every node: {words}"),
+            Self::Queue(words) => write!(out, "the queue has failed: {words}"),
             Self::Unsound => write!(out, "records are lost, doubled or out of order, or none was taken"),
             Self::Unsaid(words) => write!(out, "a node does not say what is wrong: {words}"),
             Self::Measured(error) => write!(out, "{error}"),

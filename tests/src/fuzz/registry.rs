@@ -2,7 +2,9 @@
 
 use ringmain_wire::batch::Codec;
 use ringmain_wire::native::messages::*;
+use ringmain_wire::native::queues::*;
 use ringmain_wire::native::transactions::*;
+use ringmain_wire::peer::queues::{ShareRequest, ShareResponse};
 use ringmain_wire::peer::{
     AskTransaction, Copies, Decide, DecidedOn, EnrolledCommit, FindOn, FoundOn, Hello, ProduceOn, ProducedOn,
     ReadOn, RecordsOn, Refusal, Standing, TransactionAnswered, Welcome,
@@ -66,6 +68,12 @@ pub const TARGETS: &[Target] = &[
     body::<AskTransaction>("body-peer-ask-transaction"),
     body::<TransactionAnswered>("body-peer-transaction-answered"),
     body::<EnrolledCommit>("body-peer-enrolled-commit"),
+    body::<QueueFetchRequest>("body-queue-fetch-request"),
+    body::<QueueFetchResponse>("body-queue-fetch-response"),
+    body::<QueueGroupRequest>("body-queue-group-request"),
+    body::<QueueGroupResponse>("body-queue-group-response"),
+    body::<ShareRequest>("body-peer-share-request"),
+    body::<ShareResponse>("body-peer-share-response"),
     Target::new("marker", transactions::run_marker, transactions::marker_seeds).sealed(batch::seal),
     Target::new("kafka-requests", kafka::run, kafka::seeds),
     Target::new("client", client::run, client::seeds),

@@ -76,6 +76,13 @@ impl Package {
         made_of: &["go/go.mod", "go/go.sum", "go/franz-go-copier/main.go"],
         script: "out=$PWD && cd \"$sources/go\" && go build -o \"$out/copier\" ./franz-go-copier",
     };
+    /// franz-go's own integration tests.
+    pub(super) const FRANZ_GO_TESTS: Self = Self {
+        name: "franz-go-tests",
+        has: "tests",
+        made_of: &["go/go.mod", "go/go.sum"],
+        script: "out=$PWD && cd \"$sources/go\" && go test -c -vet=off -o \"$out/tests\" github.com/twmb/franz-go/pkg/kgo",
+    };
     /// Includes a prebuilt librdkafka. Linking it needs a C compiler.
     pub(super) const CONFLUENT_GO: Self = Self {
         name: "confluent-go",

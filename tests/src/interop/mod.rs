@@ -22,6 +22,7 @@ mod natives;
 mod permissions;
 mod process;
 mod program;
+mod queues;
 mod quotas;
 mod raw;
 mod records;
@@ -48,9 +49,9 @@ pub use self::{
     administration::run as administration, cluster::run as cluster, compacted::run as compacted,
     connect::run as connect, consumer_protocol::run as consumer_protocol, exchange::run as exchange,
     full_disk::run as full_disk, groups::run as groups, groups::run_alike as cooperation, http::run as http,
-    logins::run as logins, moves::run as moves, permissions::run as permissions, quotas::run as quotas,
-    recreation::run as recreation, restart::run as restart, streams::run as streams, tokens::run as tokens,
-    tools::run as tools, traces::run as traces, transactions::run as transactions,
+    logins::run as logins, moves::run as moves, permissions::run as permissions, queues::run as queues,
+    quotas::run as quotas, recreation::run as recreation, restart::run as restart, streams::run as streams,
+    tokens::run as tokens, tools::run as tools, traces::run as traces, transactions::run as transactions,
 };
 
 /// The results of a test.

@@ -39,10 +39,16 @@ const TRANSACTIONS: &str = "transactions";
 const TIER: &str = "tier";
 /// The folder and `sim` argument for mutations that need a cluster that is a mirror.
 const MIRROR: &str = "mirror";
+/// The folder and `sim` argument for mutations that need a cluster with a queue.
+const QUEUES: &str = "queues";
+/// All folders of cluster mutations.
+const FOLDERS: [&str; 6] = [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR, QUEUES];
 /// Default number of seeds within which a mutant must be caught.
 const SEEDS_MAX: u64 = 10_000;
 /// Default number of seeds for clusters, each of which takes as long as many single-node seeds.
 const CLUSTERS_MAX: u64 = 2_000;
+/// Default number of seeds for queues. It is small because many of their mutations are left to unit tests.
+const QUEUE_SEEDS_MAX: u64 = 100;
 /// Default number of seeds for each scenario.
 const SCENES_MAX: u64 = 300;
 
@@ -97,10 +103,8 @@ fn try_run_all(names: &[String], seeds: MutantSeeds) -> io::Result<bool> {
 
 /// Selects the patches in `names`, or all if there are no names. Returns an error for an unknown name.
 fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, String> {
-    let is_called = |patch: &Path, name: &str| {
-        name_of(patch) == name
-            || [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR].contains(&name) && is_in(patch, name)
-    };
+    let is_called =
+        |patch: &Path, name: &str| name_of(patch) == name || FOLDERS.contains(&name) && is_in(patch, name);
     if let Some(name) = names.iter().find(|name| !patches.iter().any(|patch| is_called(patch, name))) {
         return Err(format!("there is no {name}.patch in tests/sim/mutations"));
     }
@@ -110,7 +114,7 @@ fn choose(mut patches: Vec<PathBuf>, names: &[String]) -> Result<Vec<PathBuf>, S
 
 /// Returns whether only a cluster can detect a mutation.
 fn is_of_cluster(patch: &Path) -> bool {
-    [CLUSTER, GROWTH, TRANSACTIONS, TIER, MIRROR].iter().any(|folder| is_in(patch, folder))
+    FOLDERS.iter().any(|folder| is_in(patch, folder))
 }
 
 fn is_in(patch: &Path, folder: &str) -> bool {
@@ -125,11 +129,9 @@ fn workspace() -> io::Result<PathBuf> {
 fn patches(workspace: &Path) -> io::Result<Vec<PathBuf>> {
     let folder = workspace.join("tests/sim/mutations");
     let mut patches = patches_in(&folder)?;
-    patches.extend(patches_in(&folder.join(CLUSTER))?);
-    patches.extend(patches_in(&folder.join(GROWTH))?);
-    patches.extend(patches_in(&folder.join(TRANSACTIONS))?);
-    patches.extend(patches_in(&folder.join(TIER))?);
-    patches.extend(patches_in(&folder.join(MIRROR))?);
+    for name in FOLDERS {
+        patches.extend(patches_in(&folder.join(name))?);
+    }
     Ok(patches)
 }
 
@@ -145,6 +147,10 @@ fn patches_in(folder: &Path) -> io::Result<Vec<PathBuf>> {
 fn tests_about(patch: &str) -> [&'static str; 2] {
     if patch.contains("+++ b/shard/") {
         ["ringmain-shard", "store::tests::cluster"]
+    } else if patch.contains("+++ b/src/queues/") {
+        ["ringmain-queues", "tests::"]
+    } else if patch.contains("+++ b/src/coordinators/") {
+        ["ringmain-coordinators", "share"]
     } else {
         ["ringmain-server", "boot::"]
     }
@@ -165,7 +171,7 @@ fn words(
         let until = from + count.unwrap_or(SCENES_MAX);
         [CLUSTER, "--scenario", name, "--seeds", &format!("{from}..{until}")].map(str::to_owned).to_vec()
     } else if is_of_cluster(patch) {
-        let until = from + count.unwrap_or(CLUSTERS_MAX);
+        let until = from + count.unwrap_or(if is_in(patch, QUEUES) { QUEUE_SEEDS_MAX } else { CLUSTERS_MAX });
         vec![CLUSTER.to_owned(), "--seeds".to_owned(), format!("{from}..{until}")]
     } else {
         let count = count.unwrap_or(SEEDS_MAX);
@@ -175,6 +181,7 @@ fn words(
     words.extend(is_in(patch, TRANSACTIONS).then(|| "--transactions".to_owned()));
     words.extend(is_in(patch, TIER).then(|| "--tier".to_owned()));
     words.extend(is_in(patch, MIRROR).then(|| "--mirror".to_owned()));
+    words.extend(is_in(patch, QUEUES).then(|| "--queues".to_owned()));
     words.extend(["--jobs".to_owned(), jobs.to_string()]);
     words
 }
@@ -250,7 +257,7 @@ fn make(copy: &Path, patch: &Path, seeds: MutantSeeds) -> io::Result<Outcome> {
     if !tested.status.success() {
         return Ok(unusable("no seed has found it, and the unit tests cannot be run", &tested));
     }
-    for scenario in SCENARIOS {
+    for scenario in SCENARIOS.iter().filter(|_| !is_in(patch, QUEUES)) {
         match simulate(copy, &words_of(Some(scenario.name)))? {
             Outcome::Missed { .. } => {}
             other => return Ok(other.in_scenario(Some(scenario.name))),

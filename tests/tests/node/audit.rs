@@ -87,12 +87,19 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
             format!("{offsets} 0"),
         ),
         ("delete", "/v1/groups/{group}", "", r#"group "g" deleted"#.to_owned()),
+        ("post", "/v1/topics/{topic}/queues/{group}/receive", "", String::new()),
+        ("post", "/v1/topics/{topic}/queues/{group}/acknowledge", r#"{"accept":[RECEIPT]}"#, String::new()),
         ("delete", "/v1/topics/{topic}", "", r#"topic "t" deleted"#.to_owned()),
     ];
+    let mut receipt = String::new();
     for (method, route, body, expected) in &requests {
         let path = route.replace("{topic}", "t").replace("{group}", "g");
-        let response = send(&http, "auditor", &method.to_uppercase(), &path, body);
+        let response =
+            send(&http, "auditor", &method.to_uppercase(), &path, &body.replace("RECEIPT", &receipt));
         assert!(response.status < 300, "{method} {route}: {response:?}");
+        if route.ends_with("/receive") {
+            receipt = response.json()["jobs"][0]["receipt"].to_string();
+        }
         let log = String::from_utf8(std::mem::take(&mut *LOG.lock().unwrap())).unwrap();
         let own = log.lines().filter_map(|line| line.strip_suffix(r#" user="auditor" client=127.0.0.1"#));
         let changes: String = own.filter_map(|line| Some(line.split_once("audit: changed: ")?.1)).collect();

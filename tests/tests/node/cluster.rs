@@ -429,7 +429,7 @@ fn replicas_and_nodes_are_described_by_every_node_and_what_is_wrong_is_named() {
     );
     let reachable: Vec<bool> = told.nodes.iter().map(|node| node.reachable).collect();
     assert_eq!(reachable, [true, true, false]);
-    assert!(told.problems[0].contains("cannot be reached"), "{told:?}");
+    assert!(told.problems.iter().any(|problem| problem.contains("cannot be reached")), "{told:?}");
     assert!(told.nodes[1].address.ends_with(&cluster.peers[1].port.to_string()), "{told:?}");
 
     // Two nodes are down.

@@ -34,7 +34,7 @@ macro_rules! apis {
                 }
             }
 
-            /// Returns the versions that can be encoded and decoded: those of Kafka 4.1, and those that 4.4 clients start with.
+            /// Returns the versions that can be encoded and decoded: those of Kafka 4.1 (4.3 for share groups), and those that 4.4 clients start with.
             pub const fn versions(self) -> RangeInclusive<i16> {
                 match self {
                     $( Self::$api => $versions, )+
@@ -159,6 +159,20 @@ apis! {
     ListConfigResources = 74, versions 0..=1, flexible 0;
     /// Describes topics and their partitions, one page at a time.
     DescribeTopicPartitions = 75, versions 0..=0, flexible 0;
+    /// Joins, stays in or leaves a share group (KIP-932).
+    ShareGroupHeartbeat = 76, versions 1..=1, flexible 0;
+    /// Describes share groups and their members.
+    ShareGroupDescribe = 77, versions 1..=1, flexible 0;
+    /// Acknowledges records of a share group and acquires others.
+    ShareFetch = 78, versions 1..=2, flexible 0;
+    /// Acknowledges records of a share group.
+    ShareAcknowledge = 79, versions 1..=2, flexible 0;
+    /// Reads the start offsets and the lag of share groups.
+    DescribeShareGroupOffsets = 90, versions 0..=1, flexible 0;
+    /// Sets start offsets of an empty share group.
+    AlterShareGroupOffsets = 91, versions 0..=0, flexible 0;
+    /// Deletes an empty share group's state for some topics.
+    DeleteShareGroupOffsets = 92, versions 0..=0, flexible 0;
 }
 
 /// The first flexible version of an API that has none.

@@ -299,6 +299,8 @@ errors! {
     InvalidRegularExpression = 128, "INVALID_REGULAR_EXPRESSION";
     /// The client intended another cluster or node, and must start again from its bootstrap addresses.
     RebootstrapRequired = 129, "REBOOTSTRAP_REQUIRED";
+    /// The broker has too many share sessions.
+    ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED";
 }
 
 impl ErrorCode {

@@ -4,6 +4,7 @@
 //! which lets a client connect directly to the core that owns a partition. Responses on a connection are sent in request order. Produce
 //! requests with acks=0 get no response.
 
+mod api;
 pub mod cluster;
 pub mod drain;
 pub mod errors;
@@ -16,6 +17,7 @@ pub mod leaders;
 pub mod messages;
 pub mod mirror;
 pub mod permissions;
+pub mod queues;
 pub mod quotas;
 pub mod storage;
 pub mod transactions;

@@ -32,6 +32,7 @@ mod identity;
 mod inquiry;
 mod lease;
 mod progress;
+pub mod queues;
 mod replication;
 mod requests;
 mod transactions;
@@ -63,7 +64,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 16;
+pub const VERSION: u16 = 17;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -100,6 +101,8 @@ pub const STORAGE_VERSION: u16 = 14;
 pub const DRAIN_VERSION: u16 = 15;
 /// The first version with roles and encrypted topics.
 pub const SECURITY_VERSION: u16 = 16;
+/// The first version with share groups.
+pub const QUEUES_VERSION: u16 = 17;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -227,6 +230,10 @@ pub enum Kind {
     Tier = KINDS_FROM + 50,
     /// The sender is drained and should not be made a leader. It has no body, and is repeated with every heartbeat.
     Drained = KINDS_FROM + 51,
+    /// A share group request for the leader of a partition: [`queues::ShareRequest`].
+    ShareRequest = KINDS_FROM + 52,
+    /// The response to a share group request: [`queues::ShareResponse`].
+    ShareResponse = KINDS_FROM + 53,
 }
 
 impl Kind {
@@ -284,6 +291,8 @@ impl Kind {
         Self::AuthMode,
         Self::Tier,
         Self::Drained,
+        Self::ShareRequest,
+        Self::ShareResponse,
     ];
 
     /// Returns the wire encoding.
@@ -321,6 +330,7 @@ impl Kind {
                 | Self::Replicas
                 | Self::GroupAnswered
                 | Self::TransactionAnswered
+                | Self::ShareResponse
                 | Self::HeatTold
         )
     }
@@ -341,6 +351,7 @@ impl Kind {
             Self::SyncReport => SAFEGUARDS_VERSION,
             Self::Tier => STORAGE_VERSION,
             Self::Drained => DRAIN_VERSION,
+            Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

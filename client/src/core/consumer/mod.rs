@@ -19,7 +19,8 @@ pub use self::config::ConsumerConfig;
 pub use self::record::{Fetched, Position, Record};
 
 use self::due::FetchSchedule;
-use self::record::{next_offset, read_batch};
+use self::record::next_offset;
+pub(super) use self::record::read_batch;
 use super::Topic;
 use super::backoff::Jitter;
 use super::group::Partition;

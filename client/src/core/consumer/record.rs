@@ -99,7 +99,7 @@ pub(super) fn next_offset(batches: &[u8], wanted: Offset) -> Result<Offset, Clie
 }
 
 /// Removes the first batch from `batches`. Returns the offset after it and its records from `wanted` on.
-pub(super) fn read_batch(
+pub(in crate::core) fn read_batch(
     batches: &mut Bytes,
     topic: &Arc<str>,
     partition: PartitionIndex,

@@ -15,11 +15,9 @@ mod requests;
 use core::time::Duration;
 use std::ops::Range;
 
-use bytes::Bytes;
 use ringmain_wire::ids::Offset;
 
 use super::{ClientCore, ConsumerKey, RequestId};
-use crate::error::ClientError;
 
 pub(crate) use self::lines::{KeyedQueue, Line};
 pub(crate) use self::loans::{Lease, Standing};
@@ -28,7 +26,7 @@ pub(crate) use self::member::{Member, MemberSettings, PartitionCounts, SideTask,
 pub use self::positions::Uncommitted;
 pub(crate) use self::positions::{Partition, StartOffset};
 pub use self::provenance::Provenance;
-pub(crate) use self::requests::{Asked, GroupRequests, Question, RequestWithPayload};
+pub(crate) use self::requests::{Asked, GroupOutcome, GroupRequests, Question, RequestWithPayload};
 
 impl ClientCore {
     /// Sends a group request, on the connection of `member` if one is given.
@@ -44,6 +42,11 @@ impl ClientCore {
         id
     }
 
+    /// Returns a key that gives [`ClientCore::ask_group`] a separate connection, until [`ClientCore::close_consumer`].
+    pub(crate) const fn new_group_lane(&mut self) -> ConsumerKey {
+        ConsumerKey(self.next_key())
+    }
+
     /// Returns offsets without records, such as markers and aborted transactions, that a consumer has skipped since the last call.
     pub(crate) fn poll_skipped(&mut self, consumer: ConsumerKey) -> Option<(Partition, Range<Offset>)> {
         self.consumers.get_mut(&consumer)?.poll_skipped()
@@ -55,7 +58,7 @@ impl ClientCore {
     }
 
     /// Returns the next response to [`ClientCore::ask_group`].
-    pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
+    pub(crate) fn poll_group_response(&mut self) -> Option<(RequestId, GroupOutcome)> {
         self.groups.poll_answer()
     }
 }

@@ -1,6 +1,7 @@
 //! The origin of a dead letter, stored in headers appended to the record's own.
 
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
+use ringmain_wire::native::queues::dead_letter;
 
 use crate::core::Record;
 
@@ -16,8 +17,8 @@ const NAMES: [&str; 6] = [
 /// Longer reasons are truncated.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// Where a dead letter came from, which group failed to process it, and why. Each field is a text header named `dead-letter.` plus the
-/// field's name.
+/// Where a dead letter came from, which group failed to process it, and why. The fields are text headers: `dead-letter.*` from
+/// [`DeadLetters`](crate::DeadLetters), or Kafka's `__dlq.errors.*` from a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Provenance {
@@ -27,21 +28,34 @@ pub struct Provenance {
     pub partition: PartitionIndex,
     /// Its original offset.
     pub offset: Offset,
-    /// Its original timestamp.
+    /// Its original timestamp, or the dead letter's own if a queue wrote it.
     pub timestamp: TimestampMs,
     /// The group that failed to process it.
     pub group: String,
     /// The reason, truncated to 1,024 bytes.
     pub reason: String,
+    /// How often a queue delivered it.
+    pub delivery_count: Option<u16>,
 }
 
 impl Provenance {
     /// Parses a dead letter's headers, using the latest set if it was dead-lettered more than once. Returns `None` for any other record.
     pub fn of(envelope: &Record) -> Option<Self> {
-        let [topic, partition, offset, timestamp, group, reason] = NAMES.map(|wanted| {
-            let (_, value) = envelope.headers.iter().rfind(|(name, _)| name == wanted.as_bytes())?;
-            str::from_utf8(value.as_deref()?).ok()
-        });
+        let position =
+            |wanted: &str| envelope.headers.iter().rposition(|(name, _)| name == wanted.as_bytes());
+        let text = |name: &str| str::from_utf8(envelope.headers[position(name)?].1.as_deref()?).ok();
+        if position(dead_letter::TOPIC) > position(NAMES[0]) {
+            return Some(Self {
+                topic: text(dead_letter::TOPIC)?.to_owned(),
+                partition: PartitionIndex(text(dead_letter::PARTITION)?.parse().ok()?),
+                offset: Offset(text(dead_letter::OFFSET)?.parse().ok()?),
+                timestamp: envelope.timestamp,
+                group: text(dead_letter::GROUP)?.to_owned(),
+                reason: text(dead_letter::MESSAGE).unwrap_or_default().to_owned(),
+                delivery_count: text(dead_letter::DELIVERY_COUNT).and_then(|count| count.parse().ok()),
+            });
+        }
+        let [topic, partition, offset, timestamp, group, reason] = NAMES.map(text);
         Some(Self {
             topic: topic?.to_owned(),
             partition: PartitionIndex(partition?.parse().ok()?),
@@ -49,6 +63,7 @@ impl Provenance {
             timestamp: TimestampMs(timestamp?.parse().ok()?),
             group: group?.to_owned(),
             reason: reason?.to_owned(),
+            delivery_count: None,
         })
     }
 
@@ -98,6 +113,7 @@ mod tests {
             timestamp: TimestampMs(1_000),
             group: "billing".into(),
             reason: "no such customer".into(),
+            delivery_count: None,
         };
         assert_eq!(Provenance::of(&envelope), Some(expected));
         let again = Provenance::of(&bury(envelope, "retries", &"€".repeat(400))).unwrap();

@@ -12,6 +12,9 @@ use crate::core::links::Lane;
 use crate::core::{ConsumerKey, Purpose, RequestId};
 use crate::error::ClientError;
 
+/// The body and payload of a response, or the error.
+pub(crate) type GroupOutcome = Result<(Bytes, Bytes), ClientError>;
+
 /// A request waiting to be sent, with the type of its body erased.
 pub(crate) trait Question: fmt::Debug + Send {
     /// Returns the request's API.
@@ -60,7 +63,7 @@ impl<T: Body + fmt::Debug + Send> Question for RequestWithPayload<T> {
 #[derive(Debug, Default)]
 pub(crate) struct GroupRequests {
     pending: BTreeMap<RequestId, Pending>,
-    responses: VecDeque<(RequestId, Result<Bytes, ClientError>)>,
+    responses: VecDeque<(RequestId, GroupOutcome)>,
 }
 
 #[derive(Debug)]
@@ -110,7 +113,7 @@ impl GroupRequests {
     }
 
     /// Handles the broker's response.
-    pub(in crate::core) fn handle_response(&mut self, id: RequestId, body: Result<Bytes, ClientError>) {
+    pub(in crate::core) fn handle_response(&mut self, id: RequestId, body: GroupOutcome) {
         if self.pending.remove(&id).is_some() {
             self.responses.push_back((id, body));
         }
@@ -139,7 +142,7 @@ impl GroupRequests {
     }
 
     /// Returns the next completed request.
-    pub(in crate::core) fn poll_answer(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
+    pub(in crate::core) fn poll_answer(&mut self) -> Option<(RequestId, GroupOutcome)> {
         self.responses.pop_front()
     }
 

@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use crate::core::ConsumerKey;
-use crate::core::group::{Asked, Question};
+use crate::core::group::{Asked, GroupOutcome, Question};
 use crate::driver::{CancelGuard, Client, Phase};
 use crate::error::ClientError;
 
@@ -181,6 +181,16 @@ impl Client {
         request: Box<dyn Question>,
         timeout: Duration,
     ) -> Result<Bytes, ClientError> {
+        Ok(self.wait_for_frame(member, request, timeout).await?.0)
+    }
+
+    /// Like `wait_for_response`, but also returns the response's payload.
+    pub(in crate::driver) async fn wait_for_frame(
+        &self,
+        member: Option<ConsumerKey>,
+        request: Box<dyn Question>,
+        timeout: Duration,
+    ) -> GroupOutcome {
         let (sender, receiver) = oneshot::channel();
         let id = self.shared().command(|state, now| {
             if matches!(state.phase, Phase::Closed) {

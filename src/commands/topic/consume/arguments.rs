@@ -5,6 +5,7 @@ use ringmain_client::Start;
 use ringmain_metadata::controller::PARTITIONS_MAX;
 
 use super::position::{From, To};
+use super::queue::Ack;
 use super::template::Template;
 use crate::common::BrokerArguments;
 use crate::failure::Failure;
@@ -24,6 +25,7 @@ Examples:
   ringmain topic consume orders --from @-1h -f '%T %p/%o %k: %v\\n'
   ringmain topic consume orders -n 1 --format json
   ringmain topic consume orders --group billing  # as a group member
+  ringmain topic consume mails --queue mailers   # as a worker of a queue
 
 Template: %t topic, %p partition, %o offset, %k key, %v or %s value, %T timestamp in milliseconds, %h headers, \
 %K and %S lengths of key and value (-1: null), %% percent; \\n \\t \\r \\\\ \\xNN")]
@@ -57,6 +59,13 @@ pub struct ConsumeArguments {
     /// has no committed offset.
     #[arg(long, value_name = "GROUP", conflicts_with_all = ["partitions", "to"])]
     pub(super) group: Option<String>,
+    /// Work on this queue (share group): each record is a job for one worker, and is acknowledged once it is printed. -e then stops when
+    /// all jobs are finished.
+    #[arg(long, value_name = "GROUP", conflicts_with_all = ["partitions", "from", "to", "group"])]
+    pub(super) queue: Option<String>,
+    /// How to acknowledge the jobs of --queue [default: accept].
+    #[arg(long, value_name = "HOW", requires = "queue", conflicts_with_all = ["partitions", "from", "to", "group"])]
+    pub(super) ack: Option<Ack>,
     /// How each record is printed, nothing appended [default: the value and a newline].
     #[arg(short = 'f', long, value_name = "TEMPLATE", value_parser = Template::parse, allow_hyphen_values = true)]
     pub(super) template: Option<Template>,

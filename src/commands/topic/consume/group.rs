@@ -17,15 +17,15 @@ use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::stdout_closed;
-use crate::session::{Interrupts, TIMEOUT_DEFAULT, reporting_silence, with_client};
+use crate::session::{Interrupts, RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, reporting_silence, with_client};
 use crate::topic::unknown::explain;
 
 /// The interval between checks whether the end offsets have been reached.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
 const ASSIGNMENT_WARN_AFTER: Duration = Duration::from_secs(10);
 /// How long an interrupted command waits for the printed records to be committed.
-const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Prints the records of the assigned partitions until the requested end or an interrupt.
 pub(super) fn run(
@@ -86,6 +86,10 @@ pub(super) fn run(
         };
         // Records that were not printed are not committed, so other members receive them again.
         let ended = ended.and(printer.flush());
+        if matches!(ended, Err(Failure::Reported(_))) && is_queue(&client, group).await {
+            return Err(Failure::failed("not_a_consumer_group", format!("group {group:?} is a queue"))
+                .hint("use --queue instead of --group"));
+        }
         let is_done = ended.is_ok();
         let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
         let untaken =
@@ -97,6 +101,10 @@ pub(super) fn run(
         };
         ended.and(left.map_err(Failure::from))
     })
+}
+
+async fn is_queue(client: &Client, group: &str) -> bool {
+    matches!(timeout(RESPONSE_TIMEOUT, client.describe_queue(group)).await, Ok(Ok(_)))
 }
 
 struct GroupConsumption<'a> {

@@ -6,6 +6,7 @@ mod group;
 mod lookup;
 mod position;
 mod printer;
+mod queue;
 mod template;
 
 use std::collections::BTreeMap;
@@ -51,6 +52,9 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
         (None, Format::Json) => RecordFormat::Json,
         (None, Format::Text) => RecordFormat::Value,
     };
+    if let Some(queue) = &arguments.queue {
+        return queue::run(arguments, queue, form, format);
+    }
     if let Some(group) = &arguments.group {
         return group::run(arguments, group, form, format);
     }

@@ -3,12 +3,12 @@
 use std::fs::File;
 use std::io::Write;
 
-use ringmain_admin::documents::RecordDocument;
+use ringmain_admin::documents::{JobDocument, RecordDocument};
 use ringmain_client::Record;
 
 use super::template::Template;
 use crate::failure::Failure;
-use crate::output::unbuffered_stdout;
+use crate::output::{unbuffered_stdout, write_document};
 
 /// The buffer is flushed when it reaches this size.
 const BUFFER_BYTES: usize = 64 * 1024;
@@ -46,6 +46,18 @@ impl Printer {
     pub(super) fn print(&mut self, record: &Record) -> Result<(), Failure> {
         render(&self.form, record, &mut self.buffer);
         if self.buffer.len() >= BUFFER_BYTES { self.flush() } else { Ok(()) }
+    }
+
+    /// Writes one job immediately.
+    ///
+    /// # Errors
+    /// Returns an error if writing to stdout fails.
+    pub(super) fn print_job(&mut self, record: &Record, delivery_count: u16) -> Result<(), Failure> {
+        if matches!(self.form, RecordFormat::Json) {
+            return write_document(&JobDocument::new(record, delivery_count, None));
+        }
+        self.print(record)?;
+        self.flush()
     }
 
     /// Writes the buffered records.

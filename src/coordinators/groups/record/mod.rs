@@ -1,13 +1,14 @@
 //! The record format of the topic `__consumer_offsets`, byte for byte as Kafka 4 writes it, so that tools that read the topic work.
 //!
 //! Values are written in version 3, which every tool reads, and are read in all versions up to 4, which Kafka writes since 4.2. A key
-//! begins with the record type: 0 and 1 for an offset, 2 for a classic protocol group, 3 to 8 for a consumer protocol group. Other kinds of
-//! groups (KIP-932) have higher types, which are skipped. A record without a value is a tombstone.
+//! begins with the record type: 0 and 1 for an offset, 2 for a classic protocol group, 3 to 8 for a consumer protocol group. Share groups
+//! have types of their own (`share`), and all others are skipped. A record without a value is a tombstone.
 //!
 //! An offset's topic id is stored in a header, because values have a field for it only since version 4.
 
 mod consumer;
 mod fields;
+mod share;
 
 use core::fmt;
 use core::time::Duration;
@@ -15,10 +16,11 @@ use core::time::Duration;
 use bytes::Bytes;
 pub(super) use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_wire::batch::{RecordReader, edit_values};
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 pub(super) use self::consumer::ConsumerRecord;
 use self::fields::{Reader, Writer};
+pub(super) use self::share::{ShareRecord, StoredPartition};
 use super::uncertain_offsets::GroupOffsetKey;
 use super::{Committed, Name};
 
@@ -49,6 +51,13 @@ pub enum Record {
         group: Name,
         /// The part of the group's state that changed.
         record: ConsumerRecord,
+    },
+    /// A record of a share group.
+    Share {
+        /// The group.
+        group: Name,
+        /// The record.
+        record: ShareRecord,
     },
 }
 
@@ -126,7 +135,10 @@ impl Record {
     /// Returns the group that the record belongs to.
     pub(super) fn group(&self) -> &Name {
         match self {
-            Self::Offset { group, .. } | Self::Group { group, .. } | Self::Consumer { group, .. } => group,
+            Self::Offset { group, .. }
+            | Self::Group { group, .. }
+            | Self::Consumer { group, .. }
+            | Self::Share { group, .. } => group,
         }
     }
 
@@ -175,6 +187,7 @@ impl Record {
                 (key.finish(), generation.as_ref().map(encode_generation))
             }
             Self::Consumer { group, record } => record.encode(group),
+            Self::Share { group, record } => record.encode(group),
         }
     }
 
@@ -193,6 +206,9 @@ impl Record {
             let generation = value.map(decode_generation).transpose()?;
             return Ok(Some(Self::Group { group, generation }));
         }
+        if let Some((group, record)) = ShareRecord::decode(kind, &mut key, value)? {
+            return Ok(Some(Self::Share { group, record }));
+        }
         let record = ConsumerRecord::decode(kind, &mut key, value)?;
         Ok(record.map(|(group, record)| Self::Consumer { group, record }))
     }
@@ -200,7 +216,10 @@ impl Record {
 
 /// Returns a batch of this topic in which committed offsets name no leader epoch, or `None` if it is malformed. For another cluster: a
 /// consumer that has seen an epoch ignores leaders with a lower one.
-pub fn without_leader_epochs(batch: &[u8]) -> Option<Vec<u8>> {
+///
+/// The states of share groups lose their epochs too, and are limited to `end_of` their partitions. A backup may have an older version of a
+/// partition that was unavailable, whose later offsets then belong to new records.
+pub fn for_restored_cluster(batch: &[u8], end_of: impl Fn(PartitionId) -> Offset) -> Option<Vec<u8>> {
     /// The position of the epoch in a value: after the version and the offset.
     const EPOCH: core::ops::Range<usize> = 10..14;
     let number = |bytes: &[u8]| bytes.first_chunk().map(|number| i16::from_be_bytes(*number));
@@ -210,6 +229,14 @@ pub fn without_leader_epochs(batch: &[u8]) -> Option<Vec<u8>> {
             && let Some(epoch) = value.get_mut(EPOCH)
         {
             epoch.copy_from_slice(&(-1_i32).to_be_bytes());
+        } else if number(key) == Some(share::PARTITION_KEY)
+            && let Ok(Some(Record::Share {
+                record: ShareRecord::Partition(partition, Some(mut stored)), ..
+            })) = Record::decode(key, Some(value))
+        {
+            stored.state.next = stored.state.next.min(end_of(partition));
+            stored.state.leader_epoch = LeaderEpoch(-1);
+            value.iter_mut().zip(stored.encode()).for_each(|(byte, new)| *byte = new);
         }
     };
     edit_values(&RecordReader::new(batch, super::BATCH_BYTES_MAX).ok()?, edit).ok()

@@ -146,6 +146,7 @@ impl ShardHost {
         self.state.growth.relocation.wait(here);
         self.groups.note_moved();
         self.transactions.note_moved();
+        self.data.queues.note_moved();
         if let LayoutChange::Forget(node) = change {
             self.state.forget_node(*node);
         }

@@ -3,10 +3,10 @@ use std::collections::BTreeSet;
 use ringmain_shard::event::Listener;
 use ringmain_wire::kafka::{
     Request, add_offsets_to_txn, alter_client_quotas, alter_configs, alter_partition_reassignments,
-    alter_user_scram_credentials, create_acls, create_partitions, create_topics, delete_acls, delete_groups,
-    delete_records, delete_topics, describe_transactions, elect_leaders, incremental_alter_configs,
-    init_producer_id, join_group, leave_group, metadata, offset_commit, offset_delete, txn_offset_commit,
-    write_txn_markers,
+    alter_share_group_offsets, alter_user_scram_credentials, create_acls, create_partitions, create_topics,
+    delete_acls, delete_groups, delete_records, delete_share_group_offsets, delete_topics,
+    describe_transactions, elect_leaders, incremental_alter_configs, init_producer_id, join_group,
+    leave_group, metadata, offset_commit, offset_delete, txn_offset_commit, write_txn_markers,
 };
 
 use super::*;
@@ -132,6 +132,24 @@ impl AuditedNode {
         self.expect(&delete, &[r#"group "billing" deleted"#]);
     }
 
+    fn share_groups(&mut self) {
+        let (group_id, topic_name) = ("mailers", "orders");
+        let partition = |partition_index| alter_share_group_offsets::RequestPartition {
+            partition_index,
+            start_offset: 1,
+        };
+        let topics = vec![alter_share_group_offsets::RequestTopic {
+            topic_name,
+            partitions: [0, 9].map(partition).to_vec(),
+        }];
+        let alter = alter_share_group_offsets::AlterShareGroupOffsetsRequest { group_id, topics };
+        let topics = vec![delete_share_group_offsets::RequestTopic { topic_name }];
+        let delete = delete_share_group_offsets::DeleteShareGroupOffsetsRequest { group_id, topics };
+        self.expect(&delete, &[]);
+        self.expect(&alter, &[r#"offsets of share group "mailers" set: "orders"/0 to 1"#]);
+        self.expect(&delete, &[r#"offsets of share group "mailers" deleted: "orders""#]);
+    }
+
     fn transactions(&mut self) {
         let (transactional_id, group_id) = ("payer", "billing");
         let init = init_producer_id::InitProducerIdRequest {
@@ -255,6 +273,7 @@ fn every_audited_api_writes_its_lines_even_if_the_client_disconnects() {
     audited.topics();
     audited.settings();
     audited.groups();
+    audited.share_groups();
     audited.transactions();
     audited.access();
     audited.layout();

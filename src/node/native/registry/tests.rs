@@ -12,6 +12,7 @@ use ringmain_wire::native::messages::{
     AddPartitionsRequest, AlterTopicRequest, ConfigEntry, CreateTopicRequest, DeleteTopicRequest,
 };
 use ringmain_wire::native::permissions::AlterAclsRequest;
+use ringmain_wire::native::queues::{QueueAction, QueueGroupRequest};
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject};
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
@@ -99,6 +100,13 @@ impl Audited {
         self.expect(Api::LeaveGroup, &leave, r#"members of group "billing" removed: "one""#);
         self.lines(Api::CommitOffsets, &commit());
         self.expect(Api::DeleteGroup, &DeleteGroupRequest { group: group() }, r#"group "billing" deleted"#);
+        let partition =
+            self.node.shard(0).catalog().by_name("orders").unwrap().partition_ids().next().unwrap();
+        let seek = QueueGroupRequest {
+            group: "mailers".to_owned(),
+            action: QueueAction::AlterOffsets(vec![(partition, Offset(0))]),
+        };
+        self.expect(Api::QueueGroup, &seek, r#"offsets of share group "mailers" set: "orders"/0 to 0"#);
     }
 
     fn transactions(&mut self) {

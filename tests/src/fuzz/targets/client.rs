@@ -290,6 +290,8 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::UndeleteTopic
         | Api::PurgeTopic
         | Api::Drain
+        | Api::QueueFetch
+        | Api::QueueGroup
         | Api::InitTransactions
         | Api::ProduceInTransaction
         | Api::CommitInTransaction

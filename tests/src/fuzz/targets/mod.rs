@@ -12,6 +12,7 @@ pub(super) mod log;
 pub(super) mod metadata;
 pub(super) mod names;
 pub(super) mod peer;
+mod queues;
 pub(super) mod records;
 pub(super) mod segment;
 pub(super) mod state;

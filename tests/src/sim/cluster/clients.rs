@@ -18,6 +18,7 @@ use super::joining::APPLICANTS;
 use super::node::WALL_BEGINS;
 use super::plan::Fault;
 use super::probes::is_probe;
+use super::queues::is_worker;
 use super::topics::{OPERATOR, partition_of, place_of};
 use super::transactions::is_call;
 use super::wires::{Dial, Who, find};
@@ -425,6 +426,9 @@ impl World {
     }
 
     pub(super) fn client_connected(&mut self, index: usize, name: ConnectionId, wire: u64) {
+        if is_worker(name) {
+            return self.worker_connected(name, wire);
+        }
         if is_probe(name) {
             return self.probe_connected(name, wire);
         }
@@ -441,6 +445,9 @@ impl World {
     }
 
     pub(super) fn client_refused(&mut self, index: usize, name: ConnectionId) {
+        if is_worker(name) {
+            return self.worker_closed(name);
+        }
         if is_probe(name) {
             return self.probe_closed(name);
         }
@@ -456,6 +463,9 @@ impl World {
     }
 
     pub(super) fn client_sent(&mut self, index: usize, name: ConnectionId) {
+        if is_worker(name) {
+            return self.worker_sent(name);
+        }
         if is_probe(name) {
             return self.probe_sent(name);
         }
@@ -470,6 +480,9 @@ impl World {
     }
 
     pub(super) fn client_received(&mut self, index: usize, name: ConnectionId, bytes: &[u8]) {
+        if is_worker(name) {
+            return self.worker_received(name, bytes);
+        }
         if is_probe(name) {
             return self.probe_received(name, bytes);
         }
@@ -485,6 +498,9 @@ impl World {
     }
 
     pub(super) fn client_closed(&mut self, index: usize, name: ConnectionId) {
+        if is_worker(name) {
+            return self.worker_closed(name);
+        }
         if is_probe(name) {
             return self.probe_closed(name);
         }

@@ -10,7 +10,7 @@ use tracing_subscriber::filter::LevelFilter;
 
 use super::scenarios::{SCENARIOS, Scenario};
 use super::{
-    ClusterOutcome, growth, identity, mirror, run, run_growing, run_scenario, run_transactions, tier,
+    ClusterOutcome, growth, identity, mirror, queues, run, run_growing, run_scenario, run_transactions, tier,
     transactions, wanted,
 };
 
@@ -31,6 +31,8 @@ struct Arguments {
     tier: bool,
     /// Whether the cluster is a mirror.
     mirror: bool,
+    /// Whether workers take jobs from a queue.
+    queues: bool,
 }
 
 /// The combined result of many seeds.
@@ -58,6 +60,7 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         && !arguments.identity
         && !arguments.tier
         && !arguments.mirror
+        && !arguments.queues
     {
         // Also list the situations that never occurred.
         for (what, _) in wanted() {
@@ -82,8 +85,14 @@ pub fn main(words: impl Iterator<Item = String>) -> Option<ExitCode> {
         growth::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
     } else if arguments.identity {
         identity::WANTED.into_iter().filter(|what| number >= 300 && !total.met.contains_key(what)).collect()
-    } else if arguments.tier || arguments.mirror {
-        let wanted = if arguments.tier { &tier::WANTED[..] } else { &mirror::WANTED };
+    } else if arguments.tier || arguments.mirror || arguments.queues {
+        let wanted = if arguments.tier {
+            &tier::WANTED[..]
+        } else if arguments.mirror {
+            &mirror::WANTED[..]
+        } else {
+            &queues::WANTED
+        };
         let due = wanted.iter().filter(|&&(_, within)| within <= number).map(|&(what, _)| what);
         due.filter(|what| !total.met.contains_key(what)).collect()
     } else if arguments.transacts {
@@ -119,6 +128,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         identity: false,
         tier: false,
         mirror: false,
+        queues: false,
     };
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -137,6 +147,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--identity" => arguments.identity = true,
             "--tier" => arguments.tier = true,
             "--mirror" => arguments.mirror = true,
+            "--queues" => arguments.queues = true,
             "--all" => arguments.goes_on = true,
             seed => {
                 let seed = seed.parse().ok()?;
@@ -144,8 +155,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             }
         }
     }
-    let Arguments { grows, transacts, identity, tier, mirror, scenario, .. } = arguments;
-    let kinds = [grows || scenario.is_some(), transacts, identity, tier, mirror];
+    let Arguments { grows, transacts, identity, tier, mirror, queues, scenario, .. } = arguments;
+    let kinds = [grows || scenario.is_some(), transacts, identity, tier, mirror, queues];
     let is_one_kind = kinds.into_iter().filter(|&is_chosen| is_chosen).count() <= 1;
     (is_one_kind && !arguments.seeds.is_empty() && arguments.jobs > 0).then_some(arguments)
 }
@@ -168,6 +179,7 @@ fn run_many(arguments: &Arguments) -> Total {
                         None if arguments.identity => identity::run(seed),
                         None if arguments.tier => tier::run(seed),
                         None if arguments.mirror => mirror::run(seed),
+                        None if arguments.queues => queues::run(seed),
                         None => run(seed),
                     };
                     let mut total = total.lock().expect("no thread panics with the totals in hand");

@@ -8,7 +8,7 @@
 //! [history](crate::history) is checked. Some runs create and delete `topics`, `growth` adds and removes nodes and replicas, and
 //! `transactions` adds transactional clients. `scenarios` replay known data losses of other systems; one of them needs a `recovery`. A
 //! `rush` makes a partition hot. In `identity` runs, addresses change and disks are copied. `probes` query stale nodes for
-//! `deleted_topics`, and for `access` that the cluster has forbidden.
+//! `deleted_topics`, and for `access` that the cluster has forbidden. `queues` adds the workers of a share group.
 
 mod access;
 mod agreement;
@@ -31,6 +31,7 @@ mod older;
 mod outage;
 mod plan;
 mod probes;
+mod queues;
 mod recovery;
 mod replacement;
 #[cfg(test)]
@@ -138,6 +139,8 @@ enum SimEvent {
     Change,
     /// An event of the transactional workload.
     Transact(transactions::Happening),
+    /// An event of the queue workload.
+    Queue(queues::Event),
     /// The next step of an `outage`.
     Outage,
     /// The next step of a `replacement`.
@@ -209,6 +212,7 @@ struct World {
     changes: growth::Changes,
     transactions: transactions::Transactions,
     probes: probes::Probes,
+    queues: queues::Queues,
     tier: Option<tier::Tier>,
     history: History,
     agreement: Agreement,
@@ -364,6 +368,7 @@ impl World {
             changes: growth::Changes::default(),
             transactions: transactions::Transactions::default(),
             probes: probes::Probes::default(),
+            queues: queues::Queues::default(),
             tier: None,
             history: History::default(),
             agreement: Agreement::default(),
@@ -475,6 +480,7 @@ impl World {
             SimEvent::Change => self.change(),
             SimEvent::Transact(happening) => return self.transact(happening),
             SimEvent::Probe(happening) => return self.handle_probe(happening),
+            SimEvent::Queue(event) => return self.handle_queue_event(event),
             SimEvent::PutBack => self.put_back_if_noticed(),
             SimEvent::Scene { number } => self.play(number),
             SimEvent::Recover { scene } => return self.wait_for_recovery(scene),
@@ -500,8 +506,8 @@ impl World {
             Phase::Reading { until } => (until, self.describe_unread_records()),
             Phase::Active | Phase::Done => return Ok(()),
         };
-        let left =
-            left.or_else(|| self.describe_pending_transactions()).or_else(|| self.describe_mirror_lag());
+        let left = left.or_else(|| self.describe_pending_transactions());
+        let left = left.or_else(|| self.describe_mirror_lag()).or_else(|| self.describe_unfinished_jobs());
         self.acknowledged.note(self.now, self.history.acknowledged());
         self.copied.note(self.now, judge::records_on_replicas(&self.nodes));
         match left {

@@ -411,6 +411,7 @@ impl World {
         self.watch_tier(node, shard_index)?;
         self.watch(node, shard_index)?;
         self.watch_transactions(node, shard_index)?;
+        self.watch_queue(node, shard_index)?;
         for effect in effects.drain(..) {
             if !self.nodes[node].is_up(start) || self.nodes[node].shards[shard_index].has_stopped {
                 return Ok(());

@@ -38,6 +38,8 @@ pub(super) const fn is_probe(name: ConnectionId) -> bool {
 pub(super) enum Purpose {
     Topic(deleted_topics::Stage),
     Access(access::Stage),
+    /// The share group is described.
+    Queue,
     /// The transient topic with this number is undeleted.
     Undelete {
         number: usize,
@@ -146,7 +148,7 @@ impl World {
                 let Some(&Probe { node, purpose, .. }) = self.probes.open.get(&name) else { return Ok(()) };
                 match purpose {
                     Purpose::Topic(stage) => self.before_topic_probe(stage),
-                    Purpose::Undelete { .. } => {}
+                    Purpose::Undelete { .. } | Purpose::Queue => {}
                     Purpose::Access(stage) => self.before_access_probe(stage),
                 }
                 let from = Who::Client { client: 0, name: ConnectionId(name) };
@@ -166,6 +168,7 @@ impl World {
                         Ok(())
                     }
                     Purpose::Access(stage) => self.judge_access_probe(node, stage, response.is_some()),
+                    Purpose::Queue => self.check_queue_description(response.as_deref()),
                 }
             }
         }

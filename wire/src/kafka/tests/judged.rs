@@ -55,7 +55,10 @@ fn judge(judged: &Judged<'_>) {
                 check_version(judged, version, &entropy, cut);
             } else {
                 // All other APIs end at the versions of Kafka 4.1.
-                assert_eq!((api, version), (Api::ApiVersions, 5));
+                assert!(matches!(
+                    (api, version),
+                    (Api::ApiVersions, 5) | (Api::ShareFetch | Api::ShareAcknowledge, 2) | (Api::DescribeShareGroupOffsets, 1)
+                ));
             }
         }
     });
@@ -207,4 +210,11 @@ judged! {
     consumer_group_describe: ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse;
     list_config_resources: ListConfigResourcesRequest, ListConfigResourcesResponse;
     describe_topic_partitions: DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse;
+    share_group_heartbeat: ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse;
+    share_group_describe: ShareGroupDescribeRequest, ShareGroupDescribeResponse;
+    share_fetch: ShareFetchRequest, ShareFetchResponse;
+    share_acknowledge: ShareAcknowledgeRequest, ShareAcknowledgeResponse;
+    describe_share_group_offsets: DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse;
+    alter_share_group_offsets: AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse;
+    delete_share_group_offsets: DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse;
 }

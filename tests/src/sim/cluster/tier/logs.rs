@@ -54,7 +54,7 @@ pub(in super::super) enum Outcome {
 }
 
 /// Returns the records of a batch. A marker has none.
-pub(super) fn records_of(batch: &[u8]) -> Vec<(Offset, Content)> {
+pub(in super::super) fn records_of(batch: &[u8]) -> Vec<(Offset, Content)> {
     let reader = RecordReader::new(batch, 1 << 20).expect("batches stay as they were sent");
     if reader.header().is_control() {
         return Vec::new();
@@ -83,7 +83,7 @@ pub(super) fn compare_values<'a>(
 
 impl Logs {
     /// Takes note of a replica after its shard's iteration. Returns whether the metadata or a log start has changed.
-    pub(super) fn watch(&mut self, now: u64, replica: &Partition) -> bool {
+    pub(in super::super) fn watch(&mut self, now: u64, replica: &Partition) -> bool {
         let (log, end) = (self.partitions.entry(replica.id()).or_default(), replica.end());
         if end > log.end
             && let Some(epoch) = replica.epochs().at(Offset(end.get() - 1))
@@ -157,7 +157,7 @@ impl Log {
     }
 
     /// Returns when the record at `offset` was committed, if it was.
-    pub(super) fn committed_at(&self, offset: Offset) -> Option<u64> {
+    pub(in super::super) fn committed_at(&self, offset: Offset) -> Option<u64> {
         self.commits.range(offset.plus(1)..).next().map(|(_, &(_, at))| at)
     }
 }

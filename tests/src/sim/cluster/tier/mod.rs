@@ -7,7 +7,7 @@ mod bucket;
 mod checks;
 pub(super) mod logs;
 mod restore;
-mod workload;
+pub(super) mod workload;
 
 use core::sync::atomic::{AtomicBool, Ordering};
 use core::task::{Context, Poll, Waker};

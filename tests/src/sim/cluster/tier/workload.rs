@@ -48,7 +48,7 @@ impl Workload {
     }
 }
 
-fn entry(key: &str, value: impl ToString) -> ConfigEntry {
+pub(in super::super) fn entry(key: &str, value: impl ToString) -> ConfigEntry {
     ConfigEntry { key: key.to_owned(), value: value.to_string() }
 }
 
@@ -137,13 +137,18 @@ impl World {
     }
 }
 
-fn create_compacted() -> Bytes {
-    let configs = vec![
+/// Returns the settings of a topic that is compacted as early as possible.
+pub(in super::super) fn compaction_configs() -> Vec<ConfigEntry> {
+    vec![
         entry("cleanup.policy", "compact"),
         entry("segment.ms", 100),
         entry("delete.retention.ms", 0),
         entry("min.cleanable.dirty.ratio", 0),
-    ];
-    let request = CreateTopicRequest { configs, ..CreateTopicRequest::new(COMPACTED, 1) };
+    ]
+}
+
+fn create_compacted() -> Bytes {
+    let request =
+        CreateTopicRequest { configs: compaction_configs(), ..CreateTopicRequest::new(COMPACTED, 1) };
     frame::encode(Api::CreateTopic.number(), false, 0, 0, &request, 0)
 }

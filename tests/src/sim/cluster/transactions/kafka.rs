@@ -48,7 +48,7 @@ fn named(by: Holder) -> (String, i64, i16) {
     (id_name(by.id), by.incarnation.producer.get(), by.incarnation.epoch.get())
 }
 
-fn framed<'a>(request: &impl Request<'a>, version: i16) -> Bytes {
+pub(in super::super) fn framed<'a>(request: &impl Request<'a>, version: i16) -> Bytes {
     request.encode(0, "simulated", version).into_bytes()
 }
 
@@ -155,12 +155,12 @@ pub(super) fn request(ask: &Ask, dialect: Dialect) -> Bytes {
 }
 
 /// Takes the next complete response, without its size prefix.
-pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
+pub(in super::super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     let (_, length) = frame::split(received, u32::MAX).expect("nodes say what can be read")?;
     Some(received.split_to(length).split_off(frame::SIZE_BYTES))
 }
 
-fn body<'a, T: Response<'a>>(response: &'a [u8], version: i16) -> T {
+pub(in super::super) fn body<'a, T: Response<'a>>(response: &'a [u8], version: i16) -> T {
     T::decode(response, version).expect("nodes say what can be read").1
 }
 

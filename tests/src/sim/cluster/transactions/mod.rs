@@ -7,9 +7,9 @@
 
 mod calls;
 mod copies;
-mod kafka;
+pub(super) mod kafka;
 mod ledger;
-mod native;
+pub(super) mod native;
 mod operator;
 mod producers;
 mod readers;
@@ -36,8 +36,8 @@ use crate::sim::checker::Violation;
 use crate::sim::random::Random;
 use crate::sim::{MILLISECOND, SECOND};
 
-/// The topic that transactions write to.
-const TOPIC: &str = "payments";
+/// The topic that transactions write to, and that the workers of a queue read.
+pub(super) const TOPIC: &str = "payments";
 /// The situations that runs must cover.
 pub(super) const WANTED: [&str; 13] = [
     "operator aborts",
@@ -108,6 +108,11 @@ impl Plan {
             echoes: *random.pick(&[0, 50, 300]),
             is_careless,
         });
+        self.reduce_main_workload();
+    }
+
+    /// Leaves most of the run to another workload, and provides the second shard that `lessen_partitions` needs.
+    pub(super) fn reduce_main_workload(&mut self) {
         (self.partitions, self.action_gap_max, self.has_transient_topics) = (1, 400 * MILLISECOND, false);
         self.shards[0] = self.shards[0].max(2);
     }
@@ -173,11 +178,12 @@ impl World {
     /// Reduces the partition count of internal topics. Their 50 partitions each would take most of a run's time, and no client can create
     /// them, so the count is changed in the cross-shard request. It stays at 50 in the few runs that start with one shard on every node.
     pub(super) fn lessen_partitions(&self, mail: &mut Mail) {
-        if let (Some(habits), Mail::Command { command: Command::Create(topic), .. }) =
-            (self.plan.transactions, mail)
+        let partitions = self.plan.transactions.map(|habits| habits.internal_partitions);
+        if let (Some(partitions), Mail::Command { command: Command::Create(topic), .. }) =
+            (partitions.or(self.queues.is_enabled().then_some(1)), mail)
             && [TRANSACTIONS_TOPIC, OFFSETS_TOPIC].contains(&topic.name.as_str())
         {
-            topic.partitions = habits.internal_partitions;
+            topic.partitions = partitions;
         }
     }
 

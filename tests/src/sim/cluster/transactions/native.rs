@@ -21,12 +21,12 @@ use super::calls::{Ask, Reply};
 use super::readers::{OFFSETS_IN, WAIT_MS};
 use super::{TOPIC, Transactions, group_name, id_name};
 
-fn framed(api: Api, body: &impl Body) -> Bytes {
+pub(in super::super) fn framed(api: Api, body: &impl Body) -> Bytes {
     frame::encode(api.number(), false, 0, 0, body, 0)
 }
 
 /// Returns the hello frame that starts a connection.
-pub(super) fn hello() -> Bytes {
+pub(in super::super) fn hello() -> Bytes {
     let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);
     framed(Api::Hello, &HelloRequest { version_min, version_max, ..HelloRequest::default() })
 }
@@ -104,7 +104,7 @@ pub(super) fn request(ask: &Ask, all: &Transactions) -> Vec<Bytes> {
 }
 
 /// Takes the next complete response, skipping the response to a hello.
-pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
+pub(in super::super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     loop {
         let (frame, length) = split(received)?;
         let is_hello = frame.header.api == Api::Hello.number();
@@ -115,11 +115,11 @@ pub(super) fn take_answer(received: &mut BytesMut) -> Option<BytesMut> {
     }
 }
 
-fn split(bytes: &[u8]) -> Option<(Frame<'_>, usize)> {
+pub(in super::super) fn split(bytes: &[u8]) -> Option<(Frame<'_>, usize)> {
     frame::split(bytes, u32::MAX).expect("nodes say what can be read")
 }
 
-fn body<T: Body>(frame: &Frame<'_>) -> T {
+pub(in super::super) fn body<T: Body>(frame: &Frame<'_>) -> T {
     frame::decode(frame.body).expect("nodes say what can be read")
 }
 

@@ -1,0 +1,140 @@
+//! Diagnoses why a queue's jobs wait, and suggests remedies.
+
+use ringmain_client::{QueuePartition, TimestampMs};
+use ringmain_wire::plural::counted;
+
+use super::{Finding, GroupStatus, age};
+
+/// A job that is older than this is late. It is twice the default lock duration.
+const LATE_AFTER_MS: i64 = 60_000;
+
+/// Returns all findings for a queue, the most important first. There is always at least one.
+pub(super) fn explain(status: &GroupStatus, now: TimestampMs) -> Vec<Finding> {
+    let GroupStatus { name, group, shares } = status;
+    let partitions = || shares.iter().filter_map(|share| share.queue.as_ref());
+    let sum = |count: fn(&QueuePartition) -> u64| partitions().map(count).sum::<u64>();
+    let (locked, delayed) = (sum(|it| it.locked.into()), sum(|it| it.delayed.into()));
+    let jobs = sum(|it| it.lag.unwrap_or(0).saturating_sub(it.pending_dead_letters.into()));
+    let waiting = jobs.saturating_sub(locked + delayed);
+    let mut findings = Vec::new();
+    let mut add =
+        |code, needs_action, what, advice| findings.push(Finding { code, needs_action, what, advice });
+
+    for partition in partitions() {
+        let (topic, index) = (&partition.topic, partition.partition.index);
+        if partition.lag.is_none() {
+            let what = format!("the leader of {topic}/{index} has not responded");
+            add("partition_unavailable", true, what, "see: ringmain cluster health".to_owned());
+        }
+        if let Some(problem) = &partition.problem {
+            let letters = counted(partition.pending_dead_letters, "dead letter");
+            let what = format!("{letters} of {topic}/{index} cannot be written: {problem}");
+            let advice = format!(
+                "they stay pending until then; to set the topic up: ringmain group configure {name} --dead-letter-topic TOPIC"
+            );
+            add("dead_letters_stuck", true, what, advice);
+        }
+        if partition.expired > 0 {
+            let what = format!(
+                "retention has deleted {} of {topic}/{index}",
+                counted(partition.expired, "unfinished job")
+            );
+            add(
+                "records_lost",
+                true,
+                what,
+                format!("keep them for longer: ringmain topic alter {topic} --set retention.ms=…"),
+            );
+        }
+    }
+
+    let oldest = shares.iter().filter_map(|share| {
+        Some((now.get().saturating_sub(share.waits_since?.get()), share.queue.as_ref()?))
+    });
+    let late =
+        oldest.filter(|(ms, it)| *ms > LATE_AFTER_MS && it.problem.is_none()).max_by_key(|(ms, _)| *ms);
+    // HTTP workers are not members, so only their locks show that they exist.
+    if waiting > 0 && locked == 0 && group.members.is_empty() {
+        let what =
+            format!("it has {}, and no worker is connected or holds one", counted(waiting, "waiting job"));
+        let advice =
+            format!("start its workers; if nobody needs the queue any more: ringmain group delete {name}");
+        add("no_members", true, what, advice);
+    } else if let Some((ms, QueuePartition { topic, partition, start, .. })) = late {
+        let what = format!(
+            "its oldest job is {} old; waiting: {waiting}, locked: {locked}, delayed: {delayed}",
+            age(ms)
+        );
+        if waiting > 0 {
+            let advice = format!(
+                "start more workers for {topic}; if some are idle, raise share.partition.max.record.locks"
+            );
+            add("too_slow", true, what, advice);
+        } else {
+            let advice = format!(
+                "it takes long or keeps failing, and blocks no other job; to see it: ringmain topic consume {topic} -p {} --from {start} -n 1",
+                partition.index
+            );
+            add("slow_job", false, what, advice);
+        }
+    }
+    if delayed > 0 {
+        let what = format!("{} will be retried after a backoff", counted(delayed, "failed job"));
+        add("retrying", false, what, "look for the cause in the workers' logs".to_owned());
+    }
+    if findings.is_empty() {
+        let what = format!(
+            "it keeps up, with {}; workers: {}",
+            counted(jobs, "unfinished job"),
+            group.members.len()
+        );
+        findings.push(Finding {
+            code: "well",
+            needs_action: false,
+            what,
+            advice: "nothing to do".to_owned(),
+        });
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_client::{Offset, PartitionId, PartitionIndex, TopicId};
+
+    use super::*;
+    use crate::consumers::Share;
+
+    #[test]
+    fn each_cause_of_waiting_has_its_finding() {
+        let codes = |age_ms, change: fn(&mut QueuePartition)| {
+            let mut queue = QueuePartition {
+                partition: PartitionId::new(TopicId([1; 16]), PartitionIndex(0)),
+                topic: "jobs".to_owned(),
+                start: Offset(0),
+                lag: Some(2),
+                locked: 0,
+                delayed: 0,
+                pending_dead_letters: 0,
+                expired: 0,
+                problem: None,
+            };
+            change(&mut queue);
+            let shares = vec![Share { waits_since: Some(TimestampMs(0)), ..Share::of_queue(queue, None) }];
+            let findings = explain(&GroupStatus { shares, ..GroupStatus::default() }, TimestampMs(age_ms));
+            findings.iter().map(|finding| finding.code).collect::<Vec<_>>()
+        };
+        assert_eq!(codes(0, |_| ()), ["no_members"]);
+        assert_eq!(codes(0, |it| it.locked = 1), ["well"]);
+        assert_eq!(codes(99_000, |it| it.locked = 1), ["too_slow"]);
+        assert_eq!(codes(99_000, |it| it.delayed = 2), ["slow_job", "retrying"]);
+        assert_eq!(
+            codes(0, |it| (it.lag, it.expired) = (None, 3)),
+            ["partition_unavailable", "records_lost"]
+        );
+        assert_eq!(
+            codes(99_000, |it| (it.pending_dead_letters, it.problem) = (2, Some(String::new()))),
+            ["dead_letters_stuck"]
+        );
+    }
+}

@@ -1,0 +1,25 @@
+//! Configures queues (share groups), and sends their dead letters back.
+
+mod redrive;
+mod settings;
+
+use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
+
+pub use self::redrive::{Redrive, redrive};
+pub use self::settings::{alter_settings, enable_dead_letters, settings};
+
+/// Returns the stable name of an error for JSON output.
+pub const fn error_name(error: QueueError) -> &'static str {
+    match error {
+        QueueError::LockNotHeld => "lock_not_held",
+        QueueError::NotShareGroup => "not_a_queue",
+        QueueError::UpgradeIncomplete => "upgrade_incomplete",
+        QueueError::UnknownGroup => GroupErrorCode::UnknownGroup.name(),
+        QueueError::NotEmpty => GroupErrorCode::NotEmpty.name(),
+        QueueError::Full => GroupErrorCode::Full.name(),
+        QueueError::InvalidGroupName => GroupErrorCode::InvalidName.name(),
+        QueueError::UnknownPartition => ErrorCode::UnknownTopicOrPartition.name(),
+        QueueError::InvalidRequest => ErrorCode::InvalidRequest.name(),
+        _ => "unavailable",
+    }
+}

@@ -1,0 +1,253 @@
+//! Sends a queue's dead letters back to their topics.
+//!
+//! A journal topic lists the letters that were sent, and is written in the same transactions. Committed offsets would not do: they expire,
+//! and cannot describe the gaps that a filter leaves.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use ringmain_client::{
+    Bytes, Client, ClientError, Codec, ConsumerConfig, ErrorCode, ProduceRecord, ProducerConfig, Provenance,
+    Record, Records, Start, TransactionalProducer,
+};
+use ringmain_wire::native::queues::dead_letter;
+
+use super::settings::{create_topic, entry};
+use crate::consumers::queues::{find, topics_of};
+use crate::documents::{RedriveDocument, SkippedLetterDocument};
+
+/// A transaction ends at this many letters or bytes.
+const TRANSACTION_LETTERS_MAX: usize = 500;
+const TRANSACTION_BYTES_MAX: usize = 4 << 20;
+/// A larger letter gets a transaction of its own.
+const SHARED_LETTER_BYTES_MAX: usize = 256 << 10;
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of skipped letters that are listed. All are counted.
+const SKIPPED_LISTED_MAX: usize = 20;
+
+/// A letter's partition, offset and timestamp. The timestamp tells letters apart if a recreated topic reuses offsets.
+type LetterId = (u32, i64, i64);
+
+/// The letters to send back.
+#[derive(Clone, Debug)]
+pub struct Redrive<'a> {
+    /// The queue.
+    pub group: &'a str,
+    /// The topic that has its letters.
+    pub dead_letter_topic: &'a str,
+    /// Where to begin in each partition of that topic.
+    pub from: Start,
+    /// Only letters from this topic, which the queue need not read any more.
+    pub topic: Option<&'a str>,
+    /// Only letters whose key contains this.
+    pub key: Option<&'a str>,
+    /// Only letters whose value contains this.
+    pub value: Option<&'a str>,
+    /// Only letters whose reason contains this.
+    pub reason: Option<&'a str>,
+    /// The most letters to send.
+    pub count: u64,
+    /// Whether to count the letters without sending them.
+    pub dry_run: bool,
+    /// How long to wait for each read and write.
+    pub timeout: Duration,
+}
+
+/// Sends the matching letters that exist now and have not been sent before.
+///
+/// # Errors
+/// Returns the broker's error. Another call continues after the last committed transaction.
+pub async fn redrive(client: &Client, request: &Redrive<'_>) -> Result<RedriveDocument, ClientError> {
+    let mut letters = read(client, request.dead_letter_topic, request.from).await?;
+    // Anyone who may write to the dead-letter topic can forge a letter, so its headers alone do not choose the target.
+    let targets = match request.topic {
+        Some(topic) => vec![client.topic(topic).await?.name.to_string()],
+        None => find(client, request.group).await?.as_ref().map(topics_of).unwrap_or_default(),
+    };
+    let mut compacted = Vec::new();
+    for topic in targets.iter().filter(|_| request.topic.is_none()) {
+        let configs = client.describe_topic(topic).await?.configs;
+        if configs.iter().any(|it| it.key == "cleanup.policy" && it.value.contains("compact")) {
+            compacted.push(topic.clone());
+        }
+    }
+    let journal = format!("{}.redriven", request.dead_letter_topic);
+    // Taking the transactional id ends any other run, so the journal is complete when it is read.
+    let mut producer = None;
+    if !request.dry_run {
+        let defaults = ProducerConfig::default();
+        let record_bytes_max = defaults.buffer_bytes_max / 2;
+        // A record may fit into its topic only when it is compressed. Every Kafka client reads gzip.
+        let config = ProducerConfig {
+            codec: Codec::Gzip,
+            record_bytes_max,
+            delivery_timeout: request.timeout,
+            ..defaults
+        };
+        producer = Some(client.transactional_producer(&journal, TRANSACTION_TIMEOUT, config).await?);
+    }
+    let sent = request.open_journal(client, &journal).await?;
+    let mut report = RedriveDocument {
+        group: request.group.to_owned(),
+        dead_letter_topic: request.dead_letter_topic.to_owned(),
+        dry_run: request.dry_run,
+        sent: 0,
+        already_sent: 0,
+        not_matching: 0,
+        skipped: 0,
+        skipped_letters: Vec::new(),
+    };
+    let (mut pending, mut bytes) = (Vec::<(Record, Provenance)>::new(), 0);
+    while report.sent < request.count
+        && let Some(letter) = request.next(&mut letters).await?
+    {
+        let Some(origin) = Provenance::of(&letter).filter(|it| it.group == request.group) else { continue };
+        if sent.contains(&id(&letter)) {
+            report.already_sent += 1;
+        } else if !request.matches(&letter, &origin) {
+            report.not_matching += 1;
+        } else if let Some(why) = obstacle(&letter, &origin, &targets, &compacted) {
+            report.skipped += 1;
+            if report.skipped_letters.len() < SKIPPED_LISTED_MAX {
+                let (partition, offset) = (origin.partition.get(), origin.offset.get());
+                report.skipped_letters.push(SkippedLetterDocument {
+                    topic: origin.topic,
+                    partition,
+                    offset,
+                    why,
+                });
+            }
+        } else {
+            report.sent += 1;
+            let Some(producer) = &mut producer else { continue };
+            let fields = letter.headers.iter().map(|(_, value)| value).chain([&letter.key, &letter.value]);
+            let size = fields.flatten().map(Bytes::len).sum::<usize>();
+            // Queues deliver aborted records by default, so a letter that its topic may refuse must not follow others in a transaction.
+            let size = if size > SHARED_LETTER_BYTES_MAX { TRANSACTION_BYTES_MAX } else { size };
+            let is_full = pending.len() >= TRANSACTION_LETTERS_MAX || bytes + size > TRANSACTION_BYTES_MAX;
+            if pending.last().is_some_and(|(_, last)| is_full || last.topic != origin.topic) {
+                send(client, producer, &journal, &pending).await?;
+                (pending, bytes) = (Vec::new(), 0);
+            }
+            bytes += size;
+            pending.push((letter.detach(), origin));
+        }
+    }
+    if let Some(producer) = &mut producer
+        && !pending.is_empty()
+    {
+        send(client, producer, &journal, &pending).await?;
+    }
+    Ok(report)
+}
+
+impl Redrive<'_> {
+    fn matches(&self, letter: &Record, origin: &Provenance) -> bool {
+        let contains = |field: &Option<Bytes>, text: &str| {
+            String::from_utf8_lossy(field.as_deref().unwrap_or_default()).contains(text)
+        };
+        self.topic.is_none_or(|topic| topic == origin.topic)
+            && self.reason.is_none_or(|text| origin.reason.contains(text))
+            && self.key.is_none_or(|text| contains(&letter.key, text))
+            && self.value.is_none_or(|text| contains(&letter.value, text))
+    }
+
+    /// Returns the letters that were sent before. Creates a missing journal, except in a dry run.
+    async fn open_journal(&self, client: &Client, journal: &str) -> Result<BTreeSet<LetterId>, ClientError> {
+        let mut sent = BTreeSet::new();
+        let mut entries = match read(client, journal, Start::Beginning).await {
+            Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => {
+                if !self.dry_run {
+                    create_topic(client, journal, vec![entry("retention.ms", "-1")]).await?;
+                }
+                return Ok(sent);
+            }
+            entries => entries?,
+        };
+        while let Some(Record { offset, value, .. }) = self.next(&mut entries).await? {
+            let ids: Vec<LetterId> = serde_json::from_slice(&value.unwrap_or_default()).map_err(|_| {
+                let message = format!("offset {offset} of {journal:?} is not a list of sent letters; only `group redrive` may write to that topic");
+                ClientError::Refused { code: ErrorCode::InvalidRequest, message }
+            })?;
+            sent.extend(ids);
+        }
+        Ok(sent)
+    }
+
+    async fn next(&self, records: &mut Records) -> Result<Option<Record>, ClientError> {
+        let timed_out =
+            |_| ClientError::TimedOut { waited_for: "the dead letters and their journal".to_owned() };
+        tokio::time::timeout(self.timeout, records.next()).await.map_err(timed_out)?.transpose()
+    }
+}
+
+async fn read(client: &Client, topic: &str, from: Start) -> Result<Records, ClientError> {
+    let consumer = client.consumer(ConsumerConfig::default());
+    consumer.assign_range(topic, from..Start::End).await?;
+    Ok(consumer.records())
+}
+
+fn id(letter: &Record) -> LetterId {
+    (letter.partition.get(), letter.offset.get(), letter.timestamp.get())
+}
+
+/// Returns the headers that the record had before it became a letter.
+fn original_headers(letter: &Record) -> Vec<(&[u8], Option<&[u8]>)> {
+    let headers = letter.headers.iter().map(|(name, value)| (&name[..], value.as_deref()));
+    headers.filter(|(name, _)| !name.starts_with(dead_letter::PREFIX.as_bytes())).collect()
+}
+
+/// Returns why a letter cannot be sent.
+fn obstacle(
+    letter: &Record,
+    origin: &Provenance,
+    targets: &[String],
+    compacted: &[String],
+) -> Option<String> {
+    if let Some((_, why)) = letter.headers.iter().find(|(name, _)| name == dead_letter::OMITTED.as_bytes()) {
+        Some(format!(
+            "its letter lacks the record ({})",
+            String::from_utf8_lossy(why.as_deref().unwrap_or_default())
+        ))
+    } else if letter.key.is_none() && letter.value.is_none() && original_headers(letter).is_empty() {
+        // Kafka omits the record without saying so.
+        Some("its letter lacks the record".to_owned())
+    } else if compacted.contains(&origin.topic) {
+        Some("it could replace a newer value in that compacted topic; name it with --topic".to_owned())
+    } else {
+        (!targets.contains(&origin.topic))
+            .then(|| "the queue does not read that topic; name it with --topic".to_owned())
+    }
+}
+
+async fn send(
+    client: &Client,
+    producer: &mut TransactionalProducer,
+    journal: &str,
+    letters: &[(Record, Provenance)],
+) -> Result<(), ClientError> {
+    let mut transaction = producer.begin().await?;
+    let written = async {
+        // Queues deliver aborted records by default, so no job is written until the journal has proved writable.
+        let ids: Vec<LetterId> = letters.iter().map(|(letter, _)| id(letter)).collect();
+        transaction.send(journal, &ProduceRecord::new(&serde_json::json!(ids).to_string())).await?;
+        transaction.flush().await?;
+        for (letter, origin) in letters {
+            let partitions = client.topic(&origin.topic).await?.partitions();
+            let record = ProduceRecord {
+                partition: Some(origin.partition).filter(|index| index.get() < partitions),
+                timestamp: None,
+                key: letter.key.as_deref(),
+                value: letter.value.as_deref(),
+                headers: &original_headers(letter),
+            };
+            transaction.send(&origin.topic, &record).await?;
+        }
+        Ok::<(), ClientError>(())
+    };
+    match written.await {
+        Ok(()) => transaction.commit().await,
+        // Abort before the process exits, or readers would wait for the timeout.
+        failed => failed.and(transaction.abort().await),
+    }
+}

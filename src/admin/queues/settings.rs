@@ -1,0 +1,94 @@
+//! Reads and changes a group's settings, and sets up its dead-letter topic.
+
+use std::collections::BTreeMap;
+
+use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_client::{
+    AlterTopicRequest, Client, ClientError, ConfigEntry, CreateTopicRequest, ErrorCode, TopicDescription,
+};
+use ringmain_metadata::config::{DEAD_LETTERS, ENCRYPTION};
+use ringmain_metadata::group_settings::stored_key;
+
+use crate::consumers::queues::{find, topics_of};
+
+/// Returns the settings that a group overrides.
+///
+/// # Errors
+/// Returns the broker's error.
+pub async fn settings(client: &Client, group: &str) -> Result<BTreeMap<String, String>, ClientError> {
+    let own = |ConfigEntry { key, value }| {
+        let (key, owner) = key.split_once(':')?;
+        (owner == group).then(|| (key.to_owned(), value))
+    };
+    Ok(find_topic(client, OFFSETS_TOPIC)
+        .await?
+        .into_iter()
+        .flat_map(|it| it.configs)
+        .filter_map(own)
+        .collect())
+}
+
+/// Changes a group's settings, all or none. The group need not exist.
+///
+/// # Errors
+/// Returns an error if a value is invalid or the caller may not configure the group.
+pub async fn alter_settings(
+    client: &Client,
+    group: &str,
+    set: &[ConfigEntry],
+    unset: &[String],
+) -> Result<(), ClientError> {
+    let set = set.iter().map(|it| entry(&stored_key(&it.key, group), &it.value)).collect();
+    let unset = unset.iter().map(|key| stored_key(key, group)).collect();
+    client.alter_topic(AlterTopicRequest { name: OFFSETS_TOPIC.to_owned(), set, unset }).await.map(drop)
+}
+
+/// Lets `topic` accept dead letters, and returns whether it had to be created. A new topic is encrypted if one of the queue's topics is.
+///
+/// # Errors
+/// Returns an error if the queue reads that topic, or the broker's error.
+pub async fn enable_dead_letters(client: &Client, group: &str, topic: &str) -> Result<bool, ClientError> {
+    let sources = find(client, group).await?.as_ref().map(topics_of).unwrap_or_default();
+    if sources.iter().any(|source| source == topic) {
+        let message = format!(
+            "queue {group:?} reads {topic:?}, so its dead letters would return as jobs; name another topic"
+        );
+        return Err(ClientError::Refused { code: ErrorCode::InvalidConfig, message });
+    }
+    let mut set = vec![entry(DEAD_LETTERS, "true")];
+    if let Some(existing) = find_topic(client, topic).await? {
+        if !existing.configs.contains(&set[0]) {
+            client.alter_topic(AlterTopicRequest { name: existing.name, set, unset: Vec::new() }).await?;
+        }
+        return Ok(false);
+    }
+    let encrypted = entry(ENCRYPTION, "on");
+    for source in &sources {
+        if client.describe_topic(source).await?.configs.contains(&encrypted) {
+            set.push(encrypted);
+            break;
+        }
+    }
+    create_topic(client, topic, set).await.map(|()| true)
+}
+
+pub(super) fn entry(key: &str, value: &str) -> ConfigEntry {
+    ConfigEntry { key: key.to_owned(), value: value.to_owned() }
+}
+
+async fn find_topic(client: &Client, name: &str) -> Result<Option<TopicDescription>, ClientError> {
+    match client.describe_topic(name).await {
+        Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => Ok(None),
+        described => described.map(Some),
+    }
+}
+
+/// Creates a topic with one partition and the cluster's default replication factor.
+pub(super) async fn create_topic(
+    client: &Client,
+    name: &str,
+    configs: Vec<ConfigEntry>,
+) -> Result<(), ClientError> {
+    let request = CreateTopicRequest { replication_factor: 0, configs, ..CreateTopicRequest::new(name, 1) };
+    client.create_topic_with_replicas(request).await.map(drop)
+}

@@ -1,0 +1,103 @@
+//! `group redrive`: sends a queue's dead letters back to their topics.
+
+use clap::Args;
+use ringmain_admin::documents::{RedriveDocument, SkippedLetterDocument};
+use ringmain_admin::queues::{Redrive, redrive};
+use ringmain_metadata::share_settings::DEAD_LETTER_TOPIC;
+use ringmain_wire::plural::counted;
+
+use super::configure::read_settings;
+use crate::common::{BrokerArguments, Format};
+use crate::failure::Failure;
+use crate::number::parse_number;
+use crate::output::{write_document, write_text};
+use crate::session::{TIMEOUT_DEFAULT, with_client};
+use crate::topic::From;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain group redrive mailers --dry-run
+  ringmain group redrive mailers --key customer-7 --from @-2h
+  ringmain group redrive mailers
+
+Each letter becomes a new record, which every group of its topic reads. Sent letters are listed in the topic DEAD_LETTER_TOPIC.redriven, \
+so later runs send only the others.")]
+pub struct RedriveArguments {
+    /// Name of the queue.
+    group: String,
+    /// Only letters from this topic [default: all that the queue reads].
+    #[arg(long, value_name = "TOPIC")]
+    topic: Option<String>,
+    /// Only letters whose key contains this.
+    #[arg(long, value_name = "TEXT")]
+    key: Option<String>,
+    /// Only letters whose value contains this.
+    #[arg(long, value_name = "TEXT")]
+    value: Option<String>,
+    /// Only letters whose reason contains this, such as "rejected" or "delivery limit".
+    #[arg(long, value_name = "TEXT")]
+    reason: Option<String>,
+    /// Where to begin in each partition of the dead-letter topic.
+    #[arg(long, value_name = "start|OFFSET|-N|@TIME", default_value = "start", value_parser = From::parse, allow_hyphen_values = true)]
+    from: From,
+    /// Stop after sending this many letters.
+    #[arg(short = 'n', long, value_name = "N", value_parser = parse_number::<u64>)]
+    count: Option<u64>,
+    /// Read the letters from this topic [default: the one in the queue's settings].
+    #[arg(long, value_name = "TOPIC")]
+    dead_letter_topic: Option<String>,
+    /// Only count the letters, without sending them.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Sends the letters and prints how many there were.
+pub(super) fn run(arguments: &RedriveArguments, format: Format) -> Result<(), Failure> {
+    let group = &arguments.group;
+    let report = with_client(&arguments.broker, async |client| {
+        let dead_letter_topic = match &arguments.dead_letter_topic {
+            Some(topic) => topic.clone(),
+            None => read_settings(&client, group).await?.remove(DEAD_LETTER_TOPIC).ok_or_else(|| {
+                Failure::failed(
+                    "no_dead_letter_topic",
+                    format!("found no dead-letter topic in the settings of group {group:?}"),
+                )
+                .hint("check its name, or give --dead-letter-topic TOPIC")
+            })?,
+        };
+        let request = Redrive {
+            group,
+            dead_letter_topic: &dead_letter_topic,
+            from: arguments.from.0,
+            topic: arguments.topic.as_deref(),
+            key: arguments.key.as_deref(),
+            value: arguments.value.as_deref(),
+            reason: arguments.reason.as_deref(),
+            count: arguments.count.unwrap_or(u64::MAX),
+            dry_run: arguments.dry_run,
+            timeout: arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT),
+        };
+        Ok(redrive(&client, &request).await?)
+    })?;
+    match format {
+        Format::Json => write_document(&report),
+        Format::Text => write_text(&render(&report)),
+    }
+}
+
+fn render(report: &RedriveDocument) -> String {
+    let RedriveDocument { dead_letter_topic, already_sent, not_matching, skipped, .. } = report;
+    let mut text = format!(
+        "{} {} back from {dead_letter_topic}; already sent: {already_sent}, not matching: {not_matching}, skipped: {skipped}\n",
+        if report.dry_run { "would send" } else { "sent" },
+        counted(report.sent, "dead letter")
+    );
+    for SkippedLetterDocument { topic, partition, offset, why } in &report.skipped_letters {
+        let line = format!("skipped offset {offset} of {topic}/{partition}: {why}");
+        text += &(line.replace(char::is_control, " ") + "\n");
+    }
+    text
+}

@@ -1,0 +1,105 @@
+//! `topic consume --queue`: takes jobs from a queue and acknowledges each once it is printed.
+
+use clap::ValueEnum;
+use ringmain_client::{Client, ClientError, QueueConfig, QueueWorker};
+use tokio::time::timeout;
+
+use super::ConsumeArguments;
+use super::group::{INTERRUPT_TIMEOUT, POLL_INTERVAL};
+use super::printer::{Printer, RecordFormat};
+use crate::clock::instant;
+use crate::common::Format;
+use crate::failure::Failure;
+use crate::output::stdout_closed;
+use crate::session::{Interrupts, TIMEOUT_DEFAULT, reporting_silence, with_client};
+use crate::topic::unknown::explain;
+
+/// The most jobs that are locked before they are printed.
+const PREFETCH_MAX: u64 = 100;
+
+/// How printed jobs are acknowledged.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Ack {
+    /// The job is done.
+    Accept,
+    /// The job has failed, and is delivered again up to the delivery limit.
+    Retry,
+    /// The job can never succeed, and goes to the dead-letter topic if there is one.
+    Reject,
+}
+
+/// Prints jobs until the requested end or an interrupt.
+pub(super) fn run(
+    arguments: &ConsumeArguments,
+    queue: &str,
+    form: RecordFormat,
+    format: Format,
+) -> Result<(), Failure> {
+    with_client(&arguments.broker, async |client| {
+        Interrupts::exit_after_grace()?;
+        let mut interrupts = Interrupts::listen()?;
+        let mut printer = Printer::new(form)?;
+        let prefetch = arguments.count.unwrap_or(PREFETCH_MAX).clamp(1, PREFETCH_MAX);
+        let config = QueueConfig::default().client_name("ringmain-cli").prefetch(prefetch as u32);
+        let worker = match client.queue_worker(queue, &[&arguments.topic], config).await {
+            Ok(worker) => worker,
+            Err(error) => return Err(explain(&client, &arguments.topic, error).await),
+        };
+        let mut close_within = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
+        let ended = tokio::select! {
+            biased;
+            () = interrupts.next() => {
+                close_within = close_within.min(INTERRUPT_TIMEOUT);
+                Ok(())
+            }
+            () = stdout_closed() => Err(Failure::StdoutClosed),
+            ended = reporting_silence(&client, format, print_all(&client, arguments, queue, &worker, &mut printer)) => ended,
+        };
+        let closed = timeout(close_within, worker.close()).await.unwrap_or_else(|_| {
+            Err(ClientError::TimedOut { waited_for: "the queue to confirm the acknowledgements".to_owned() })
+        });
+        ended.and(closed.map_err(Failure::from))
+    })
+}
+
+async fn print_all(
+    client: &Client,
+    arguments: &ConsumeArguments,
+    queue: &str,
+    worker: &QueueWorker,
+    printer: &mut Printer,
+) -> Result<(), Failure> {
+    let job_timeout = arguments.broker.timeout.or(arguments.until_end().then_some(TIMEOUT_DEFAULT));
+    for _ in 0..arguments.count.unwrap_or(u64::MAX) {
+        let began = instant();
+        let job = loop {
+            if let Ok(job) = timeout(POLL_INTERVAL, worker.next()).await {
+                break job?;
+            }
+            if arguments.until_end() && is_drained(client, queue, &arguments.topic).await? {
+                return Ok(());
+            }
+            if job_timeout.is_some_and(|job_timeout| began.elapsed() >= job_timeout) {
+                return Err(ClientError::TimedOut { waited_for: format!("a job of queue {queue:?}") }.into());
+            }
+        };
+        printer.print_job(&job, job.delivery_count())?;
+        // Closing the worker waits for the confirmations.
+        match arguments.ack {
+            None | Some(Ack::Accept) => drop(job.ack()),
+            Some(Ack::Retry) => drop(job.retry()),
+            Some(Ack::Reject) => drop(job.reject()),
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether none of the topic's jobs can be delivered again, and their dead letters are written or stuck.
+async fn is_drained(client: &Client, queue: &str, topic: &str) -> Result<bool, ClientError> {
+    let topic = client.topic(topic).await?;
+    let drained = client.describe_queue(queue).await?.partitions.into_iter().filter(|it| {
+        let stuck = if it.problem.is_some() { it.pending_dead_letters } else { 0 };
+        it.partition.topic == topic.id && it.lag == Some(stuck.into())
+    });
+    Ok(drained.count() >= topic.partitions() as usize)
+}

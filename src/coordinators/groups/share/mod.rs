@@ -1,0 +1,317 @@
+//! Share groups: their members, and the state that the leaders of their partitions store here.
+//!
+//! Each record holds the whole state of one partition. It takes effect in memory at once, and the response waits until it is committed. If
+//! the append fails, the next write or load stores the whole state again, so no leader relies on a state that is not in the log.
+
+mod members;
+mod state;
+
+use std::time::Duration;
+
+use ringmain_metadata::catalog::Catalog;
+use ringmain_shard::time::Now;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, TopicId};
+use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
+use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply, ShareSnapshot};
+
+use self::members::{LEAVING_EPOCH, heartbeat_bytes};
+pub(super) use self::state::ShareGroups;
+use self::state::{ENTRY_BYTES, ShareGroup};
+use super::journal::AppendAction;
+use super::record::{Record, ShareRecord, StoredPartition};
+use super::timers::Timer;
+use super::{Coordinator, GROUP_BYTES_MAX, GroupError, Name, Request, Ticket};
+
+/// How often leaders are reminded of pending dead letters. A new leader would otherwise not load them until a worker fetches.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(3);
+
+/// What share groups need to know about the cluster.
+pub struct ShareMetadata<'a> {
+    /// The topics, and the groups' settings.
+    pub catalog: &'a Catalog,
+    /// Returns a partition's leader, if it is known.
+    pub leader: &'a dyn Fn(PartitionId) -> Option<NodeId>,
+}
+
+/// A reply, and the records that must be committed before it is sent.
+type Outcome = Result<(ShareReply, Vec<ShareRecord>), QueueError>;
+
+const DONE: ShareReply = ShareReply::Client(QueueGroupResponse::Done, Vec::new());
+
+impl Coordinator {
+    /// Handles a share group's request. The reply may be sent once `ticket` gets a successful [`Answer::Commit`](super::Answer::Commit).
+    #[doc(hidden)]
+    pub fn handle_share(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        name: &Name,
+        operation: CoordinatorOperation,
+        metadata: &ShareMetadata<'_>,
+    ) -> ShareReply {
+        let outcome = self.decide_share(now, name, operation, metadata);
+        let (reply, mut records) = outcome.unwrap_or_else(|error| (error.into(), Vec::new()));
+        let group = self.shares.by_name.get(name);
+        if group.is_none_or(|group| !group.is_logged)
+            && (!records.is_empty() || group.is_some_and(|group| group.members.count() > 0))
+        {
+            records.push(ShareRecord::Group(true));
+        }
+        self.write_share(now, name, records, AppendAction::Commit(ticket, Vec::new()));
+        self.settle(now);
+        reply
+    }
+
+    fn decide_share(
+        &mut self,
+        now: Now,
+        name: &Name,
+        operation: CoordinatorOperation,
+        metadata: &ShareMetadata<'_>,
+    ) -> Outcome {
+        let group = self.shares.by_name.get(name);
+        // A consumer group's first commit may still be in flight.
+        if group.is_none()
+            && (self.groups.contains_key(name)
+                || self.out.journal.unapplied_of(name).any(|it| it.group_offset_key().is_some()))
+        {
+            return Err(QueueError::NotShareGroup);
+        }
+        let action = match operation {
+            CoordinatorOperation::Load { partition, initial, topic_partitions } => {
+                return self.load_share_partition(name, partition, initial, topic_partitions);
+            }
+            CoordinatorOperation::Write { partition, token, sequence, state } => {
+                let stored = group
+                    .filter(|group| !group.deleting.contains(&partition))
+                    .and_then(|group| group.partitions.get(&partition));
+                let Some(stored) =
+                    stored.filter(|stored| stored.token == token && stored.sequence < sequence)
+                else {
+                    return Ok((ShareReply::Fenced, Vec::new()));
+                };
+                let record = state.map(|state| {
+                    ShareRecord::Partition(partition, Some(StoredPartition { state, sequence, ..*stored }))
+                });
+                return Ok((stored_reply(group, token, None), record.into_iter().collect()));
+            }
+            CoordinatorOperation::Client(action) => action,
+        };
+        match action {
+            QueueAction::Heartbeat(beat) => Ok((
+                ShareReply::Client(self.share_heartbeat(now, name, beat, metadata)?, Vec::new()),
+                Vec::new(),
+            )),
+            QueueAction::Describe => {
+                Ok((group.ok_or(QueueError::UnknownGroup)?.describe(metadata.catalog), Vec::new()))
+            }
+            _ if group.is_some_and(|group| group.members.count() > 0) => Err(QueueError::NotEmpty),
+            QueueAction::AlterOffsets(offsets) => self.alter_share_offsets(name, &offsets, metadata.catalog),
+            QueueAction::DeleteOffsets(mut topics) => {
+                topics.sort_unstable();
+                topics.dedup();
+                Ok((DONE, tombstones(group.ok_or(QueueError::UnknownGroup)?, &topics)))
+            }
+        }
+    }
+
+    fn load_share_partition(
+        &mut self,
+        name: &Name,
+        partition: PartitionId,
+        initial: Option<ShareSnapshot>,
+        topic_partitions: u32,
+    ) -> Outcome {
+        let (token, group) = (self.ids.next_random(), self.shares.by_name.get(name));
+        // Storing the state again would undo a deletion that is about to be confirmed.
+        let is_tombstone =
+            |record: &Record| matches!(record, Record::Share { record: ShareRecord::Partition(_, None), .. });
+        if group.is_some_and(|group| group.deleting.contains(&partition))
+            && self.out.journal.unapplied_of(name).any(is_tombstone)
+        {
+            return Err(QueueError::Loading);
+        }
+        let stored = match group.and_then(|group| group.partitions.get(&partition)) {
+            Some(stored) => StoredPartition { token, sequence: 0, ..stored.clone() },
+            None => {
+                self.check_share_capacity(name, 1)?;
+                let initial = initial.ok_or(QueueError::UnknownGroup)?;
+                let topic_partitions =
+                    partitions_at_first_use(group, partition.topic).unwrap_or(topic_partitions);
+                // All records of an added partition were written after the group began.
+                let is_added = partition.index.0 >= topic_partitions;
+                let state = if is_added { ShareSnapshot::starting_at(Offset::ZERO) } else { initial };
+                StoredPartition { state, token, sequence: 0, topic_partitions }
+            }
+        };
+        Ok((
+            stored_reply(group, token, Some(stored.state.clone())),
+            vec![ShareRecord::Partition(partition, Some(stored))],
+        ))
+    }
+
+    fn alter_share_offsets(
+        &mut self,
+        name: &Name,
+        offsets: &[(PartitionId, Offset)],
+        catalog: &Catalog,
+    ) -> Outcome {
+        self.check_share_capacity(name, offsets.len())?;
+        let unknown = if self.may_lack_topics { QueueError::Loading } else { QueueError::UnknownPartition };
+        let mut records = Vec::new();
+        for &(partition, offset) in offsets {
+            let topic = catalog.visible_topic_of(partition).ok_or(unknown)?;
+            let topic_partitions =
+                partitions_at_first_use(self.shares.by_name.get(name), topic.id).unwrap_or(topic.partitions);
+            if offset < Offset::ZERO {
+                return Err(QueueError::InvalidRequest);
+            }
+            let (state, token) = (ShareSnapshot::starting_at(offset), self.ids.next_random());
+            records.push(ShareRecord::Partition(
+                partition,
+                Some(StoredPartition { state, token, sequence: 0, topic_partitions }),
+            ));
+        }
+        Ok((DONE, records))
+    }
+
+    /// Checks that there is memory for more partitions, and that the group could still be deleted with one batch.
+    fn check_share_capacity(&self, name: &Name, added: usize) -> Result<(), QueueError> {
+        let (partitions, bytes) = (
+            self.shares.by_name.get(name).map_or(0, |group| group.partitions.len()),
+            ENTRY_BYTES + name.len(),
+        );
+        let fits = added * bytes <= self.free_bytes && (partitions + added) * bytes <= GROUP_BYTES_MAX;
+        if fits { Ok(()) } else { Err(QueueError::Full) }
+    }
+
+    fn share_heartbeat(
+        &mut self,
+        now: Now,
+        name: &Name,
+        beat: QueueHeartbeat,
+        metadata: &ShareMetadata<'_>,
+    ) -> Result<QueueGroupResponse, QueueError> {
+        let timer = Timer::ShareSession { group: name.clone(), member: beat.member.as_str().into() };
+        if beat.epoch == LEAVING_EPOCH {
+            self.out.timers.clear(timer);
+            self.shares.update(name, |group| group.members.remove(&beat.member))?;
+            return Ok(QueueGroupResponse::Member {
+                epoch: LEAVING_EPOCH,
+                heartbeat_ms: 0,
+                assignment: None,
+            });
+        }
+        if beat.topics.is_some() && heartbeat_bytes(&beat) > self.free_bytes {
+            return Err(QueueError::Full);
+        }
+        let settings = metadata.catalog.share_settings(name);
+        let live_until = now.mono + 2 * settings.heartbeat_interval;
+        let (epoch, assignment) = self
+            .shares
+            .update(name, |group| group.members.heartbeat(now.mono, live_until, beat, metadata))?;
+        self.out.timers.set(timer, now.mono + settings.session_timeout);
+        Ok(QueueGroupResponse::Member {
+            epoch,
+            heartbeat_ms: settings.heartbeat_interval.as_millis() as u32,
+            assignment,
+        })
+    }
+
+    pub(super) fn expire_share_member(&mut self, name: &Name, member: &str) {
+        self.shares
+            .update(name, |group| group.members.remove(member))
+            .expect("a member's timer is cleared when it leaves");
+    }
+
+    /// Handles a consumer group's request that names a share group. Returns any other request.
+    pub(super) fn intercept_for_share_group(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        request: Request,
+    ) -> Option<Request> {
+        let Some((name, group)) = request.group().and_then(|name| self.shares.by_name.get_key_value(name))
+        else {
+            return Some(request);
+        };
+        let error = match request {
+            Request::Delete(_) if group.members.count() == 0 => {
+                let partitions =
+                    group.partitions.keys().map(|&partition| ShareRecord::Partition(partition, None));
+                let (name, records) = (name.clone(), partitions.chain([ShareRecord::Group(false)]).collect());
+                self.write_share(now, &name, records, AppendAction::Delete(ticket));
+                return None;
+            }
+            Request::Delete(_) => GroupError::NotEmpty,
+            Request::Join(_) => GroupError::InconsistentProtocol,
+            Request::Commit(_) | Request::CommitInTransaction(..) | Request::ConsumerHeartbeat(_) => {
+                GroupError::OtherProtocol
+            }
+            _ => return Some(request),
+        };
+        self.answer(ticket, request.refuse(error));
+        None
+    }
+
+    /// Deletes the state of deleted topics in all share groups.
+    pub(super) fn forget_share_topics(&mut self, now: Now, topics: &[TopicId]) {
+        let groups =
+            self.shares.by_name.iter().map(|(name, group)| (name.clone(), tombstones(group, topics)));
+        for (name, records) in groups.filter(|(_, records)| !records.is_empty()).collect::<Vec<_>>() {
+            self.write_share(now, &name, records, AppendAction::Nothing);
+        }
+    }
+
+    fn write_share(&mut self, now: Now, name: &Name, records: Vec<ShareRecord>, then: AppendAction) {
+        for record in &records {
+            if let &ShareRecord::Partition(partition, None) = record {
+                // If the append fails, the state must still be there for the next attempt to delete it.
+                self.shares.update(name, |group| group.deleting.insert(partition));
+            } else {
+                self.shares.apply(name, record.clone());
+            }
+        }
+        self.schedule_reminders(now);
+        self.write(
+            now,
+            records.into_iter().map(|record| Record::Share { group: name.clone(), record }).collect(),
+            then,
+        );
+    }
+
+    pub(super) fn schedule_reminders(&mut self, now: Now) {
+        if !self.shares.with_dead_letters.is_empty() {
+            self.out.timers.set_if_absent(Timer::DeadLetters, now.mono + REMINDER_INTERVAL);
+        }
+    }
+
+    pub(super) fn remind_of_dead_letters(&mut self, now: Now) {
+        self.shares.reminders = self.shares.with_dead_letters.iter().cloned().collect();
+        self.schedule_reminders(now);
+    }
+
+    /// Returns a group and a partition whose leader is to be reminded of pending dead letters.
+    #[doc(hidden)]
+    pub fn poll_reminder(&mut self) -> Option<(Name, PartitionId)> {
+        self.shares.reminders.pop()
+    }
+}
+
+/// Returns how many partitions a topic had when a group first used it.
+fn partitions_at_first_use(group: Option<&ShareGroup>, topic: TopicId) -> Option<u32> {
+    group?.partitions_of(topic).next().map(|(_, stored)| stored.topic_partitions)
+}
+
+fn stored_reply(group: Option<&ShareGroup>, token: u64, state: Option<ShareSnapshot>) -> ShareReply {
+    ShareReply::Stored {
+        token,
+        state,
+        spans_nodes: group.is_some_and(|group| group.members.spanning_nodes > 0),
+    }
+}
+
+fn tombstones(group: &ShareGroup, topics: &[TopicId]) -> Vec<ShareRecord> {
+    let partitions = topics.iter().flat_map(|&topic| group.partitions_of(topic));
+    partitions.map(|(&partition, _)| ShareRecord::Partition(partition, None)).collect()
+}

@@ -1,0 +1,258 @@
+//! The requests of this shard's clients, independent of their protocol. The protocol handlers have authorized them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_coordinators::groups::partition_of;
+use ringmain_metadata::level::Level;
+use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
+use ringmain_queues::{ClientFetch, Fetched, Key, SessionRequest};
+use ringmain_shard::event::ConnectionId;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::queues::{
+    MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
+    QueueGroupResponse,
+};
+use ringmain_wire::peer::queues::{CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply};
+
+use super::{Origin, Task, routing, run_on};
+use crate::host::ShardHost;
+use crate::host::components::ShardState;
+use crate::host::connection::{Phase, Segment};
+use crate::host::lending::Allowance;
+use crate::host::protocol::Flow;
+use crate::host::reply::{Reply, Response, ResponseContext};
+use crate::host::requester::Requester;
+
+/// How long a connection is not read after a fetch that found no capacity, since clients retry at once.
+const OVERLOAD_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Default)]
+pub(super) struct ClientRequests {
+    fetches: BTreeMap<u64, PendingFetch>,
+    groups: BTreeMap<u64, PendingGroups>,
+    /// The shards that have served fetches of each connection.
+    shards: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
+    /// The number of records sent to clients.
+    pub(super) delivered: u64,
+}
+
+impl ClientRequests {
+    pub(super) fn is_idle(&self) -> bool {
+        self.fetches.is_empty()
+    }
+}
+
+#[derive(Debug)]
+struct PendingFetch {
+    reply: Reply,
+    group: Arc<str>,
+}
+
+#[derive(Debug)]
+struct PendingGroups {
+    reply: Reply,
+    responses: Vec<(Arc<str>, QueueGroupResponse)>,
+    missing: usize,
+}
+
+fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
+    if !(1..=TEXT_BYTES_MAX).contains(&group.len()) {
+        Err(QueueError::InvalidGroupName)
+    } else if state.metadata_level() >= Level::QUEUES {
+        Ok(())
+    } else if state.may_lack_topics() {
+        Err(QueueError::Loading)
+    } else {
+        Err(QueueError::UpgradeIncomplete)
+    }
+}
+
+/// Acknowledges and acquires records. `session` is set for a Kafka client.
+pub(crate) fn fetch(
+    host: &mut ShardHost,
+    from: &Requester,
+    form: ResponseContext,
+    mut request: QueueFetchRequest,
+    session: Option<SessionRequest>,
+) -> Flow {
+    // A connection holds at most one response with records.
+    if request.records_max > 0 && !host.clients.can_fetch(from.connection) {
+        return Flow::Wait;
+    }
+    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
+    let reply = Reply { key: connection.reserve_answer(), form };
+    match host.data.lending.allowance() {
+        Allowance::Bytes(bytes) => {
+            request.bytes_max = request.bytes_max.min(bytes.min(connection.records_bytes_max()) as u32);
+        }
+        Allowance::Wait if request.records_max == 0 => {}
+        Allowance::Wait => {
+            request.records_max = 0;
+            host.mute_until(from.connection, host.stages.event_began() + OVERLOAD_DELAY);
+        }
+    }
+    let (queues, here) = (&mut host.data.queues, host.state.identity.shard);
+    let (ticket, group) = (queues.next_ticket(), request.group.as_str().into());
+    let invalid_member =
+        (!(1..=MEMBER_ID_BYTES_MAX).contains(&request.member.len())).then_some(QueueError::InvalidRequest);
+    queues.clients.fetches.insert(ticket, PendingFetch { reply, group });
+    if let Some(error) = check_group(&host.state, &request.group).err().or(invalid_member) {
+        queues.tasks.push_back(Task::Fetched(ticket, Err(error)));
+        return Flow::Next;
+    }
+    // A member may use its session through several connections, which other shards may have accepted.
+    let shard = match session {
+        Some(_) => ShardId(partition_of(&request.member, host.state.identity.shards.into()) as u16),
+        None => here,
+    };
+    queues.clients.shards.entry(from.connection).or_default().insert(shard);
+    run_on(
+        host,
+        shard,
+        Task::Fetch(ClientFetch { client: (here, from.connection), ticket, request, session }),
+    );
+    Flow::Next
+}
+
+pub(super) fn finish_fetch(host: &mut ShardHost, now: Mono, ticket: u64, fetched: Fetched) {
+    let PendingFetch { reply, group } =
+        host.data.queues.clients.fetches.remove(&ticket).expect("each fetch gets one response");
+    let (connection, owner) = (reply.key.connection, Some(host.state.identity.shard));
+    let lock_ms = host.state.catalog.share_settings(&group).lock_duration.as_millis() as u32;
+    let mut response =
+        QueueFetchResponse { error: fetched.as_ref().err().copied(), lock_ms, partitions: Vec::new() };
+    if response.error == Some(QueueError::SessionLimitReached) {
+        host.mute_until(connection, now + OVERLOAD_DELAY);
+    }
+    let mut segments = Vec::new();
+    for (mut result, mut batches) in fetched.unwrap_or_default() {
+        if !result.acquired.is_empty()
+            && let Err(error) = check_recipient(host, connection, &group, result.partition)
+        {
+            let key = Key { partition: result.partition, group: group.clone() };
+            host.data.queues.notify(key, LeaderOperation::GiveBack(ticket));
+            result.acquired.clear();
+            (result.fetch_error, result.length, batches) = (Some(error), 0, Vec::new());
+        }
+        host.data.queues.clients.delivered +=
+            result.acquired.iter().map(|range| range.records()).sum::<u64>();
+        host.data.lending.acquire(result.length as usize);
+        segments.push(batches.into_iter().map(|bytes| Segment { bytes, owner, times: None }).collect());
+        response.partitions.push(result);
+    }
+    reply.respond(host, Response::QueueFetch(response, segments));
+}
+
+/// Checks that a client is still connected and may still read a partition. Its session may have added that long ago.
+fn check_recipient(
+    host: &ShardHost,
+    id: ConnectionId,
+    group: &str,
+    partition: PartitionId,
+) -> Result<(), QueueError> {
+    let connection =
+        host.clients.connections.get(&id).filter(|connection| connection.phase() != Phase::Closing);
+    let (from, authorizer) = (connection.ok_or(QueueError::NotLeader)?.client(), host.authorizer());
+    let topic =
+        host.state.catalog.visible_topic_of(partition).filter(|_| !authorizer.withholds_records(from));
+    let resources = [Resource::group(group), Resource::topic(&topic.ok_or(QueueError::NotLeader)?.name)];
+    let is_permitted =
+        resources.into_iter().all(|resource| authorizer.judge().grants(from, Operation::Read, resource));
+    if is_permitted { Ok(()) } else { Err(QueueError::TopicNotPermitted) }
+}
+
+/// Ends the fetches and share sessions of a connection that is closing.
+pub(crate) fn handle_disconnect(host: &mut ShardHost, connection: ConnectionId) {
+    for shard in host.data.queues.clients.shards.remove(&connection).unwrap_or_default() {
+        run_on(host, shard, Task::Disconnect((host.state.identity.shard, connection)));
+    }
+}
+
+/// Sends requests to coordinators. Only native ones are forwarded to other nodes, because Kafka clients connect to coordinators themselves.
+pub(crate) fn group_requests(
+    host: &mut ShardHost,
+    from: &Requester,
+    form: ResponseContext,
+    requests: Vec<QueueGroupRequest>,
+) -> Flow {
+    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
+    let (ticket, may_forward) = (host.data.queues.next_ticket(), form.native.is_some());
+    let mut pending = PendingGroups {
+        reply: Reply { key: connection.reserve_answer(), form },
+        responses: Vec::new(),
+        missing: 0,
+    };
+    for (index, QueueGroupRequest { group, action }) in requests.into_iter().enumerate() {
+        let (error, group) = (check_group(&host.state, &group).err(), Arc::<str>::from(group));
+        pending
+            .responses
+            .push((group.clone(), QueueGroupResponse::Failed(error.unwrap_or(QueueError::Unavailable))));
+        if error.is_none() {
+            pending.missing += 1;
+            routing::send_to_coordinator(
+                host,
+                Origin::Client(ticket, index),
+                group,
+                CoordinatorOperation::Client(action),
+                may_forward,
+            );
+        }
+    }
+    respond_if_complete(host, ticket, pending);
+    Flow::Next
+}
+
+/// Handles a coordinator's reply. For a description, it asks the partitions' leaders for their progress.
+pub(super) fn handle_group_reply(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
+    let mut pending = take_pending(host, ticket);
+    let (group, slot) = &mut pending.responses[index];
+    match reply {
+        ShareReply::Client(response, states) => {
+            if let QueueGroupResponse::Described(description) = &response {
+                for (described, (token, state)) in description.partitions.iter().zip(states) {
+                    let key = Key { partition: described.partition, group: group.clone() };
+                    let operation = ShareOperation::Leader(LeaderOperation::Describe(token, state));
+                    host.data.queues.send(Origin::Description(ticket, index), key, operation, true);
+                    pending.missing += 1;
+                }
+            }
+            *slot = response;
+        }
+        ShareReply::Failed(error) => *slot = QueueGroupResponse::Failed(error),
+        _ => {}
+    }
+    respond_if_complete(host, ticket, pending);
+}
+
+/// Handles a leader's part of a description. If it has failed, the coordinator's figures remain, without a lag.
+pub(super) fn handle_progress(host: &mut ShardHost, ticket: u64, index: usize, reply: ShareReply) {
+    let mut pending = take_pending(host, ticket);
+    if let (ShareReply::Progress(progress), QueueGroupResponse::Described(description)) =
+        (reply, &mut pending.responses[index].1)
+        && let Ok(position) =
+            description.partitions.binary_search_by_key(&progress.partition, |it| it.partition)
+    {
+        description.partitions[position] = progress;
+    }
+    respond_if_complete(host, ticket, pending);
+}
+
+/// Takes a request for which a reply has arrived, and counts that reply.
+fn take_pending(host: &mut ShardHost, ticket: u64) -> PendingGroups {
+    let pending =
+        host.data.queues.clients.groups.remove(&ticket).expect("it is kept until all replies have arrived");
+    PendingGroups { missing: pending.missing - 1, ..pending }
+}
+
+fn respond_if_complete(host: &mut ShardHost, ticket: u64, pending: PendingGroups) {
+    if pending.missing > 0 {
+        host.data.queues.clients.groups.insert(ticket, pending);
+    } else {
+        let responses = pending.responses.into_iter().map(|(_, response)| response).collect();
+        pending.reply.respond(host, Response::QueueGroups(responses));
+    }
+}

@@ -1,0 +1,232 @@
+//! Routes a request to the leader of its partition: to the local shard that owns the partition, and from there to the node that leads it.
+//! The response returns the same way. Every request gets one, if only an error.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_coordinators::groups::{GroupError, OFFSETS_TOPIC, partition_of};
+use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_queues::{Event, Key};
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::ids::{PartitionId, PartitionIndex};
+use ringmain_wire::native::frame;
+use ringmain_wire::native::queues::{QueueAction, QueueError};
+use ringmain_wire::peer::queues::{
+    CoordinatorOperation, LeaderOperation, ShareOperation, ShareReply, ShareRequest, ShareResponse,
+};
+
+use super::partitions::{self, Held, Partitions};
+use super::{Origin, Queues, Request, Task, clients, run_on};
+use crate::cluster::remote::RemoteRequest;
+use crate::host::ShardHost;
+use crate::host::mail::Mail;
+
+/// How long another node may take to respond, beyond the wait that the request allows.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// Sends a request to a group's coordinator, and has the offsets topic created if the request needs it.
+pub(super) fn send_to_coordinator(
+    host: &mut ShardHost,
+    origin: Origin,
+    group: Arc<str>,
+    operation: CoordinatorOperation,
+    may_forward: bool,
+) {
+    let queues = &mut host.data.queues;
+    if let Some(topic) = host.state.catalog.by_name(OFFSETS_TOPIC) {
+        let partition = PartitionId::new(topic.id, PartitionIndex(partition_of(&group, topic.partitions)));
+        return queues.send(
+            origin,
+            Key { partition, group },
+            ShareOperation::Coordinator(operation),
+            may_forward,
+        );
+    }
+    let creates_group = !matches!(
+        operation,
+        CoordinatorOperation::Client(QueueAction::Describe | QueueAction::DeleteOffsets(_))
+    );
+    if creates_group && !queues.is_closing {
+        host.groups.request_topic();
+    }
+    let error = if creates_group || host.state.may_lack_topics() {
+        QueueError::Loading
+    } else {
+        QueueError::UnknownGroup
+    };
+    let ticket = queues.register(origin);
+    queues.respond(ticket, error);
+}
+
+pub(super) fn route_request(
+    host: &mut ShardHost,
+    now: Now,
+    origin: Origin,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) {
+    let ticket = host.data.queues.register(origin);
+    if let Err(error) = dispatch(host, now, ticket, request, effects) {
+        host.data.queues.respond(ticket, error);
+    }
+}
+
+fn dispatch(
+    host: &mut ShardHost,
+    now: Now,
+    ticket: u64,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<(), QueueError> {
+    if host.data.queues.is_closing {
+        return Err(QueueError::NotLeader);
+    }
+    let (partition, here) = (request.key.partition, host.state.identity.shard);
+    let owner = host.state.owner(partition);
+    if owner != here {
+        run_on(host, owner, Task::Route(Origin::Shard(here, ticket), request));
+        return Ok(());
+    }
+    host.create_queued_partitions([partition]);
+    match host.state.remote_leader(partition) {
+        Ok(None) => {}
+        Ok(Some(peer)) if request.may_forward => {
+            return forward(host, now.mono, ticket, peer, request).ok_or(QueueError::NotLeader);
+        }
+        _ => return Err(QueueError::NotLeader),
+    }
+    let Request { key, operation, batch, .. } = request;
+    match operation {
+        ShareOperation::Leader(operation) => {
+            host.data.queues.leader.handle_request(
+                now,
+                &Partitions::new(&host.state, host.life),
+                ticket,
+                &key,
+                operation,
+            );
+        }
+        ShareOperation::Coordinator(operation) => {
+            let reply = crate::groups::submit_share_operation(host, now, ticket, &key, operation, effects);
+            host.data.queues.uncommitted.insert(ticket, reply.map_err(|error| queue_error(&error))?);
+        }
+        ShareOperation::Append => partitions::append(host, now, ticket, partition, &batch),
+    }
+    Ok(())
+}
+
+/// Sends a request to another node. Returns `None` if that is not possible.
+fn forward(host: &mut ShardHost, now: Mono, ticket: u64, peer: Peer, request: Request) -> Option<()> {
+    let cluster = host.state.cluster.as_mut()?;
+    let links =
+        host.state.links.as_mut().filter(|links| links.version(peer.node) >= Kind::ShareRequest.since())?;
+    let (number, Request { key, operation, batch, .. }) = (cluster.remote.next_number(), request);
+    let wait = match &operation {
+        ShareOperation::Leader(LeaderOperation::Acquire(acquire)) => {
+            Duration::from_millis(acquire.wait_ms.into())
+        }
+        _ => Duration::ZERO,
+    };
+    let body =
+        ShareRequest { request: number, partition: key.partition, group: key.group.to_string(), operation };
+    links.send(peer, encode(Kind::ShareRequest, &body, [batch])).ok()?;
+    cluster.remote.insert(number, peer, now + wait + RESPONSE_TIMEOUT, RemoteRequest::Queue(ticket));
+    Some(())
+}
+
+pub(super) fn route_response(
+    host: &mut ShardHost,
+    now: Mono,
+    ticket: u64,
+    reply: ShareReply,
+    batches: Vec<Bytes>,
+) {
+    let queues = &mut host.data.queues;
+    match queues.origins.remove(&ticket).expect("each request gets one response") {
+        Origin::Nobody => {}
+        Origin::Client(ticket, index) => clients::handle_group_reply(host, ticket, index, reply),
+        Origin::Description(ticket, index) => clients::handle_progress(host, ticket, index, reply),
+        Origin::Fetch(step) => queues.fetches.handle_reply(now, step, reply, batches),
+        Origin::Store(handle) if matches!(reply, ShareReply::Stored { state: Some(_), .. }) => {
+            partitions::hold(host, now, Held::Load(handle, reply));
+        }
+        Origin::Store(handle) => queues.tasks.push_back(Task::Event(handle, Event::Stored(reply))),
+        Origin::Append(handle) => queues.tasks.push_back(Task::Event(handle, Event::Appended(reply))),
+        Origin::Shard(shard, ticket) => run_on(host, shard, Task::Respond(ticket, reply, batches)),
+        Origin::Peer(peer, request, fetch) => {
+            let Some(links) = &mut host.state.links else { return };
+            let frame =
+                |reply, batches| encode(Kind::ShareResponse, &ShareResponse { request, reply }, batches);
+            if links.send(peer, frame(reply, batches)).is_err() {
+                // The link is full or lost.
+                fetch.into_iter().for_each(|(key, id)| queues.notify(key, LeaderOperation::GiveBack(id)));
+                let _ = links.send(peer, frame(QueueError::Unavailable.into(), Vec::new()));
+            }
+        }
+    }
+}
+
+/// Handles a request from another node. It is not forwarded again, because that node knows the leader better, or soon will.
+pub(crate) fn handle_peer_request(queues: &mut Queues, from: Peer, frame: &PeerFrame<'_>) {
+    let Ok(ShareRequest { request: number, partition, group, operation }) = frame::decode(frame.body) else {
+        return;
+    };
+    let request = Request {
+        key: Key { partition, group: group.into() },
+        operation,
+        batch: frame.keep(frame.payload),
+        may_forward: false,
+    };
+    let fetch = match &request.operation {
+        ShareOperation::Leader(LeaderOperation::Acquire(acquire)) => Some((request.key.clone(), acquire.id)),
+        _ => None,
+    };
+    queues.tasks.push_back(Task::Route(Origin::Peer(from, number, fetch), request));
+}
+
+pub(crate) fn handle_peer_response(host: &mut ShardHost, frame: &PeerFrame<'_>) {
+    if let Ok(ShareResponse { request, reply }) = frame::decode(frame.body)
+        && let Some(cluster) = &mut host.state.cluster
+        && let Some(RemoteRequest::Queue(ticket)) = cluster.remote.answer(request, is_for_queues)
+    {
+        host.data.queues.tasks.push_back(Task::Respond(ticket, reply, vec![frame.keep(frame.payload)]));
+    }
+}
+
+pub(super) fn abandon_remote_requests(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
+    host.abandon_requests_where(now, |_, request| is_for_queues(request), effects);
+}
+
+const fn is_for_queues(request: &RemoteRequest) -> bool {
+    matches!(request, RemoteRequest::Queue(_))
+}
+
+impl Queues {
+    /// Ends the waiting fetches of a peer that has disconnected. They would lock the next records for nobody.
+    pub(crate) fn cancel_fetches_of(&mut self, peer: Peer) {
+        let fetches = self.origins.values().filter_map(|origin| match origin {
+            Origin::Peer(from, _, fetch) if *from == peer => fetch.clone(),
+            _ => None,
+        });
+        for (key, id) in fetches.collect::<Vec<_>>() {
+            self.notify(key, LeaderOperation::Cancel(id));
+        }
+    }
+
+    /// Sends a local coordinator's reply, now that its records are committed or have failed.
+    pub(crate) fn handle_committed(&mut self, ticket: u64, result: Result<(), GroupError>) {
+        let reply = self.uncommitted.remove(&ticket).expect("each request gets one response");
+        self.respond(ticket, result.map_or_else(|error| queue_error(&error).into(), |()| reply));
+    }
+}
+
+const fn queue_error(error: &GroupError) -> QueueError {
+    match error {
+        GroupError::NotCoordinator => QueueError::NotLeader,
+        GroupError::Loading => QueueError::Loading,
+        GroupError::TooLarge => QueueError::Full,
+        _ => QueueError::Unavailable,
+    }
+}

@@ -1,0 +1,132 @@
+//! The results of a share partition's recent reads, so that many small fetches share one read.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_shard::time::Mono;
+use ringmain_wire::batch::{BatchError, BatchHeader, Batches, RecordReader};
+use ringmain_wire::ids::Offset;
+
+use crate::context::{Context, Effect, Handle, ReadResult};
+
+/// The most that a batch is decompressed to.
+pub(crate) const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
+/// The size of a read for single records: redeliveries and dead letters.
+pub(crate) const SMALL_READ_BYTES: usize = 32 << 10;
+/// The number of reads whose results are kept: new records, redeliveries and dead letters are at different offsets.
+const CHUNKS_MAX: usize = 3;
+/// The delay after a read that should have returned records but did not.
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+
+/// What the log has at consecutive offsets.
+#[derive(Debug)]
+pub(crate) enum Content {
+    /// A record at each offset, in the batch that begins at `base`.
+    Records { base: Offset, batch: Bytes },
+    /// Nothing to deliver: markers, aborted records, or what compaction has removed.
+    Gap,
+    /// Retention has removed the records.
+    Expired,
+}
+
+/// The result of one read.
+#[derive(Debug)]
+struct Chunk {
+    from: Offset,
+    /// Adjacent ranges of offsets, each given by its end.
+    ranges: Vec<(Offset, Content)>,
+    bytes: usize,
+}
+
+impl Chunk {
+    fn add_batch(&mut self, header: &BatchHeader, batch: Bytes) {
+        let base = header.base_offset;
+        self.push(base, Content::Gap);
+        if header.is_control() || header.records == 0 {
+            self.push(header.next_offset(), Content::Gap);
+        } else if header.records < header.offsets()
+            && let Ok(offsets) = record_offsets(&batch)
+        {
+            for run in offsets.chunk_by(|one, next| one.plus(1) == *next) {
+                self.push(run[0], Content::Gap);
+                self.push(run[0].plus(run.len() as u32), Content::Records { base, batch: batch.clone() });
+            }
+            self.push(header.next_offset(), Content::Gap);
+        } else {
+            self.push(header.next_offset(), Content::Records { base, batch });
+        }
+    }
+
+    fn push(&mut self, end: Offset, content: Content) {
+        if end > self.ranges.last().map_or(self.from, |&(end, _)| end) {
+            self.ranges.push((end, content));
+            self.bytes += size_of::<(Offset, Content)>();
+        }
+    }
+}
+
+fn record_offsets(batch: &[u8]) -> Result<Vec<Offset>, BatchError> {
+    RecordReader::new(batch, DECOMPRESSED_BYTES_MAX)?.records().map(|record| Ok(record?.offset)).collect()
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Cache {
+    /// Newest first.
+    chunks: VecDeque<Chunk>,
+    /// The offsets of the reads in flight.
+    reading: BTreeSet<Offset>,
+    retry_at: Option<Mono>,
+}
+
+impl Cache {
+    /// Returns what is at `offset`, and where that ends.
+    pub(crate) fn get(&self, offset: Offset) -> Option<(Offset, &Content)> {
+        self.chunks.iter().filter(|chunk| chunk.from <= offset).find_map(|chunk| {
+            let (end, content) = chunk.ranges.get(chunk.ranges.partition_point(|&(end, _)| end <= offset))?;
+            Some((*end, content))
+        })
+    }
+
+    /// Starts a read, unless it is in flight or has to wait for the deadline.
+    pub(crate) fn read(&mut self, cx: &mut Context<'_>, handle: &Handle, from: Offset, bytes_max: usize) {
+        if self.retry_at.is_none_or(|due| due <= cx.now.mono) && self.reading.insert(from) {
+            let read_committed = cx.settings.read_committed;
+            cx.effects.push_back(Effect::Read { handle: handle.clone(), from, bytes_max, read_committed });
+        }
+    }
+
+    pub(crate) fn handle_read(&mut self, cx: &Context<'_>, from: Offset, result: ReadResult) {
+        self.reading.remove(&from);
+        let mut chunk = Chunk { from, ranges: Vec::new(), bytes: 0 };
+        let is_timeout = matches!(result, ReadResult::Batches(_)) && from >= cx.log.readable_end;
+        match result {
+            ReadResult::Batches(bytes) => {
+                chunk.bytes = bytes.len();
+                for (header, batch) in Batches::new(&bytes).map_while(Result::ok) {
+                    chunk.add_batch(&header, bytes.slice_ref(batch));
+                }
+            }
+            ReadResult::RemovedBelow(start) => chunk.push(start, Content::Expired),
+            ReadResult::Unavailable | ReadResult::Unreadable => {}
+        }
+        if !chunk.ranges.is_empty() {
+            self.chunks.push_front(chunk);
+            self.chunks.truncate(CHUNKS_MAX);
+        } else if !is_timeout {
+            self.retry_at = Some(cx.now.mono + RETRY_DELAY);
+        }
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Mono> {
+        self.retry_at
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.chunks.iter().map(|chunk| chunk.bytes).sum()
+    }
+
+    pub(crate) fn clear(&mut self) {
+        self.chunks.clear();
+    }
+}

@@ -1,0 +1,400 @@
+//! The delivery state of the records of one share partition.
+//!
+//! Only unfinished records have an entry, and their number is limited rather than their span. One slow record therefore holds up no others,
+//! and a backlog takes no memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_metadata::share_settings::{BackoffMode, ShareSettings};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::native::queues::{
+    AcknowledgeType, Acknowledgement, AcquiredRange, QueueError, QueuePartition,
+};
+use ringmain_wire::peer::queues::{Acquire, DeadLetterCause, ShareSnapshot, UnfinishedRange};
+
+use crate::cache::{Cache, Content};
+use crate::context::{Context, LogState};
+
+/// The shortest time between two scans for expired locks and delays.
+const SCAN_INTERVAL_MIN: Duration = Duration::from_millis(10);
+
+#[derive(Clone, Debug)]
+enum State {
+    Available,
+    Locked {
+        member: Arc<str>,
+        /// The fetch that has acquired it, unless the lock was renewed.
+        fetch: Option<u64>,
+        until: Mono,
+    },
+    Delayed {
+        until: Mono,
+    },
+    /// The record's dead letter is not committed yet.
+    Failed(DeadLetterCause),
+}
+
+#[derive(Debug)]
+struct Record {
+    state: State,
+    /// The number of deliveries that have ended without success.
+    attempts: u16,
+}
+
+impl Record {
+    fn is_held_by(&self, holder: &str) -> bool {
+        matches!(&self.state, State::Locked { member, .. } if **member == *holder)
+    }
+
+    const fn deadline(&self) -> Option<Mono> {
+        match self.state {
+            State::Locked { until, .. } | State::Delayed { until } => Some(until),
+            State::Available | State::Failed(_) => None,
+        }
+    }
+
+    const fn failure(&self) -> Option<DeadLetterCause> {
+        if let State::Failed(cause) = self.state { Some(cause) } else { None }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Deliveries {
+    /// The first offset that was never delivered.
+    next: Offset,
+    unfinished: BTreeMap<Offset, Record>,
+    /// The offsets in the state `Available`.
+    available: BTreeSet<Offset>,
+    /// The offsets in the state `Failed`.
+    failed: BTreeSet<Offset>,
+    /// When to look for expired locks and delays.
+    scan_at: Option<Mono>,
+    /// Earlier leaders may have delivered the offsets below this one.
+    end_at_load: Offset,
+    expired: u64,
+    /// There are changes that the next snapshot must make durable.
+    pub(crate) is_dirty: bool,
+}
+
+impl Deliveries {
+    /// Restores a snapshot. If the log has lost its tail since then, those offsets belong to new records and do not count as finished.
+    pub(crate) fn restore(snapshot: &ShareSnapshot, log: &LogState<'_>) -> Self {
+        let has_epoch = snapshot.leader_epoch >= LeaderEpoch(0);
+        let later_epoch =
+            log.epoch_starts.iter().find(|&&(epoch, _)| has_epoch && epoch > snapshot.leader_epoch);
+        let next = snapshot.next.min(later_epoch.map_or(log.end, |&(_, start)| start));
+        let is_dirty = next != snapshot.next;
+        let mut restored =
+            Self { next, end_at_load: log.end, expired: snapshot.expired, is_dirty, ..Self::default() };
+        for range in &snapshot.unfinished {
+            let state = range.dead_letter.map_or(State::Available, State::Failed);
+            for offset in (range.first.0..next.0).take(range.records.into()) {
+                restored.set(Offset(offset), state.clone(), range.delivery_count);
+            }
+        }
+        restored
+    }
+
+    /// Returns the durable state, in which locked and delayed records are available.
+    pub(crate) fn snapshot(&self, leader_epoch: LeaderEpoch) -> ShareSnapshot {
+        let mut unfinished: Vec<UnfinishedRange> = Vec::new();
+        for (&offset, record) in &self.unfinished {
+            let (delivery_count, dead_letter) = (record.attempts, record.failure());
+            match unfinished.last_mut() {
+                Some(last)
+                    if last.first.plus(last.records.into()) == offset
+                        && (last.delivery_count, last.dead_letter) == (delivery_count, dead_letter) =>
+                {
+                    last.records += 1;
+                }
+                _ => unfinished.push(UnfinishedRange {
+                    first: offset,
+                    records: 1,
+                    delivery_count,
+                    dead_letter,
+                }),
+            }
+        }
+        ShareSnapshot { next: self.next, leader_epoch, expired: self.expired, unfinished }
+    }
+
+    /// Describes the state. Records below the log start count as expired even if no read has noticed that yet.
+    pub(crate) fn progress(&self, partition: PartitionId, log: &LogState<'_>) -> QueuePartition {
+        let next = self.next.max(log.start);
+        let mut retained = self.unfinished.range(log.start..);
+        let count = |is_counted: fn(&State) -> bool| {
+            self.unfinished.values().filter(|it| is_counted(&it.state)).count() as u32
+        };
+        QueuePartition {
+            partition,
+            topic: log.topic.to_owned(),
+            lag: Some(next.0.abs_diff(log.readable_end.max(next).0) + retained.clone().count() as u64),
+            start: retained.next().map_or(next, |(&offset, _)| offset),
+            locked: count(|state| matches!(state, State::Locked { .. })),
+            delayed: count(|state| matches!(state, State::Delayed { .. })),
+            pending_dead_letters: self.failed.len() as u32,
+            expired: self.expired
+                + next.0.abs_diff(self.next.0)
+                + self.available.range(..log.start).count() as u64,
+            problem: None,
+        }
+    }
+
+    pub(crate) const fn deadline(&self) -> Option<Mono> {
+        self.scan_at
+    }
+
+    /// Estimates the memory in use. The nodes of a B-tree are at least half full.
+    pub(crate) fn bytes(&self) -> usize {
+        2 * self.unfinished.len() * size_of::<(Offset, Record)>()
+    }
+
+    /// Returns whether a snapshot holds the whole state, and no dead letter is pending.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.available.len() == self.unfinished.len() && !self.is_dirty
+    }
+
+    pub(crate) fn is_redelivery(&self, offset: Offset) -> bool {
+        offset < self.next
+    }
+
+    /// Returns the offset to deliver next, unless too many records are unfinished.
+    pub(crate) fn next_to_deliver(&self, settings: &ShareSettings) -> Option<Offset> {
+        self.available.first().copied().or((self.unfinished.len() < settings.locks_max).then_some(self.next))
+    }
+
+    /// Locks the next records, as far as they are cached. Returns them with their batches.
+    pub(crate) fn acquire(
+        &mut self,
+        cx: &mut Context<'_>,
+        cache: &Cache,
+        request: &Acquire,
+    ) -> (Vec<AcquiredRange>, Vec<Bytes>) {
+        let lock = State::Locked {
+            member: request.member.as_str().into(),
+            fetch: Some(request.id),
+            until: cx.now.mono + cx.settings.lock_duration,
+        };
+        let (mut ranges, mut batches) = (Vec::<AcquiredRange>::new(), Vec::new());
+        let (mut records, mut bytes, mut last_base, mut retry_limit) = (0, 0, None, u32::MAX);
+        while let Some(offset) = self.next_to_deliver(&cx.settings)
+            && let Some((end, content)) = if offset < cx.log.start {
+                Some((cx.log.start, &Content::Expired))
+            } else {
+                cache.get(offset)
+            }
+        {
+            let Content::Records { base, batch } = content else {
+                let skipped = self.skip(offset..end);
+                if matches!(content, Content::Expired) {
+                    self.expired += skipped;
+                    cx.counters.expired += skipped;
+                }
+                continue;
+            };
+            let attempts = self.unfinished.get(&offset).map_or(0, |record| record.attempts);
+            retry_limit = retry_limit.min(records_max_after(attempts, request.records_max, &cx.settings));
+            let is_new_batch = last_base != Some(*base);
+            let has_enough = records >= request.records_max && (is_new_batch || !request.whole_batches);
+            let is_too_large =
+                is_new_batch && records > 0 && bytes + batch.len() > request.bytes_max as usize;
+            if has_enough || is_too_large || records >= retry_limit {
+                break;
+            }
+            if is_new_batch {
+                (last_base, bytes) = (Some(*base), bytes + batch.len());
+                batches.push(batch.clone());
+            }
+            records += 1;
+            self.next = self.next.max(offset.plus(1));
+            self.set(offset, lock.clone(), attempts);
+            match ranges.last_mut() {
+                Some(range) if range.last.plus(1) == offset && range.delivery_count == attempts + 1 => {
+                    range.last = offset;
+                }
+                _ => ranges.push(AcquiredRange { first: offset, last: offset, delivery_count: attempts + 1 }),
+            }
+        }
+        (ranges, batches)
+    }
+
+    /// Finishes the first of these offsets, which have no records, or all if they were never delivered. Returns how many.
+    fn skip(&mut self, offsets: Range<Offset>) -> u64 {
+        if self.is_redelivery(offsets.start) {
+            self.finish(offsets.start);
+            return 1;
+        }
+        (self.next, self.is_dirty) = (offsets.end, true);
+        offsets.end.0.abs_diff(offsets.start.0)
+    }
+
+    /// Applies all of a member's acknowledgements, or none.
+    pub(crate) fn acknowledge(
+        &mut self,
+        cx: &mut Context<'_>,
+        member: &str,
+        ranges: &[Acknowledgement],
+    ) -> Result<(), QueueError> {
+        let start = self.unfinished.keys().next().copied().unwrap_or(self.next);
+        let offsets = |range: &Acknowledgement| (range.first.max(start).0..=range.last.0).map(Offset);
+        let mut previous = Offset(-1);
+        for range in ranges {
+            if range.first <= previous
+                || range.last < range.first
+                || range.last >= self.next.max(self.end_at_load)
+            {
+                return Err(QueueError::InvalidRequest);
+            }
+            previous = range.last;
+            let is_held =
+                |offset| self.unfinished.get(&offset).is_some_and(|record| record.is_held_by(member));
+            if !offsets(range).all(is_held)
+                || range.kind == AcknowledgeType::Renew && (!cx.settings.may_renew || range.first < start)
+            {
+                return Err(QueueError::LockNotHeld);
+            }
+        }
+        let renewed = State::Locked {
+            member: member.into(),
+            fetch: None,
+            until: cx.now.mono + cx.settings.lock_duration,
+        };
+        for range in ranges {
+            for offset in offsets(range) {
+                match range.kind {
+                    AcknowledgeType::Accept => {
+                        cx.counters.accepted += 1;
+                        self.finish(offset);
+                    }
+                    AcknowledgeType::Release => self.release(cx, offset),
+                    AcknowledgeType::Reject => self.fail(cx, offset, DeadLetterCause::Rejected),
+                    AcknowledgeType::Renew => self.set(offset, renewed.clone(), self.attempts(offset)),
+                    AcknowledgeType::Undelivered => self.set(offset, State::Available, self.attempts(offset)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases every record that a member holds.
+    pub(crate) fn release_all(&mut self, cx: &mut Context<'_>, member: &str) {
+        for offset in self.offsets_where(|record| record.is_held_by(member)) {
+            self.release(cx, offset);
+        }
+    }
+
+    /// Undoes what a fetch has acquired.
+    pub(crate) fn give_back(&mut self, id: u64) {
+        for offset in self
+            .offsets_where(|record| matches!(record.state, State::Locked { fetch, .. } if fetch == Some(id)))
+        {
+            self.set(offset, State::Available, self.attempts(offset));
+        }
+    }
+
+    /// Ends the locks and delays that have expired.
+    pub(crate) fn handle_time(&mut self, cx: &mut Context<'_>) {
+        let now = cx.now.mono;
+        if self.scan_at.is_none_or(|due| now < due) {
+            return;
+        }
+        for offset in self.offsets_where(|record| record.deadline().is_some_and(|due| due <= now)) {
+            match self.unfinished[&offset].state {
+                State::Locked { .. } => self.release(cx, offset),
+                _ => self.set(offset, State::Available, self.attempts(offset)),
+            }
+        }
+        let earliest = self.unfinished.values().filter_map(Record::deadline).min();
+        self.scan_at = earliest.map(|due| due.max(now + SCAN_INTERVAL_MIN));
+    }
+
+    /// Iterates over the records from `from` on whose dead letters are pending, with their delivery counts.
+    pub(crate) fn failed_from(&self, from: Offset) -> impl Iterator<Item = (Offset, u16, DeadLetterCause)> {
+        self.failed
+            .range(from..)
+            .filter_map(|&offset| Some((offset, self.attempts(offset), self.unfinished[&offset].failure()?)))
+    }
+
+    pub(crate) fn failed_count(&self) -> usize {
+        self.failed.len()
+    }
+
+    /// Marks a record as finished. It is never delivered again.
+    pub(crate) fn finish(&mut self, offset: Offset) {
+        self.unfinished.remove(&offset);
+        self.available.remove(&offset);
+        self.failed.remove(&offset);
+        self.is_dirty = true;
+    }
+
+    fn release(&mut self, cx: &mut Context<'_>, offset: Offset) {
+        let attempts = self.attempts(offset) + 1;
+        if attempts >= cx.settings.delivery_limit {
+            return self.fail(cx, offset, DeadLetterCause::Exhausted);
+        }
+        let delay = backoff(&cx.settings, attempts, cx.now.mono.0 ^ offset.0.cast_unsigned());
+        let state =
+            if delay.is_zero() { State::Available } else { State::Delayed { until: cx.now.mono + delay } };
+        cx.counters.released += 1;
+        self.set(offset, state, attempts);
+        self.is_dirty = true;
+    }
+
+    fn fail(&mut self, cx: &mut Context<'_>, offset: Offset, cause: DeadLetterCause) {
+        cx.counters.failed += 1;
+        self.set(offset, State::Failed(cause), self.attempts(offset) + 1);
+        self.is_dirty = true;
+    }
+
+    fn set(&mut self, offset: Offset, state: State, attempts: u16) {
+        match state {
+            State::Available => drop(self.available.insert(offset)),
+            State::Failed(_) => drop(self.failed.insert(offset)),
+            State::Locked { until, .. } | State::Delayed { until } => {
+                self.available.remove(&offset);
+                self.scan_at = Some(self.scan_at.map_or(until, |due| due.min(until)));
+            }
+        }
+        self.unfinished.insert(offset, Record { state, attempts });
+    }
+
+    fn attempts(&self, offset: Offset) -> u16 {
+        self.unfinished[&offset].attempts
+    }
+
+    fn offsets_where(&self, is_wanted: impl Fn(&Record) -> bool) -> Vec<Offset> {
+        self.unfinished.iter().filter(|(_, record)| is_wanted(record)).map(|(&offset, _)| offset).collect()
+    }
+}
+
+/// Returns the most records in a response that contains one with this many failed attempts. As in Kafka, it is halved with each attempt
+/// from half the limit on, and the last attempt is alone, so that a record which crashes its worker does not take others with it.
+fn records_max_after(attempts: u16, requested: u32, settings: &ShareSettings) -> u32 {
+    let limit = settings.delivery_limit;
+    match attempts.checked_sub(limit.div_ceil(2)).filter(|_| limit > 2) {
+        None => u32::MAX,
+        Some(_) if attempts + 1 >= limit => 1,
+        Some(beyond_half) => (requested >> (beyond_half + 1)).max(1),
+    }
+}
+
+/// Returns the delay after this many failed attempts, with 20 % of jitter.
+fn backoff(settings: &ShareSettings, attempts: u16, seed: u64) -> Duration {
+    let delay = match settings.backoff {
+        BackoffMode::Off => return Duration::ZERO,
+        BackoffMode::Fixed => settings.backoff_delay,
+        BackoffMode::Exponential => {
+            let factor = 2_u32.saturating_pow(u32::from(attempts) - 1);
+            settings
+                .backoff_delay
+                .saturating_mul(factor)
+                .min(settings.backoff_delay_max.max(settings.backoff_delay))
+        }
+    };
+    delay * (80 + crate::spread(seed, 41) as u32) / 100
+}

@@ -1,0 +1,341 @@
+//! Turns a client's fetch into requests to the leaders of its partitions, and combines their responses.
+//!
+//! A fetch first tries one of its partitions, which is enough while there is a backlog. Otherwise it waits at all of them. The first records
+//! end the wait, and whatever exceeds the client's limits is returned without counting as a delivery.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{PartitionId, ShardId};
+use ringmain_wire::native::queues::{AcquiredRange, QueueError, QueueFetchRequest, QueueFetchResult};
+use ringmain_wire::peer::queues::{Acquire, LeaderOperation, ShareReply};
+
+use crate::context::Key;
+use crate::sessions::{ClientId, SESSION_PARTITIONS_MAX, SessionRequest, Sessions};
+
+const WAIT_MS_MAX: u32 = 30_000;
+/// How long a fetch goes on waiting for its other partitions before the client is told to try a partition's new leader.
+const WAIT_AFTER_ERROR: Duration = Duration::from_millis(100);
+
+/// A client's request.
+#[derive(Debug)]
+pub struct ClientFetch {
+    /// Its connection.
+    pub client: ClientId,
+    /// Identifies it in the whole cluster.
+    pub ticket: u64,
+    /// The request.
+    pub request: QueueFetchRequest,
+    /// Set for a Kafka client.
+    pub session: Option<SessionRequest>,
+}
+
+/// The result of a fetch for each partition, with its batches.
+pub type Fetched = Result<Vec<(QueueFetchResult, Vec<Bytes>)>, QueueError>;
+
+/// Identifies a fetch's request to a leader.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchStep {
+    id: u64,
+    partition: PartitionId,
+    is_acquire: bool,
+}
+
+/// An operation for the shard.
+#[derive(Debug)]
+pub enum FetchEffect {
+    /// Sends a request to a leader. Requests for one partition must arrive in order.
+    Send {
+        /// What to pass to [`Fetches::handle_reply`], if the response matters.
+        step: Option<FetchStep>,
+        /// The share partition.
+        key: Key,
+        /// The request.
+        operation: LeaderOperation,
+        /// Whether the leader may be on another node. Kafka clients connect to leaders themselves.
+        may_forward: bool,
+    },
+    /// Responds to the fetch with this ticket on this shard.
+    Respond(ShardId, u64, Fetched),
+}
+
+#[derive(Debug)]
+struct Fetch {
+    /// `None` once the client has its response.
+    client: Option<ClientId>,
+    is_native: bool,
+    group: Arc<str>,
+    /// The request to the leaders. Its limits fall as records arrive.
+    acquire: Acquire,
+    /// The partitions to wait at if the first one has no records.
+    untried: Vec<PartitionId>,
+    acquiring: BTreeSet<PartitionId>,
+    acknowledging: usize,
+    is_waiting: bool,
+    has_records: bool,
+    results: BTreeMap<PartitionId, (QueueFetchResult, Vec<Bytes>)>,
+}
+
+impl Fetch {
+    fn request(&self, partition: PartitionId, operation: LeaderOperation, is_awaited: bool) -> FetchEffect {
+        let is_acquire = matches!(operation, LeaderOperation::Acquire(_));
+        let step = is_awaited.then_some(FetchStep { id: self.acquire.id, partition, is_acquire });
+        FetchEffect::Send {
+            step,
+            key: Key { partition, group: self.group.clone() },
+            operation,
+            may_forward: self.is_native,
+        }
+    }
+
+    fn acquire_from(&mut self, partition: PartitionId, wait_ms: u32) -> FetchEffect {
+        self.acquiring.insert(partition);
+        self.request(partition, LeaderOperation::Acquire(Acquire { wait_ms, ..self.acquire.clone() }), true)
+    }
+
+    fn stop_waiting(&mut self, effects: &mut VecDeque<FetchEffect>) {
+        if core::mem::take(&mut self.is_waiting) {
+            effects.extend(
+                self.acquiring.iter().map(|&partition| {
+                    self.request(partition, LeaderOperation::Cancel(self.acquire.id), false)
+                }),
+            );
+        }
+    }
+
+    /// Adds records to the response if they fit. Redeliveries are not combined, so that a record's last attempt stays alone.
+    fn add_records(&mut self, partition: PartitionId, ranges: &[AcquiredRange], batches: Vec<Bytes>) -> bool {
+        let records = ranges.iter().map(|range| range.records()).sum::<u64>() as u32;
+        let length = batches.iter().map(Bytes::len).sum::<usize>() as u32;
+        let is_redelivery = ranges.iter().any(|range| range.delivery_count > 1);
+        let Acquire { records_max, bytes_max, .. } = &mut self.acquire;
+        let fits = !self.has_records || !is_redelivery && records <= *records_max && length <= *bytes_max;
+        if !fits || *records_max == 0 || self.client.is_none() {
+            return false;
+        }
+        *records_max = if is_redelivery { 0 } else { records_max.saturating_sub(records) };
+        *bytes_max = bytes_max.saturating_sub(length);
+        self.has_records = true;
+        let (result, stored) = self.result(partition);
+        (result.acquired, result.length, result.fetch_error, *stored) =
+            (ranges.to_vec(), length, None, batches);
+        true
+    }
+
+    fn result(&mut self, partition: PartitionId) -> &mut (QueueFetchResult, Vec<Bytes>) {
+        let empty = QueueFetchResult {
+            partition,
+            acknowledge_error: None,
+            fetch_error: None,
+            acquired: Vec::new(),
+            length: 0,
+        };
+        self.results.entry(partition).or_insert((empty, Vec::new()))
+    }
+}
+
+/// The fetches in progress on a shard, and its share sessions.
+#[derive(Debug, Default)]
+pub struct Fetches {
+    open: BTreeMap<u64, Fetch>,
+    /// The fetches that may be able to proceed.
+    touched: BTreeSet<u64>,
+    sessions: Sessions,
+    /// The fetches that stop waiting because a leader has changed, and when.
+    cut_short: VecDeque<(Mono, u64)>,
+    effects: VecDeque<FetchEffect>,
+}
+
+impl Fetches {
+    /// Starts a fetch. It gets exactly one response.
+    pub fn handle_fetch(&mut self, ClientFetch { client, ticket, mut request, session }: ClientFetch) {
+        let named: BTreeSet<PartitionId> =
+            request.partitions.iter().map(|&(partition, _)| partition).collect();
+        let partitions = match &session {
+            Some(session) => self.sessions.advance(client, &mut request, session),
+            None => Ok(named.iter().copied().collect()),
+        };
+        let partitions = match partitions {
+            Ok(partitions)
+                if named.len() == request.partitions.len() && named.len() <= SESSION_PARTITIONS_MAX =>
+            {
+                partitions
+            }
+            result => {
+                let error = result.err().unwrap_or(QueueError::InvalidRequest);
+                return self.effects.push_back(FetchEffect::Respond(client.0, ticket, Err(error)));
+            }
+        };
+        let QueueFetchRequest { group, member, records_max, bytes_max, is_first, is_last, .. } = request;
+        if is_last || session.as_ref().is_some_and(|session| session.epoch == 0) {
+            self.abort(|fetch| *fetch.group == *group && fetch.acquire.member == member);
+        }
+
+        let (id, is_native, wait_ms) = (ticket, session.is_none(), request.wait_ms.min(WAIT_MS_MAX));
+        let SessionRequest { whole_batches, is_serial, .. } = session.unwrap_or_default();
+        let mut fetch = Fetch {
+            client: Some(client),
+            is_native,
+            group: group.into(),
+            acquire: Acquire {
+                id,
+                member,
+                records_max,
+                whole_batches,
+                bytes_max,
+                wait_ms,
+                is_first,
+                is_serial,
+                prefers_earliest: is_native,
+            },
+            untried: partitions,
+            acquiring: BTreeSet::new(),
+            acknowledging: 0,
+            is_waiting: records_max > 0 && !is_last,
+            has_records: false,
+            results: BTreeMap::new(),
+        };
+        for (partition, ranges) in request.partitions.into_iter().filter(|(_, ranges)| !ranges.is_empty()) {
+            let operation =
+                LeaderOperation::Acknowledge { member: fetch.acquire.member.clone(), ranges, is_last };
+            fetch.acknowledging += 1;
+            self.effects.push_back(fetch.request(partition, operation, true));
+        }
+        if is_last {
+            self.release_all(&fetch.group, &fetch.acquire.member, &fetch.untried, is_native);
+        } else if fetch.is_waiting && fetch.untried.len() > 1 {
+            let first = crate::spread(id, fetch.untried.len());
+            fetch.untried.rotate_left(first);
+            // A member's first fetch reaches every partition, so that `latest` means the same time in all of them.
+            if !is_first {
+                self.effects.push_back(fetch.acquire_from(fetch.untried[0], 0));
+            }
+        }
+        self.open.insert(id, fetch);
+        self.touched.insert(id);
+    }
+
+    /// Handles a leader's response.
+    pub fn handle_reply(
+        &mut self,
+        now: Mono,
+        FetchStep { id, partition, is_acquire }: FetchStep,
+        reply: ShareReply,
+        batches: Vec<Bytes>,
+    ) {
+        let fetch = self.open.get_mut(&id).expect("a fetch is kept until all its responses have arrived");
+        self.touched.insert(id);
+        if !is_acquire {
+            fetch.acknowledging -= 1;
+            fetch.result(partition).0.acknowledge_error = match reply {
+                ShareReply::Done => None,
+                ShareReply::Failed(error) => Some(error),
+                _ => Some(QueueError::Unavailable),
+            };
+            return;
+        }
+        fetch.acquiring.remove(&partition);
+        match reply {
+            ShareReply::Acquired(ranges) if !ranges.is_empty() => {
+                fetch.stop_waiting(&mut self.effects);
+                if !fetch.add_records(partition, &ranges, batches) {
+                    self.effects.push_back(fetch.request(partition, LeaderOperation::GiveBack(id), false));
+                }
+            }
+            ShareReply::Failed(error) => {
+                fetch.result(partition).0.fetch_error = Some(error);
+                if error.is_retriable() && fetch.untried.is_empty() {
+                    self.cut_short.push_back((now + WAIT_AFTER_ERROR, id));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Ends the fetches and sessions of a connection that is closing, and releases the sessions' records.
+    pub fn handle_disconnect(&mut self, client: ClientId) {
+        self.abort(|fetch| fetch.client == Some(client));
+        for key in self.sessions.opened_by(client) {
+            let partitions = self.sessions.remove(&key).unwrap_or_default();
+            self.release_all(&key.0.into(), &key.1, &partitions, false);
+        }
+    }
+
+    /// Makes fetches respond without records, and gives back those that they have acquired.
+    fn abort(&mut self, is_aborted: impl Fn(&Fetch) -> bool) {
+        for (&id, fetch) in self.open.iter_mut().filter(|(_, fetch)| is_aborted(fetch)) {
+            fetch.stop_waiting(&mut self.effects);
+            fetch.acquire.records_max = 0;
+            for (partition, (result, _)) in core::mem::take(&mut fetch.results) {
+                if !result.acquired.is_empty() {
+                    self.effects.push_back(fetch.request(partition, LeaderOperation::GiveBack(id), false));
+                }
+                fetch.result(partition).0.acknowledge_error = result.acknowledge_error;
+            }
+            self.touched.insert(id);
+        }
+    }
+
+    fn release_all(&mut self, group: &Arc<str>, member: &str, partitions: &[PartitionId], may_forward: bool) {
+        self.effects.extend(partitions.iter().map(|&partition| FetchEffect::Send {
+            step: None,
+            key: Key { partition, group: group.clone() },
+            operation: LeaderOperation::Acknowledge {
+                member: member.to_owned(),
+                ranges: Vec::new(),
+                is_last: true,
+            },
+            may_forward,
+        }));
+    }
+
+    /// Returns the next operation for the shard. Pass in all available responses first, so that they are combined.
+    pub fn poll_effect(&mut self, now: Mono) -> Option<FetchEffect> {
+        while let Some((_, id)) = self.cut_short.pop_front_if(|(due, _)| *due <= now) {
+            self.open.entry(id).and_modify(|fetch| fetch.stop_waiting(&mut self.effects));
+            self.touched.insert(id);
+        }
+        while self.effects.is_empty()
+            && let Some(id) = self.touched.pop_first()
+        {
+            self.advance(id);
+        }
+        self.effects.pop_front()
+    }
+
+    fn advance(&mut self, id: u64) {
+        let Some(fetch) = self.open.get_mut(&id) else { return };
+        if fetch.is_waiting && fetch.acquiring.is_empty() {
+            fetch.is_waiting = !fetch.untried.is_empty();
+            for partition in core::mem::take(&mut fetch.untried) {
+                self.effects.push_back(fetch.acquire_from(partition, fetch.acquire.wait_ms));
+            }
+        }
+        if fetch.is_waiting || fetch.acknowledging > 0 {
+            return;
+        }
+        if let Some(client) = fetch.client.take() {
+            self.effects.push_back(FetchEffect::Respond(
+                client.0,
+                id,
+                Ok(core::mem::take(&mut fetch.results).into_values().collect()),
+            ));
+        }
+        if fetch.acquiring.is_empty() {
+            self.open.remove(&id);
+        }
+    }
+
+    /// Returns when [`poll_effect`](Self::poll_effect) has work.
+    #[inline]
+    pub fn deadline(&self) -> Option<Mono> {
+        if self.effects.is_empty() && self.touched.is_empty() {
+            self.cut_short.front().map(|&(due, _)| due)
+        } else {
+            Some(Mono(0))
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Tests a [`Leader`] against a log and a coordinator in memory.
+
+mod model;
+mod traps;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ringmain_metadata::share_settings::ShareSettings;
+use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
+use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError};
+use ringmain_wire::peer::queues::{
+    Acquire, CoordinatorOperation, LeaderOperation, ShareReply, ShareSnapshot,
+};
+
+use crate::{Effect, Environment, Event, Key, Leader, LogState, ReadResult};
+
+#[derive(Default)]
+struct Log {
+    settings: ShareSettings,
+    batches: Vec<Bytes>,
+    start: Offset,
+    end: Offset,
+    epoch: LeaderEpoch,
+    epoch_starts: Vec<(LeaderEpoch, Offset)>,
+    is_follower: bool,
+    has_stale_metadata: bool,
+}
+
+impl Environment for Log {
+    fn settings(&self, _: &str) -> ShareSettings {
+        self.settings.clone()
+    }
+
+    fn log(&self, _: PartitionId, _: bool) -> Result<LogState<'_>, QueueError> {
+        let &Self { start, end, epoch, ref epoch_starts, .. } = self;
+        let is_metadata_current = !self.has_stale_metadata;
+        let log = LogState {
+            topic: "jobs",
+            topic_partitions: 1,
+            epoch,
+            epoch_starts,
+            start,
+            readable_end: end,
+            end,
+            is_metadata_current,
+        };
+        if self.is_follower { Err(QueueError::NotLeader) } else { Ok(log) }
+    }
+
+    fn dead_letter_target(&self, source: PartitionId, _: &str) -> Result<(PartitionId, usize), String> {
+        Ok((source, 4096))
+    }
+}
+
+#[derive(Default)]
+struct World {
+    log: Log,
+    leader: Leader,
+    time: Mono,
+    stored: Option<ShareSnapshot>,
+    is_coordinator_down: bool,
+    letters: Vec<Bytes>,
+    /// Reads at the end of the log.
+    waiting_reads: Vec<Effect>,
+    replies: BTreeMap<u64, ShareReply>,
+    last_ticket: u64,
+}
+
+impl World {
+    fn now(&self) -> Now {
+        Now { mono: self.time, wall: TimestampMs(0) }
+    }
+
+    fn produce(&mut self, records: u32) {
+        let mut builder = BatchBuilder::new(Codec::None);
+        (0..records).for_each(|_| builder.append(TimestampMs(0), None, Some(b"job"), &[]));
+        let mut batch = builder.finish().unwrap().to_vec();
+        batch[..8].copy_from_slice(&self.log.end.0.to_be_bytes());
+        self.log.batches.push(batch.into());
+        self.log.end = self.log.end.plus(records);
+        self.pass(Duration::ZERO);
+    }
+
+    fn elect(&mut self) {
+        self.log.epoch.0 += 1;
+        self.log.epoch_starts.push((self.log.epoch, self.log.end));
+    }
+
+    /// Advances the time, and executes effects until none is left.
+    fn pass(&mut self, span: Duration) {
+        self.time = self.time + span;
+        while self.leader.handle_time(self.now(), &self.log) {}
+        core::mem::take(&mut self.waiting_reads).into_iter().for_each(|read| self.execute(read));
+        while let Some(effect) = self.leader.poll_effect() {
+            self.execute(effect);
+        }
+    }
+
+    fn execute(&mut self, effect: Effect) {
+        let (handle, event) = match effect {
+            Effect::Respond(ticket, reply) => return assert_eq!(self.replies.insert(ticket, reply), None),
+            Effect::Deliver { ticket, ranges, .. } => {
+                return self.execute(Effect::Respond(ticket, ShareReply::Acquired(ranges)));
+            }
+            Effect::Store(handle, operation) => (handle, Event::Stored(self.store(operation))),
+            Effect::Read { from, .. } if from >= self.log.end => return self.waiting_reads.push(effect),
+            Effect::Read { handle, from, .. } if from < self.log.start => {
+                (handle, Event::Read(from, ReadResult::RemovedBelow(self.log.start)))
+            }
+            Effect::Read { handle, from, .. } => {
+                let first = self
+                    .log
+                    .batches
+                    .partition_point(|batch| BatchHeader::parse(batch).unwrap().next_offset() <= from);
+                (handle, Event::Read(from, ReadResult::Batches(self.log.batches[first..].concat().into())))
+            }
+            Effect::FindTime(handle, _) => (handle, Event::FoundTime(Ok(None))),
+            Effect::Append(handle, _, batch) => {
+                self.letters.push(batch);
+                (handle, Event::Appended(ShareReply::Done))
+            }
+        };
+        self.leader.handle_event(self.now(), &self.log, &handle, event);
+    }
+
+    fn store(&mut self, operation: CoordinatorOperation) -> ShareReply {
+        let stored = |state| ShareReply::Stored { token: 1, state, spans_nodes: false };
+        match operation {
+            _ if self.is_coordinator_down => QueueError::NotLeader.into(),
+            CoordinatorOperation::Load { initial, .. } => {
+                self.stored = self.stored.take().or(initial);
+                if self.stored.is_some() {
+                    stored(self.stored.clone())
+                } else {
+                    QueueError::UnknownGroup.into()
+                }
+            }
+            CoordinatorOperation::Write { state, .. } => {
+                self.stored = state.or(self.stored.take());
+                stored(None)
+            }
+            CoordinatorOperation::Client(_) => unreachable!("leaders send no such request"),
+        }
+    }
+
+    /// Sends a request, and returns its ticket.
+    fn send(&mut self, operation: LeaderOperation) -> u64 {
+        self.last_ticket += 1;
+        let key = Key { partition: PartitionId::default(), group: "workers".into() };
+        self.leader.handle_request(self.now(), &self.log, self.last_ticket, &key, operation);
+        self.pass(Duration::ZERO);
+        self.last_ticket
+    }
+
+    fn start_fetch(&mut self, member: &str, records_max: u32, wait_ms: u32) -> u64 {
+        let member = member.to_owned();
+        self.send(LeaderOperation::Acquire(Acquire {
+            member,
+            records_max,
+            wait_ms,
+            bytes_max: u32::MAX,
+            prefers_earliest: true,
+            ..Acquire::default()
+        }))
+    }
+
+    /// Returns the offsets and delivery counts that a fetch has acquired.
+    fn acquired(&self, ticket: u64) -> Vec<(i64, u16)> {
+        let Some(ShareReply::Acquired(ranges)) = self.replies.get(&ticket) else {
+            panic!("{:?}", self.replies.get(&ticket))
+        };
+        ranges
+            .iter()
+            .flat_map(|range| (range.first.0..=range.last.0).map(|offset| (offset, range.delivery_count)))
+            .collect()
+    }
+
+    fn fetch(&mut self, member: &str, records_max: u32) -> Vec<(i64, u16)> {
+        let ticket = self.start_fetch(member, records_max, 0);
+        self.acquired(ticket)
+    }
+
+    /// Acknowledges offsets, and returns the reply if there is one yet.
+    fn acknowledge(&mut self, member: &str, offsets: &[i64], kind: AcknowledgeType) -> Option<ShareReply> {
+        let ranges = offsets
+            .iter()
+            .map(|&offset| Acknowledgement { first: Offset(offset), last: Offset(offset), kind })
+            .collect();
+        let ticket =
+            self.send(LeaderOperation::Acknowledge { member: member.to_owned(), ranges, is_last: false });
+        self.replies.remove(&ticket)
+    }
+}

@@ -1,0 +1,111 @@
+//! Stores a share partition's state with its coordinator. One write is in flight at a time, and the changes that arrive meanwhile share the
+//! next. A failed write is repeated with the current state; nothing is rolled back.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use ringmain_shard::time::Mono;
+use ringmain_wire::native::queues::QueueError;
+use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply};
+
+use crate::context::{Context, Effect, Handle};
+use crate::deliveries::Deliveries;
+
+const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// How long an acknowledgement waits to become durable.
+const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(crate) struct Writer {
+    /// The fencing token, once the state is loaded.
+    pub(crate) token: Option<u64>,
+    /// The sequence numbers of the last operation that was sent, that has succeeded, and that anything waits for.
+    sent: u64,
+    succeeded: u64,
+    wanted: u64,
+    /// The sequence number of the last write with a snapshot.
+    last_snapshot: u64,
+    is_in_flight: bool,
+    retry_at: Option<Mono>,
+    unconfirmed: VecDeque<Unconfirmed>,
+}
+
+/// An acknowledgement that is applied but not yet durable.
+#[derive(Debug)]
+struct Unconfirmed {
+    ticket: u64,
+    sequence: u64,
+    until: Mono,
+}
+
+impl Writer {
+    /// Requests a round trip to the coordinator, which checks the token. Returns its sequence number.
+    pub(crate) const fn request_round_trip(&mut self) -> u64 {
+        self.wanted = self.sent + 1;
+        self.wanted
+    }
+
+    pub(crate) const fn has_completed(&self, sequence: u64) -> bool {
+        self.succeeded >= sequence
+    }
+
+    /// Responds to `ticket` when the current state is durable.
+    pub(crate) fn confirm_when_durable(&mut self, now: Mono, ticket: u64) {
+        let sequence = self.request_round_trip();
+        self.unconfirmed.push_back(Unconfirmed { ticket, sequence, until: now + ACKNOWLEDGE_TIMEOUT });
+    }
+
+    pub(crate) fn may_send(&self, now: Mono) -> bool {
+        !self.is_in_flight && self.retry_at.is_none_or(|due| due <= now)
+    }
+
+    pub(crate) fn send(&mut self, cx: &mut Context<'_>, handle: &Handle, operation: CoordinatorOperation) {
+        (self.sent, self.is_in_flight) = (self.sent + 1, true);
+        cx.effects.push_back(Effect::Store(handle.clone(), operation));
+    }
+
+    pub(crate) const fn handle_success(&mut self, token: u64) {
+        (self.token, self.succeeded, self.is_in_flight) = (Some(token), self.sent, false);
+    }
+
+    pub(crate) fn handle_failure(&mut self, now: Mono) {
+        (self.retry_at, self.is_in_flight) = (Some(now + RETRY_DELAY), false);
+    }
+
+    /// Responds to acknowledgements, and starts the next write.
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, handle: &Handle, deliveries: &mut Deliveries) {
+        let (now, succeeded) = (cx.now.mono, self.succeeded);
+        while let Some(done) = self.unconfirmed.pop_front_if(|it| it.sequence <= succeeded || it.until <= now)
+        {
+            let reply =
+                if done.sequence <= succeeded { ShareReply::Done } else { QueueError::Unavailable.into() };
+            cx.effects.push_back(Effect::Respond(done.ticket, reply));
+        }
+        let has_changes = deliveries.is_dirty || !self.is_durable();
+        if let Some(token) = self.token
+            && self.may_send(now)
+            && (has_changes || !self.has_completed(self.wanted))
+        {
+            let (partition, sequence) = (handle.key.partition, self.sent + 1);
+            if has_changes {
+                (self.last_snapshot, deliveries.is_dirty) = (sequence, false);
+            }
+            let state = has_changes.then(|| deliveries.snapshot(cx.log.epoch));
+            self.send(cx, handle, CoordinatorOperation::Write { partition, token, sequence, state });
+        }
+    }
+
+    /// Returns whether the last snapshot is durable.
+    pub(crate) const fn is_durable(&self) -> bool {
+        self.has_completed(self.last_snapshot)
+    }
+
+    pub(crate) fn deadlines(&self) -> [Option<Mono>; 2] {
+        [self.retry_at, self.unconfirmed.front().map(|it| it.until)]
+    }
+
+    /// Returns the tickets of the acknowledgements that are still waiting.
+    pub(crate) fn into_unconfirmed(self) -> impl Iterator<Item = u64> {
+        self.unconfirmed.into_iter().map(|it| it.ticket)
+    }
+}

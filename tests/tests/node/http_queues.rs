@@ -1,0 +1,103 @@
+//! Tests queues through HTTP: receipts, the group routes and the metrics.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpStream};
+
+use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_tests::http_client::Http;
+use serde_json::{Value, json};
+
+use super::directory;
+
+const RECEIVE: &str = "/v1/topics/mails/queues/mailers/receive";
+const ACKNOWLEDGE: &str = "/v1/topics/mails/queues/mailers/acknowledge";
+
+fn start(data_dir: &std::path::Path) -> (Beside, Http) {
+    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2));
+    let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().expect("the node starts");
+    let http = Http::at(node.http().expect("HTTP is enabled"));
+    assert_eq!(http.post("/v1/topics", &json!({ "name": "mails" })).status, 201);
+    (node, http)
+}
+
+fn produce(http: &Http, values: &[&str]) {
+    let messages: Vec<Value> = values.iter().map(|value| json!({ "value": value })).collect();
+    assert_eq!(http.post("/v1/topics/mails/messages", &json!({ "messages": messages })).status, 201);
+}
+
+fn receive(http: &Http, query: &str) -> Value {
+    let response = http.send("POST", &format!("{RECEIVE}?{query}"), &[], b"");
+    assert_eq!(response.status, 200, "{response:?}");
+    response.json()["jobs"].take()
+}
+
+#[test]
+fn a_receipt_acknowledges_only_its_own_delivery() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    produce(&http, &["a", "b", "c"]);
+    let jobs = receive(&http, "limit=3");
+    let [a, b, c] = [0, 1, 2].map(|index| &jobs[index]["receipt"]);
+    assert_eq!(receive(&http, ""), json!([]));
+    for invalid in [json!({}), json!({ "accept": [a, "x"] }), json!({ "accept": [a], "retry": [a] })] {
+        assert_eq!(http.post(ACKNOWLEDGE, &invalid).status, 400, "{invalid}");
+    }
+    assert_eq!(http.post(&ACKNOWLEDGE.replace("mailers", "others"), &json!({ "accept": [a] })).status, 400);
+    let confirmed = http.post(ACKNOWLEDGE, &json!({ "retry": [a], "renew": [b], "reject": [c] }));
+    assert_eq!(confirmed.json(), json!({ "acknowledged": 3 }));
+
+    let again = &receive(&http, "wait_ms=10000")[0];
+    assert_eq!((&again["value"], &again["delivery_count"]), (&json!("a"), &json!(2)));
+    let stale = http.post(ACKNOWLEDGE, &json!({ "accept": [a, b] }));
+    let failed = &stale.json()["failed"];
+    assert_eq!((stale.status, &failed[0]["receipt"], &failed[1]), (409, a, &Value::Null));
+    assert_eq!(http.post(ACKNOWLEDGE, &json!({ "accept": [again["receipt"]] })).status, 200);
+    assert_eq!(http.get("/v1/groups/mailers").json()["lag"], 0);
+    node.stop().unwrap();
+}
+
+#[test]
+fn a_wait_ends_when_its_client_leaves() {
+    let directory = directory();
+    let (node, _) = start(directory.path());
+    let mut stream = TcpStream::connect(node.http().unwrap()).unwrap();
+    write!(stream, "POST {RECEIVE}?wait_ms=30000 HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+    stream.shutdown(Shutdown::Write).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    assert!(response.starts_with("HTTP/1.1 408"), "{response}");
+    node.stop().unwrap();
+}
+
+#[test]
+fn the_group_routes_and_metrics_show_queues() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    produce(&http, &["a", "b", "c"]);
+    for (group, to, queue) in [("mailers", "1", true), ("archivers", "0", true), ("readers", "0", false)] {
+        let seek = json!({ "to": to, "topic": "mails", "queue": queue });
+        assert_eq!(http.post(&format!("/v1/groups/{group}/seek"), &seek).status, 200);
+    }
+    let refused = http.send("POST", &RECEIVE.replace("mailers", "readers"), &[], b"");
+    assert_eq!((refused.status, &refused.json()["code"]), (409, &json!("not_a_queue")));
+    let job = &receive(&http, "")[0];
+    assert_eq!(job["value"], "b");
+    let partition = &http.get("/v1/groups/mailers").json()["partitions"][0];
+    assert_eq!(
+        (&partition["queue"]["locked"], &partition["waits_since_ms"]),
+        (&json!(1), &job["timestamp_ms"])
+    );
+    let metrics = http.get("/metrics");
+    for series in [
+        "ringmain_queue_lag{group=\"mailers\",partition=\"0\",topic=\"mails\"} 2\n",
+        "ringmain_queue_oldest_job_age_seconds{group=\"mailers\"",
+        "ringmain_queue_oldest_job_age_seconds{group=\"archivers\"",
+        "ringmain_queue_records_delivered_total{",
+        "kafka_consumergroup_lag{consumergroup=\"readers\"",
+    ] {
+        assert!(metrics.text().contains(series), "{series}");
+    }
+    assert_eq!(http.send("DELETE", "/v1/groups/mailers", &[], b"").status, 200);
+    assert_eq!(http.get("/v1/groups/mailers").status, 404);
+    node.stop().unwrap();
+}

@@ -1,0 +1,207 @@
+//! The messages of share groups between the shards of a cluster. Each request goes to the leader of a partition: one with records, or the
+//! group's partition of `__consumer_offsets`.
+#![expect(missing_docs, reason = "rkyv generates types with undocumented fields")]
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::ids::{LeaderEpoch, Offset, PartitionId};
+use crate::native::queues::{
+    Acknowledgement, AcquiredRange, QueueAction, QueueError, QueueGroupResponse, QueuePartition,
+};
+
+/// A request to another node.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ShareRequest {
+    /// The ID of the request.
+    pub request: u64,
+    /// The partition that the receiver leads.
+    pub partition: PartitionId,
+    /// The share group.
+    pub group: String,
+    /// What to do.
+    pub operation: ShareOperation,
+}
+
+/// The response to a [`ShareRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ShareResponse {
+    /// The ID of the request.
+    pub request: u64,
+    /// The result.
+    pub reply: ShareReply,
+}
+
+/// What a [`ShareRequest`] does.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum ShareOperation {
+    /// An operation for the group's coordinator.
+    Coordinator(CoordinatorOperation),
+    /// An operation on the group's deliveries from the partition.
+    Leader(LeaderOperation),
+    /// Appends the batch of dead letters in the payload.
+    Append,
+}
+
+/// An operation for a share group's coordinator.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum CoordinatorOperation {
+    /// A client's request.
+    Client(QueueAction),
+    /// Returns a partition's state with a new fencing token, which invalidates all earlier ones.
+    Load {
+        /// The partition.
+        partition: PartitionId,
+        /// The state to begin with if there is none, unless the leader cannot tell yet.
+        initial: Option<ShareSnapshot>,
+        /// The topic's number of partitions. Those that are added later begin at offset 0.
+        topic_partitions: u32,
+    },
+    /// Replaces a partition's state if the token is valid.
+    Write {
+        /// The partition.
+        partition: PartitionId,
+        /// The fencing token.
+        token: u64,
+        /// Rises with each write, so that a delayed one cannot undo a later one.
+        sequence: u64,
+        /// The state. With `None`, only the token is checked.
+        state: Option<ShareSnapshot>,
+    },
+}
+
+/// An operation on one group's deliveries from one partition.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum LeaderOperation {
+    /// Acquires records, waiting for them if necessary.
+    Acquire(Acquire),
+    /// Ends the wait of the [`Acquire`] with this id.
+    Cancel(u64),
+    /// Unlocks the records of the [`Acquire`] with this id, which have not reached their member. The delivery does not count.
+    GiveBack(u64),
+    /// Acknowledges records.
+    Acknowledge {
+        /// The holder of the locks.
+        member: String,
+        /// The acknowledgements.
+        ranges: Vec<Acknowledgement>,
+        /// Also releases everything else that the member holds.
+        is_last: bool,
+    },
+    /// Reports the progress, given the coordinator's token and state.
+    Describe(u64, ShareSnapshot),
+    /// Loads the state although no worker has asked, because it has pending dead letters.
+    Resume,
+}
+
+/// A request for records of one partition.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct Acquire {
+    /// Identifies the client's fetch.
+    pub id: u64,
+    /// The holder of the locks.
+    pub member: String,
+    /// The most records to acquire.
+    pub records_max: u32,
+    /// Whether `records_max` is rounded up to the end of a batch.
+    pub whole_batches: bool,
+    /// The most bytes to return, beyond the first batch.
+    pub bytes_max: u32,
+    /// How long to wait for a record.
+    pub wait_ms: u32,
+    /// The leader must check its token first.
+    pub is_first: bool,
+    /// The client fetches from one node at a time.
+    pub is_serial: bool,
+    /// A group without `share.auto.offset.reset` begins at the start of the partition instead of its end.
+    pub prefers_earliest: bool,
+}
+
+/// The durable state of one group in one partition. Offsets below `next` are finished unless they are listed.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ShareSnapshot {
+    /// The first offset that was never delivered.
+    pub next: Offset,
+    /// The epoch of the leader that wrote this state, or -1 after a reset.
+    pub leader_epoch: LeaderEpoch,
+    /// The unfinished offsets that retention has removed.
+    pub expired: u64,
+    /// The unfinished records, in ascending order.
+    pub unfinished: Vec<UnfinishedRange>,
+}
+
+impl ShareSnapshot {
+    /// Returns the state of a group that begins at `next`.
+    pub const fn starting_at(next: Offset) -> Self {
+        Self { next, leader_epoch: LeaderEpoch(-1), expired: 0, unfinished: Vec::new() }
+    }
+
+    /// Returns the number of records whose dead letters are pending.
+    pub fn pending_dead_letters(&self) -> u32 {
+        self.unfinished
+            .iter()
+            .filter(|range| range.dead_letter.is_some())
+            .map(|range| u32::from(range.records))
+            .sum()
+    }
+
+    /// Returns the first unfinished offset.
+    pub fn start(&self) -> Offset {
+        self.unfinished.first().map_or(self.next, |range| range.first)
+    }
+}
+
+/// Consecutive unfinished records in the same state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct UnfinishedRange {
+    /// The first offset.
+    pub first: Offset,
+    /// The number of records.
+    pub records: u16,
+    /// How many of their deliveries have ended.
+    pub delivery_count: u16,
+    /// Set if their dead letters are pending.
+    pub dead_letter: Option<DeadLetterCause>,
+}
+
+/// Why a record is not delivered again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum DeadLetterCause {
+    /// A worker has rejected it.
+    Rejected,
+    /// It has reached the delivery limit.
+    Exhausted,
+}
+
+/// The result of a [`ShareOperation`].
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub enum ShareReply {
+    /// The operation has failed.
+    Failed(QueueError),
+    /// The operation has succeeded.
+    Done,
+    /// The response for a client. A description comes with the token and state of each of its partitions.
+    Client(QueueGroupResponse, Vec<(u64, ShareSnapshot)>),
+    /// The token is valid, and any state that was sent is durable.
+    Stored {
+        /// The fencing token.
+        token: u64,
+        /// The state, in response to a load.
+        state: Option<ShareSnapshot>,
+        /// Some member is assigned partitions of several nodes.
+        spans_nodes: bool,
+    },
+    /// The token is no longer valid.
+    Fenced,
+    /// These records are acquired. The payload has their batches.
+    Acquired(Vec<AcquiredRange>),
+    /// The progress in a partition.
+    Progress(QueuePartition),
+    /// The dead letters are refused for this reason.
+    Refused(String),
+}
+
+impl From<QueueError> for ShareReply {
+    fn from(error: QueueError) -> Self {
+        Self::Failed(error)
+    }
+}
