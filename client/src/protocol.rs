@@ -22,8 +22,15 @@ pub use ringmain_wire::native::mirror::{
     MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, Secret, Source, SourceLogin,
     SourceTls, TopicState, TopicStatus,
 };
-pub use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
+pub use ringmain_wire::native::permissions::{
+    AclEntry, AclsResponse, AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,
+};
 pub use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject, QuotasResponse};
+pub use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
+#[doc(hidden)]
+pub use ringmain_wire::native::status::{
+    ClusterStatusResponse, DiskUsage, NodeStatus, PartitionSizes, UnhealthyPartition,
+};
 pub use ringmain_wire::native::trash::DeletedTopic;
 pub use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,

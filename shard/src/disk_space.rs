@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
+use ringmain_wire::native::status::DiskUsage;
 
 /// Total, free and reserved disk space in bytes, shared by all shards of a node.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,16 @@ impl DiskSpaceGauge {
     pub(crate) fn is_low(&self) -> bool {
         let [total, free, reserved] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
         free < total.saturating_sub(reserved) / 4
+    }
+
+    /// Returns the space as `df` shows it, or `None` before the first sample.
+    pub fn usage(&self) -> Option<DiskUsage> {
+        let [total, free, reserved] = self.0.each_ref().map(|bytes| bytes.load(Ordering::Relaxed));
+        (total > 0).then(|| DiskUsage {
+            total,
+            used: total.saturating_sub(free).saturating_sub(reserved),
+            free,
+        })
     }
 
     /// Returns both values as counters, on the first shard only so that a sum over all shards is correct. Empty before the first sample.
@@ -53,4 +64,5 @@ fn reserved_space_does_not_count_as_used() {
     assert!(gauge.is_low());
     gauge.set_reserved(160);
     assert!(!gauge.is_low());
+    assert_eq!(gauge.usage(), Some(DiskUsage { total: 250, used: 30, free: 60 }));
 }

@@ -173,7 +173,7 @@ impl fmt::Display for DialError {
             Self::TimedOut => out.write_str("no answer in time"),
             Self::Unresolved(problem) => out.write_str(problem),
             Self::Exhausted => out.write_str("no descriptor, thread or memory is left for it"),
-            Self::Failed(number) => write!(out, "operating system error {number}"),
+            Self::Failed(number) => write!(out, "{}", std::io::Error::from_raw_os_error(*number)),
             Self::Insecure(problem) => write!(out, "no encrypted connection: {problem}"),
         }
     }
@@ -258,7 +258,7 @@ impl fmt::Display for FileError {
             Self::Full => out.write_str("no room on the disk"),
             Self::Exhausted => out.write_str("no descriptor or no memory is left for it"),
             Self::NotEmpty => out.write_str("the directory is not empty"),
-            Self::Failed(number) => write!(out, "operating system error {number}"),
+            Self::Failed(number) => write!(out, "{}", std::io::Error::from_raw_os_error(*number)),
             Self::Short => out.write_str("fewer bytes were read or written than there have to be"),
             Self::NotInTable => out.write_str("the table at its end, which locates its batches, is damaged"),
         }
@@ -266,3 +266,13 @@ impl fmt::Display for FileError {
 }
 
 impl core::error::Error for FileError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn error_numbers_are_described() {
+        assert_eq!(DialError::Failed(113).to_string(), "No route to host (os error 113)");
+    }
+}

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::{Args, Parser, Subcommand};
 use ringmain_commands::acl::AclVerb;
+use ringmain_commands::apply::{ApplyArguments, ExportArguments};
 use ringmain_commands::backup::BackupVerb;
 use ringmain_commands::common::Format;
 use ringmain_commands::dr::DrVerb;
@@ -45,8 +46,8 @@ pub(super) struct OutputArguments {
     #[arg(long, global = true, value_enum, default_value_t = Format::Text, help_heading = "Output")]
     pub(super) format: Format,
     /// What is logged to stderr: error, warn, info, debug or trace [default: info for serve, else error].
-    #[arg(long, global = true, value_name = "LEVEL", value_parser = parse_log_level, help_heading = "Output")]
-    pub(super) log: Option<Targets>,
+    #[arg(long, global = true, value_name = "LEVEL", value_parser = check_log_level, help_heading = "Output")]
+    pub(super) log: Option<String>,
     /// How log lines are printed.
     #[arg(long, global = true, value_enum, default_value_t = Format::Text, help_heading = "Output")]
     pub(super) log_format: Format,
@@ -100,6 +101,10 @@ pub(super) enum Command {
         #[command(subcommand)]
         verb: QuotaVerb,
     },
+    /// Make topics, settings, ACLs and quotas match a file, or show how they differ.
+    Apply(ApplyArguments),
+    /// Print topics, settings, ACLs and quotas as a file for `apply`.
+    Export(ExportArguments),
     /// Backups in the object store: make, list or verify them, or restore a topic.
     #[command(arg_required_else_help = true)]
     Backup {
@@ -184,9 +189,13 @@ pub(super) fn wants_json(arguments: &[OsString]) -> bool {
     false
 }
 
+fn check_log_level(text: &str) -> Result<String, String> {
+    parse_log_level(text).map(|_| text.to_owned())
+}
+
 /// Parses a level, or directives such as `info,ringmain=debug`. A bare word that is not a level is rejected, because it would silence
 /// everything.
-fn parse_log_level(text: &str) -> Result<Targets, String> {
+pub(super) fn parse_log_level(text: &str) -> Result<Targets, String> {
     const LEVELS: &[&str] = &["error", "warn", "info", "debug", "trace"];
     let is_directive =
         |part: &str| part.contains('=') || LEVELS.contains(&part.to_ascii_lowercase().as_str());

@@ -21,7 +21,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, Parser};
 use ringmain_commands::common::Format;
 use ringmain_commands::failure::{EXIT_USAGE, Failure};
-use ringmain_commands::{acl, backup, dr, group, mirror, plan, quota, tier, topic, txn, user};
+use ringmain_commands::{acl, apply, backup, dr, group, mirror, plan, quota, tier, topic, txn, user};
 
 use self::arguments::{Arguments, Command, wants_json};
 
@@ -42,9 +42,9 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 
 fn dispatch(arguments: Arguments) -> Result<(), Failure> {
     let Arguments { output, command } = arguments;
-    tracing_setup::install(&output, matches!(command, Command::Serve(_)));
+    let log_level = tracing_setup::install(&output, matches!(command, Command::Serve(_)));
     match command {
-        Command::Serve(serve) => serve::run(&serve, output.format),
+        Command::Serve(serve) => serve::run(&serve, output.format, log_level),
         Command::Demo(demo) => demo::run(&demo, output.format),
         Command::Topic { verb } => topic::run(verb, output.format),
         Command::Group { verb } => group::run(&verb, output.format),
@@ -53,6 +53,8 @@ fn dispatch(arguments: Arguments) -> Result<(), Failure> {
         Command::Role { verb } => ringmain_commands::role::run(&verb, output.format),
         Command::Acl { verb } => acl::run(&verb, output.format),
         Command::Quota { verb } => quota::run(&verb, output.format),
+        Command::Apply(arguments) => apply::apply(&arguments, output.format),
+        Command::Export(arguments) => apply::export(&arguments, output.format),
         Command::Backup { verb } => backup::run(&verb, output.format),
         Command::Tier { verb } => tier::run(&verb, output.format),
         Command::Mirror { verb } => mirror::run(&verb, output.format),

@@ -11,7 +11,7 @@ mod master_keys;
 mod oidc;
 mod tier;
 mod tls;
-mod traces;
+pub(super) mod traces;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -187,11 +187,11 @@ pub(super) fn checked(name: &'static str) -> impl Fn(&str) -> Result<String, Str
 
 /// Smallest `--log-size`: a first file and three more.
 const LOG_SIZE_MIN: u64 = 64 << 20;
-/// Smallest `--scrub-rate`: one GiB in less than five hours.
-const SCRUB_RATE_MIN: u64 = 64 << 10;
+/// Smallest `--scrub-rate`.
+const SCRUB_RATE_MIN: u64 = ringmain_metadata::runtime_settings::RATE_MIN;
 
 /// Runs a broker until a stop is requested.
-pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Failure> {
+pub(super) fn run(arguments: &ServeArguments, format: Format, log_level: &str) -> Result<(), Failure> {
     if let Some(parent) = arguments.ends_with {
         exit_with_parent(parent)?;
     }
@@ -213,6 +213,7 @@ pub(super) fn run(arguments: &ServeArguments, format: Format) -> Result<(), Fail
         setup = setup.with_tls(settings);
     }
     setup = setup.with_logins(auth_mode(&values)?).with_user_rules(logins::user_rules(&values)?);
+    setup = setup.with_log_level(log_level.to_owned(), super::tracing_setup::set_level);
     setup = setup.with_first_user(logins::first_user(&values)?);
     setup = setup.with_oidc(oidc::of(&values)?).with_master_keys(master_keys::of(&values)?);
     setup = setup.with_auth_bypass(arguments.logins.bypass(&values)?);

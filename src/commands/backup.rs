@@ -1,15 +1,15 @@
 //! `ringmain backup …`.
 
 use clap::{Args, Subcommand};
-use ringmain_client::{BackupReport, TimestampMs};
+use ringmain_admin::documents::{BackupReportDocument, BackupsDocument};
+use ringmain_client::TimestampMs;
 use ringmain_wire::plural::{counted, size};
-use serde::Serialize;
 
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{write_document, write_text};
 use crate::session::{with_client, with_long_request};
-use crate::time::{format_exact_time, parse_backup_time};
+use crate::time::parse_backup_time;
 
 /// The subcommands of `ringmain backup`.
 #[derive(Debug, Subcommand)]
@@ -74,113 +74,84 @@ struct BackupArguments {
     broker: BrokerArguments,
 }
 
-/// Fields may only be added: programs read them.
-#[derive(Serialize)]
-struct BackupsDocument {
-    backups: Vec<TimeDocument>,
-}
-
-#[derive(Serialize)]
-struct TimeDocument {
-    at: String,
-    at_ms: i64,
-}
-
-/// Fields may only be added: programs read them.
-#[derive(Serialize)]
-struct ReportDocument {
-    #[serde(flatten)]
-    time: TimeDocument,
-    partitions: u64,
-    offsets: u64,
-    /// Only from `backup verify`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    bytes: Option<u64>,
-    pause_us: u64,
-    warnings: Vec<String>,
-    problems: Vec<String>,
-}
-
 /// Runs a `backup` subcommand.
 pub fn run(verb: &BackupVerb, format: Format) -> Result<(), Failure> {
     match verb {
         BackupVerb::List(broker) => list(broker, format),
         BackupVerb::Now(broker) => {
             let report = with_long_request(broker, format, async |client| client.back_up().await)?;
-            ReportDocument::new(report).print("made", format)
+            print(&BackupReportDocument::new(report), "made", format)
         }
         BackupVerb::Verify(VerifyArguments { read, backup: BackupArguments { at, broker } }) => {
             let report =
                 with_long_request(broker, format, async |client| client.verify_backup(*at, *read).await)?;
             let action = if *read { "read all objects of" } else { "checked the object list of" };
-            ReportDocument { bytes: Some(report.bytes), ..ReportDocument::new(report) }.print(action, format)
+            print(
+                &BackupReportDocument { bytes: Some(report.bytes), ..BackupReportDocument::new(report) },
+                action,
+                format,
+            )
         }
         BackupVerb::Restore(RestoreArguments { topic, name, backup: BackupArguments { at, broker } }) => {
             let report = with_long_request(broker, format, async |client| {
                 client.restore_topic(topic, name, *at).await
             })?;
             let part = if report.problems.is_empty() { "" } else { "part of " };
-            ReportDocument::new(report).print(&format!("restored {part}{topic} as {name} from"), format)
+            print(
+                &BackupReportDocument::new(report),
+                &format!("restored {part}{topic} as {name} from"),
+                format,
+            )
         }
     }
 }
 
 fn list(broker: &BrokerArguments, format: Format) -> Result<(), Failure> {
     let times = with_client(broker, async |client| Ok(client.list_backups().await?))?;
-    let backups: Vec<_> = times.into_iter().map(TimeDocument::new).collect();
+    let document = BackupsDocument::new(&times);
     match format {
-        Format::Json => write_document(&BackupsDocument { backups }),
-        Format::Text if backups.is_empty() => {
+        Format::Json => write_document(&document),
+        Format::Text if times.is_empty() => {
             note(format, "no_backups", "there are no backups; make one with `ringmain backup now`");
             Ok(())
         }
-        Format::Text => write_text(&backups.into_iter().map(|backup| backup.at + "\n").collect::<String>()),
-    }
-}
-
-impl TimeDocument {
-    fn new(at: TimestampMs) -> Self {
-        Self { at: format_exact_time(at), at_ms: at.get() }
-    }
-}
-
-impl ReportDocument {
-    fn new(report: BackupReport) -> Self {
-        let BackupReport { at, partitions, offsets, pause_us, warnings, problems, .. } = report;
-        Self { time: TimeDocument::new(at), partitions, offsets, bytes: None, pause_us, warnings, problems }
-    }
-
-    /// Prints the report, and fails if it has problems, even if stdout is closed.
-    fn print(&self, action: &str, format: Format) -> Result<(), Failure> {
-        let written = match format {
-            Format::Json => write_document(self),
-            Format::Text => write_text(&self.text(action)),
-        };
-        if self.problems.is_empty() {
-            return written;
+        Format::Text => {
+            write_text(&document.backups.into_iter().map(|backup| backup.at + "\n").collect::<String>())
         }
-        let message =
-            format!("the backup of {} has {}", self.time.at, counted(self.problems.len(), "problem"));
-        Err(Failure::failed("backup_damaged", message)
-            .hint("`ringmain backup list` shows other backups, which --at selects"))
     }
+}
 
-    fn text(&self, action: &str) -> String {
-        let summary = format!(
-            "{action} the backup of {}: {}, {}{}\n",
-            self.time.at,
-            counted(self.partitions, "partition"),
-            counted(self.offsets, "offset"),
-            self.bytes.map(|bytes| format!(", {}", size(bytes))).unwrap_or_default(),
-        );
-        let warnings = self.warnings.iter().map(|warning| format!("warning: {warning}\n"));
-        let problems = self.problems.iter().map(|problem| format!("problem: {problem}\n"));
-        [summary].into_iter().chain(warnings).chain(problems).collect()
+/// Prints the report, and fails if it has problems, even if stdout is closed.
+fn print(report: &BackupReportDocument, action: &str, format: Format) -> Result<(), Failure> {
+    let written = match format {
+        Format::Json => write_document(report),
+        Format::Text => write_text(&text(report, action)),
+    };
+    if report.problems.is_empty() {
+        return written;
     }
+    let message = format!("the backup of {} has {}", report.at, counted(report.problems.len(), "problem"));
+    Err(Failure::failed("backup_damaged", message)
+        .hint("`ringmain backup list` shows other backups, which --at selects"))
+}
+
+fn text(report: &BackupReportDocument, action: &str) -> String {
+    let summary = format!(
+        "{action} the backup of {}: {}, {}{}\n",
+        report.at,
+        counted(report.partitions, "partition"),
+        counted(report.offsets, "offset"),
+        report.bytes.map(|bytes| format!(", {}", size(bytes))).unwrap_or_default(),
+    );
+    let warnings = report.warnings.iter().map(|warning| format!("warning: {warning}\n"));
+    let problems = report.problems.iter().map(|problem| format!("problem: {problem}\n"));
+    [summary].into_iter().chain(warnings).chain(problems).collect()
 }
 
 #[cfg(test)]
 mod tests {
+    use ringmain_client::BackupReport;
+
     use super::*;
 
     #[test]
@@ -188,9 +159,9 @@ mod tests {
         let mut report = BackupReport::default();
         (report.at, report.partitions, report.offsets) = (TimestampMs(1_700_000_000_007), 1, 20);
         (report.warnings, report.problems) = (vec!["w".to_owned()], vec!["p".to_owned()]);
-        let document = ReportDocument::new(report);
+        let document = BackupReportDocument::new(report);
         assert_eq!(
-            document.text("made"),
+            text(&document, "made"),
             "made the backup of 2023-11-14T22:13:20.007Z: 1 partition, 20 offsets\nwarning: w\nproblem: p\n"
         );
         assert_eq!(

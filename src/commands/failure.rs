@@ -3,6 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use ringmain_admin::error::AdminError;
 use ringmain_client::driver::PORT_DEFAULT;
 use ringmain_client::{ClientError, Endpoint, TransactionErrorCode};
 use ringmain_wire::native::errors::ErrorCode;
@@ -218,6 +219,15 @@ impl From<io::Error> for Failure {
             Self::StdoutClosed
         } else {
             Self::failed("output", format!("cannot write the output: {error}"))
+        }
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Client(error) => error.into(),
+            AdminError::NotFound { code, message, hint } => Self::failed(code, message).hint(hint),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The commands that talk to a broker over the native client, and the parsers and output that all commands share.
 
 pub mod acl;
+pub mod apply;
 pub mod backup;
 pub mod clock;
 pub mod cluster;
@@ -21,6 +22,7 @@ pub mod role;
 pub mod session;
 pub mod size;
 pub mod suggest;
+pub mod text_file;
 pub mod tier;
 pub mod time;
 pub mod topic;

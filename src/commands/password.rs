@@ -4,12 +4,10 @@ use std::fs;
 use std::io::{self, Read};
 use std::os::fd::AsFd;
 
-use ring::rand::{SecureRandom, SystemRandom};
-
 use super::failure::Failure;
 
 /// Maximum size of a password file, so that naming the wrong file is reported.
-const BYTES_MAX: u64 = 4_096;
+const BYTES_MAX: u64 = ringmain_admin::users::PASSWORD_BYTES_MAX as u64;
 
 /// Returns the first line of a file, or of stdin for `-`. Windows line endings are accepted.
 ///
@@ -50,18 +48,6 @@ fn limited(file: impl Read) -> io::Result<String> {
         return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
     }
     Ok(text)
-}
-
-/// Returns cryptographically random bytes.
-///
-/// # Errors
-/// Returns an error if the kernel provides none.
-pub(crate) fn draw<const BYTES: usize>() -> Result<[u8; BYTES], Failure> {
-    let mut bytes = [0; BYTES];
-    match SystemRandom::new().fill(&mut bytes) {
-        Ok(()) => Ok(bytes),
-        Err(_) => Err(Failure::failed("environment", "the kernel gives no random numbers")),
-    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub use ringmain_admin::time::{format_exact_time, format_time};
 use ringmain_wire::ids::TimestampMs;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -87,20 +88,6 @@ fn parse_rfc3339(text: &str) -> Option<i64> {
     let text = if is_leap { &format!("{}59{}", &text[..17], &text[19..]) } else { text };
     let at = OffsetDateTime::parse(text, &Rfc3339).ok()?;
     Some((at.unix_timestamp() + i64::from(is_leap)) * SECOND_MS + i64::from(at.millisecond()))
-}
-
-/// Formats `at` as RFC 3339 in UTC, to the second.
-pub fn format_time(at: TimestampMs) -> String {
-    match OffsetDateTime::from_unix_timestamp(at.get().div_euclid(SECOND_MS)) {
-        Ok(at) => format!("{}T{:02}:{:02}:{:02}Z", at.date(), at.hour(), at.minute(), at.second()),
-        // Producers choose timestamps, so they can lie beyond the year 9999.
-        Err(_) => format!("{} ms after 1970", at.get()),
-    }
-}
-
-/// Formats `at` as RFC 3339 in UTC, to the millisecond. A backup's time rounded down would select the backup before it.
-pub(crate) fn format_exact_time(at: TimestampMs) -> String {
-    format_time(at).replace('Z', &format!(".{:03}Z", at.get().rem_euclid(SECOND_MS)))
 }
 
 #[cfg(test)]

@@ -2,8 +2,7 @@
 
 use clap::{Args, Subcommand};
 use ringmain_admin::consumers::age;
-use ringmain_admin::documents::{AbortedDocument, TransactionDocument, TransactionsDocument};
-use ringmain_client::{ClientError, TransactionErrorCode};
+use ringmain_admin::transactions;
 
 use super::failure::Failure;
 use super::output::{Table, write_document, write_text};
@@ -63,13 +62,12 @@ pub fn run(verb: &TxnVerb, format: Format) -> Result<(), Failure> {
 }
 
 fn list(ListArguments { open, broker }: &ListArguments, format: Format) -> Result<(), Failure> {
-    let response = with_client(broker, async |client| Ok(client.list_transactions(*open).await?))?;
-    let transactions: Vec<_> = response.into_iter().map(TransactionDocument::new).collect();
+    let document = with_client(broker, async |client| Ok(transactions::list(&client, *open).await?))?;
     if format == Format::Json {
-        return write_document(&TransactionsDocument { transactions });
+        return write_document(&document);
     }
     let mut table = Table::new(&["ID", "STATE", ">PRODUCER", ">EPOCH", ">PARTITIONS", ">OPEN"]);
-    for transaction in &transactions {
+    for transaction in &document.transactions {
         table.row(vec![
             printable(&transaction.transactional_id),
             transaction.state.clone(),
@@ -83,9 +81,7 @@ fn list(ListArguments { open, broker }: &ListArguments, format: Format) -> Resul
 }
 
 fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<(), Failure> {
-    let response =
-        with_client(broker, async |client| client.describe_transaction(id).await.map_err(explain))?;
-    let transaction = TransactionDocument::new(response);
+    let transaction = with_client(broker, async |client| Ok(transactions::describe(&client, id).await?))?;
     if format == Format::Json {
         return write_document(&transaction);
     }
@@ -102,23 +98,10 @@ fn describe(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<
 }
 
 fn abort(IdArguments { id, broker }: &IdArguments, format: Format) -> Result<(), Failure> {
-    with_client(broker, async |client| client.abort_transaction(id).await.map_err(explain))?;
+    let aborted = with_client(broker, async |client| Ok(transactions::abort(&client, id).await?))?;
     match format {
-        Format::Json => write_document(&AbortedDocument { transactional_id: id.clone() }),
+        Format::Json => write_document(&aborted),
         Format::Text => write_text(&format!("aborted the transaction of {}\n", printable(id))),
-    }
-}
-
-fn explain(error: ClientError) -> Failure {
-    match &error {
-        ClientError::Transaction { code: TransactionErrorCode::UnknownId, .. } => {
-            Failure::from(error).hint("see `ringmain txn list`")
-        }
-        ClientError::Transaction { id, code: TransactionErrorCode::InvalidState, .. } => {
-            Failure::failed("no_open_transaction", format!("transactional id {id:?} has no open transaction"))
-                .hint("`ringmain txn describe` says how its last one has ended")
-        }
-        _ => error.into(),
     }
 }
 

@@ -121,6 +121,11 @@ impl ShardConnector {
 }
 
 impl Caller {
+    /// Returns whether the caller has authenticated with a token.
+    pub(super) const fn has_token(&self) -> bool {
+        self.expires.is_some()
+    }
+
     /// Returns whether the broker has rejected this caller, or its token has expired.
     pub(super) fn is_rejected(&self) -> bool {
         *self.is_rejected.borrow() || self.expires.is_some_and(|expires| expires <= now())

@@ -1,4 +1,4 @@
-//! Routes that report the responding node's contents, counters, current rates and health.
+//! Routes that report the cluster's status, and the responding node's contents, counters, current rates and health.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::State;
 use axum::response::Response;
 use ringmain_admin::consumers::open_transactions;
-use ringmain_admin::documents::{HealthDocument, HotDocument, InfoDocument, answers};
+use ringmain_admin::documents::{ClusterStatusDocument, HealthDocument, HotDocument, InfoDocument, answers};
 use ringmain_client::Client;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::hot::HotRequest;
@@ -71,6 +71,18 @@ pub(super) async fn info(
         let (stats, stages, cluster, drivers) =
             tokio::try_join!(client.stats(), client.stages(), client.describe_cluster(), client.drivers())?;
         Ok(InfoDocument::new(&stats, Some(&stages.of_all_shards()), Some(&cluster), &drivers))
+    })
+    .await
+}
+
+/// `GET /v1/cluster/status`.
+pub(super) async fn status(
+    State(app): State<Arc<App>>,
+    by: RequestCaller,
+    watching: WantsStream,
+) -> Result<Response, Problem> {
+    live::answer(app, by, watching, |caller| async move {
+        Ok(ClusterStatusDocument::fetch(caller.here.client().await?).await?)
     })
     .await
 }

@@ -3,6 +3,7 @@
 //! It reaches the shards like any other program, through the native client over loopback, and impersonates each caller; it has no other
 //! path to the data. Must never import: anything of this crate that serves, boots or hosts.
 
+mod admin;
 mod body;
 mod broker;
 mod callers;
@@ -23,6 +24,7 @@ mod metrics;
 mod middleware;
 mod openapi;
 mod passwords;
+mod permissions;
 mod port;
 mod problem;
 mod protocol_detection;

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::live::EVENT_STREAM;
 use super::problem;
 use super::response::json as answer;
-use super::routes::{JSON, ROUTES, Route};
+use super::routes::{self, JSON, Route};
 
 /// The statuses that any request may get.
 const COMMON_STATUSES: &[u16] = &[401, 403, 429, 500, 503];
@@ -21,7 +21,7 @@ pub(super) async fn document() -> Response {
 
 fn describe() -> Value {
     let mut paths = Map::new();
-    for route in ROUTES {
+    for route in routes::all() {
         let path = paths.entry(route.path).or_insert_with(|| json!({}));
         path[route.method] = operation(route);
     }

@@ -56,7 +56,10 @@ impl BasicCredentials {
         let (scheme, said) = value.trim().split_once(' ')?;
         let said =
             scheme.eq_ignore_ascii_case("basic").then(|| STANDARD.decode(said.trim_start()).ok())??;
-        let (user, password) = str::from_utf8(&said).ok()?.split_once(':')?;
+        // RFC 7617 leaves the encoding open. Browsers and curl send UTF-8; Python's `requests` sends Latin-1.
+        let text = String::from_utf8(said)
+            .unwrap_or_else(|error| error.into_bytes().into_iter().map(char::from).collect());
+        let (user, password) = text.split_once(':')?;
         Some(Self { user: user.to_owned(), password: password.to_owned() })
     }
 }
@@ -198,6 +201,9 @@ impl Passwords {
                 *cached = None;
                 Err(wrong())
             }
+            Err(error) if error.code() == ErrorCode::Unsupported => {
+                Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "out_of_service", error.to_string()))
+            }
             Err(error) => Err(error.into()),
         }
     }
@@ -234,6 +240,13 @@ mod tests {
         }
         assert_eq!(said(&[]), Ok(None));
         assert!(!format!("{ann:?}").contains("cil"));
+    }
+
+    #[test]
+    fn credentials_that_are_not_utf_8_are_latin_1() {
+        let expected = BasicCredentials { user: "jörg".to_owned(), password: "süß£".to_owned() };
+        let encoded = STANDARD.encode(b"j\xf6rg:s\xfc\xdf\xa3");
+        assert_eq!(said(&[&format!("Basic {encoded}")]), Ok(Some(expected)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The routing table: every path, its handler, and its description in `/openapi.json`.
+//! The routing table: every path, its handler, and its description in `/openapi.json`. The files of `admin/` add their own rows.
 
 use std::sync::Arc;
 
@@ -7,8 +7,9 @@ use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use axum::routing::{MethodRouter, delete, get, patch, post, put};
 use ringmain_admin::documents::{
-    DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument,
-    HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument, TopicsDocument,
+    ClusterStatusDocument, DeletedDocument, DeletedGroupsDocument, ExplanationDocument, GroupDocument,
+    GroupsDocument, HealthDocument, HotDocument, InfoDocument, Schema, SeekDocument, TopicDocument,
+    TopicsDocument,
 };
 use serde_json::Value;
 
@@ -17,11 +18,12 @@ use super::groups::{self, CommittedDocument, GroupSeek, Progress, ProgressDocume
 use super::messages::Records;
 use super::messages::produce::{self, PRODUCE};
 use super::messages::read::{self, MessagesDocument, READ};
+use super::permissions::{self, PermissionsDocument};
 use super::problem::Problem;
 use super::query::Parameter;
 use super::queues::{self, AcknowledgedDocument, Acknowledgements, JobsDocument};
 use super::topics::{self, LIST, MorePartitions, NewTopic, TopicChange};
-use super::{App, cluster, console, health, metrics, middleware, openapi};
+use super::{App, admin, cluster, console, health, metrics, middleware, openapi};
 
 /// The media type of most bodies.
 pub(super) const JSON: &str = "application/json";
@@ -47,17 +49,39 @@ pub(super) struct Route {
 }
 
 /// The public API. Routes may be added but never removed.
-pub(super) const ROUTES: &[Route] = &[
+const ROUTES: &[Route] = &[
     Route {
         method: "get",
         path: "/v1/cluster",
-        summary: "What the nodes hold and have done, as `ringmain cluster info --stages` shows it.",
+        summary: "What the nodes hold and have done, as `ringmain cluster info --counters --stages` shows it.",
         query: &[],
         headers: &[],
         takes: &[],
         success: (&[200], InfoDocument::schema),
         error_statuses: &[],
         by: || get(cluster::info),
+    },
+    Route {
+        method: "get",
+        path: "/v1/cluster/status",
+        summary: "The state of every node, the partitions that lack a leader or in-sync replicas, and the moves in progress.",
+        query: &[],
+        headers: &[],
+        takes: &[],
+        success: (&[200], ClusterStatusDocument::schema),
+        error_statuses: &[],
+        by: || get(cluster::status),
+    },
+    Route {
+        method: "get",
+        path: "/v1/permissions",
+        summary: "The operations that the caller may perform.",
+        query: permissions::RESOURCES,
+        headers: &[],
+        takes: &[],
+        success: (&[200], PermissionsDocument::schema),
+        error_statuses: &[400],
+        by: || get(permissions::describe),
     },
     Route {
         method: "get",
@@ -298,9 +322,14 @@ pub(super) const ROUTES: &[Route] = &[
     },
 ];
 
+/// Returns all routes of the public API.
+pub(super) fn all() -> impl Iterator<Item = &'static Route> {
+    ROUTES.iter().chain(admin::ROUTES.iter().copied().flatten())
+}
+
 /// Returns the router for the API routes, the monitoring endpoints and the console.
 pub(super) fn router(app: Arc<App>) -> Router {
-    let rest = ROUTES.iter().fold(Router::new(), |router, route| router.route(route.path, (route.by)()));
+    let rest = all().fold(Router::new(), |router, route| router.route(route.path, (route.by)()));
     rest.route("/healthz", get(health::alive))
         .route("/readyz", get(health::ready))
         .route("/metrics", get(metrics::scrape))

@@ -1,4 +1,4 @@
-//! Describes commands for the audit log. The values of settings and credentials are omitted: they may be long, and some are secret.
+//! Describes commands for the audit log. The values of topic settings and credentials are omitted: they may be long, and some are secret.
 
 use ringmain_access::audit::Description;
 use ringmain_access::permissions::AlterAcls;
@@ -6,8 +6,9 @@ use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 
 use super::catalog::Catalog;
-use super::controller::{AddPartitions, AlterTopic, Command};
+use super::controller::{AlterTopic, Command, overrides};
 use super::layout::{LayoutChange, Move};
+use super::runtime_settings::Update;
 use super::storage::StorageChange;
 
 impl Command {
@@ -16,6 +17,12 @@ impl Command {
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         let name_of =
             |id| catalog.by_id(id).map_or_else(|| id.to_string(), |topic| format!("{:?} ({id})", topic.name));
+        if let Some(updates) = overrides::updates(self) {
+            return Some(Description::list(
+                "broker settings".to_owned(),
+                updates.iter().map(Update::describe),
+            ));
+        }
         match StorageChange::of_command(self) {
             Some(StorageChange::Undelete { id, name }) => {
                 return Some(Description::new(format!("topic {} undeleted as {name:?}", name_of(id))));
@@ -30,9 +37,7 @@ impl Command {
             Self::ProducerIds { .. } => return None,
             Self::Create(create) => format!("topic {:?} created", create.name),
             Self::Alter(alter) => describe_settings_change(alter),
-            Self::AddPartitions(AddPartitions { name, partitions }) => {
-                format!("topic {name:?} has {partitions} partitions")
-            }
+            Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.topic(), add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
             Self::AlterUser(alter) => describe_user_change(alter),
             Self::AlterAcls(alter) => return Some(describe_permissions(alter)),

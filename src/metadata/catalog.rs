@@ -21,8 +21,10 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
-use super::layout::{Layout, Places};
+use super::layout::assignment::{self, ADD_ASSIGNED};
+use super::layout::{Layout, LayoutChange, Places};
 use super::level::Level;
+use super::runtime_settings::{Overrides, RUNTIME_SETTINGS};
 
 /// The default replication factor, if the cluster has that many nodes.
 #[doc(hidden)]
@@ -154,6 +156,7 @@ pub struct Catalog {
     permissions: Permissions,
     quotas: Quotas,
     auth: AuthSettings,
+    overrides: Overrides,
     pub(super) storage: Storage,
     /// The highest level of all applied changes.
     level: Level,
@@ -241,6 +244,12 @@ impl Catalog {
         &self.auth
     }
 
+    /// Returns the broker settings that were changed at runtime.
+    #[doc(hidden)]
+    pub const fn overrides(&self) -> &Overrides {
+        &self.overrides
+    }
+
     /// Returns the client quotas.
     pub fn quotas(&self) -> &Quotas {
         &self.quotas
@@ -276,10 +285,17 @@ impl Catalog {
                     places: Places::default(),
                 };
                 topic.configure(configs);
+                let assignment = topic.configs.remove(assignment::KEY).and_then(|text| text.parse().ok());
+                topic.wants_replicas &= assignment.is_none();
                 changes.created = topic.partition_ids().collect();
                 self.names.insert(name.clone(), *id);
                 self.topics.insert(*id, topic);
-                self.place(*id, 0);
+                self.assign(*id, 0, assignment);
+            }
+            Change::AlterTopic { id: ADD_ASSIGNED, .. } => {
+                if let Some((id, partitions, assignment)) = self.assigned_addition(change) {
+                    changes = self.add_partitions(id, partitions, Some(assignment));
+                }
             }
             Change::AlterTopic { id: STORAGE_CHANGE, .. } => {
                 if let Some(change) = StorageChange::of_change(change) {
@@ -287,6 +303,7 @@ impl Catalog {
                 }
             }
             Change::AlterTopic { id: AUTH_SETTINGS, configs } => self.auth = AuthSettings::of(configs),
+            Change::AlterTopic { id: RUNTIME_SETTINGS, configs } => self.overrides.apply(configs),
             Change::AlterTopic { id, configs } => match self.topics.get_mut(id) {
                 Some(topic) => {
                     topic.configure(configs);
@@ -305,15 +322,13 @@ impl Catalog {
             Change::SetUser { name, user, secret } => self.users.set(name, user, secret),
             Change::AlterAcls(alter) => self.permissions.alter(alter),
             Change::AlterQuota(alter) => self.quotas.alter(alter),
-            Change::Layout(change) => changes.moved = self.change_layout(change),
-            Change::AddPartitions { id, partitions } => {
-                if let Some(topic) = self.topics.get_mut(id) {
-                    let before = topic.partitions;
-                    topic.partitions = topic.partitions.max(*partitions);
-                    changes.created = topic.partition_ids().skip(before as usize).collect();
-                    self.place(*id, before);
+            Change::Layout(change) => {
+                if let LayoutChange::Forget(node) = change {
+                    self.overrides.forget(*node);
                 }
+                changes.moved = self.change_layout(change);
             }
+            Change::AddPartitions { id, partitions } => changes = self.add_partitions(*id, *partitions, None),
             Change::DeleteTopic { id } => {
                 if let Some(topic) = self.topics.remove(id) {
                     // The name of a hidden topic may belong to another by now.

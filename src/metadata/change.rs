@@ -1,5 +1,6 @@
 //! Metadata changes and their encoding in the metadata log.
 
+use crate::layout::assignment::{self, ADD_ASSIGNED};
 use crate::storage::{self, STORAGE_CHANGE, StorageChange};
 use ringmain_access::internal_topics::TRANSACTIONS_TOPIC;
 use ringmain_access::permissions::AlterAcls;
@@ -172,6 +173,8 @@ const KIND_EMPTY_POLICY: u8 = 9;
 const KIND_STORAGE: u8 = 10;
 /// The creation of an encrypted topic. Encoded as in format 1, under a kind that is rejected by releases that would not encrypt it.
 const KIND_ENCRYPTED: u8 = 11;
+/// Partitions with a manual assignment. Encoded as in format 1, under a kind that is rejected by releases that would place them elsewhere.
+const KIND_ASSIGNED: u8 = 12;
 
 /// A record of the metadata log that this release cannot read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -213,6 +216,8 @@ impl Change {
     pub fn level(&self) -> Level {
         match self {
             Self::AlterGroups { level, .. } => *level,
+            Self::CreateTopic { configs, .. } if assignment::is_in(configs) => Level::ASSIGNMENTS,
+            Self::AlterTopic { id: ADD_ASSIGNED, .. } => Level::ASSIGNMENTS,
             Self::AlterAcls(alter) if alter.adds_member() => Level::SECURITY,
             Self::SetUser { .. } | Self::AlterAcls(_) => Level::USERS,
             Self::AlterQuota(alter) if alter.names_percentage() => Level::SAFEGUARDS,
@@ -252,7 +257,9 @@ impl Change {
                 rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }),
             ),
             Self::CreateTopic { id, name, partitions, replication_factor, configs } => {
-                let head: &[u8] = if has_encryption(&configs) {
+                let head: &[u8] = if assignment::is_in(&configs) {
+                    &[FORMAT_KINDS, KIND_ASSIGNED, 1]
+                } else if has_encryption(&configs) {
                     &[FORMAT_KINDS, KIND_ENCRYPTED, 1]
                 } else if has_empty_policy(&configs) {
                     &[FORMAT_KINDS, KIND_EMPTY_POLICY, 1]
@@ -268,6 +275,7 @@ impl Change {
                 let head: &[u8] = match id {
                     AUTH_SETTINGS => &[FORMAT_KINDS, KIND_AUTH, 1],
                     UNAVAILABLE => &[FORMAT_KINDS, KIND_UNAVAILABLE, 1],
+                    ADD_ASSIGNED => &[FORMAT_KINDS, KIND_ASSIGNED, 1],
                     _ => &[FORMAT_TOPICS],
                 };
                 record(head, rkyv::to_bytes(&TopicChange::AlterTopic { id, configs }))
@@ -326,7 +334,8 @@ impl Change {
             [FORMAT_TOPICS, body @ ..]
             | [
                 FORMAT_KINDS,
-                KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY | KIND_ENCRYPTED,
+                KIND_TRANSACTIONS | KIND_AUTH | KIND_UNAVAILABLE | KIND_EMPTY_POLICY | KIND_ENCRYPTED
+                | KIND_ASSIGNED,
                 1,
                 body @ ..,
             ] => rkyv::from_bytes::<TopicChange, _>(body).map(Self::from).map_err(malformed),

@@ -269,11 +269,11 @@ pub fn describe_broker<'a>(started_with: Vec<(&'a str, Kind, Cow<'a, str>)>) -> 
 }
 
 impl<'a> DescribedSetting<'a> {
-    /// Describes a numeric setting that was set at runtime.
-    pub fn dynamic(key: &'a str, value: u64, source: Source, about: &'static str) -> Self {
-        let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value.to_string()));
+    /// Describes a setting that was set at runtime.
+    pub fn dynamic(key: &'a str, value: String, kind: Kind, source: Source, about: &'static str) -> Self {
+        let (key, value) = (Cow::Borrowed(key), Cow::<str>::Owned(value));
         let synonyms = vec![(key.clone(), value.clone(), source)];
-        Self { key, value, kind: Kind::Long, source, read_only: false, about, synonyms }
+        Self { key, value, kind, source, read_only: false, about, synonyms }
     }
 
     pub fn described(self, synonyms: bool, about: bool) -> DescribeConfigsResourceResult<'a> {

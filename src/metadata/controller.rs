@@ -3,7 +3,10 @@
 //! Commands are processed one at a time: validated against the catalog, logged, made durable, applied on every shard, and responded to. So
 //! after a crash at any step, a change is either fully applied or not applied at all.
 
+mod assignment;
 mod mirror;
+#[doc(hidden)]
+pub mod overrides;
 mod settings;
 pub(crate) mod storage;
 
@@ -28,6 +31,7 @@ use ringmain_wire::plural::{agreeing, counted};
 use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
 use super::catalog::{Catalog, Change, Topic};
 use super::config;
+use super::layout::assignment::{ADD_ASSIGNED, Assignment};
 use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
@@ -96,10 +100,10 @@ impl Command {
     #[doc(hidden)]
     pub fn reject_if_internal(&self) -> Option<Refusal> {
         let name = match self {
-            Self::Create(create) => &create.name,
+            Self::Create(create) => create.name.as_str(),
             Self::Alter(alter) if alter.changes_only_groups() => return None,
             Self::Alter(alter) => &alter.name,
-            Self::AddPartitions(add) => &add.name,
+            Self::AddPartitions(add) => add.topic(),
             Self::Delete(delete) => &delete.name,
             Self::ProducerIds { .. }
             | Self::AlterUser(_)
@@ -320,6 +324,7 @@ impl Controller {
         | Change::AlterQuota(_)
         | Change::Layout(_) = self.current.as_ref()?.change
             && !matches!(self.current.as_ref()?.decided, Decided::Deleted(_))
+            && !matches!(self.current.as_ref()?.change, Change::AlterTopic { id: ADD_ASSIGNED, .. })
         {
             // These changes are idempotent, so the requester can safely retry.
             return self.handle_log_failed(Reason::NotLeader);
@@ -352,6 +357,9 @@ impl Controller {
     }
 
     fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
+        if let Some(updates) = overrides::updates(&command) {
+            return overrides::decide(catalog, &updates, self.level);
+        }
         if let Some(change) = StorageChange::of_command(&command) {
             // A restore copies ciphertext, and so needs no key.
             if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
@@ -378,7 +386,7 @@ impl Controller {
                 self.create(catalog, topic)
             }
             Command::Alter(request) => alter(catalog, &request, self.level),
-            Command::AddPartitions(request) => add_partitions(catalog, &request),
+            Command::AddPartitions(request) => add_partitions(catalog, &request, self.level),
             Command::Delete(request) => {
                 delete(catalog, &request, self.trash_at.filter(|_| self.level >= Level::STORAGE))
             }
@@ -404,9 +412,14 @@ impl Controller {
         catalog: &Catalog,
         request: CreateTopic,
     ) -> Result<(Decided, Option<Change>), Refusal> {
-        let CreateTopic { name, partitions, replication_factor, configs, validate_only } = request;
+        let CreateTopic { name, partitions, mut replication_factor, mut configs, validate_only } = request;
         check_name(&name)?;
         check_partitions(partitions)?;
+        let assignment = Assignment::take(&mut configs)?;
+        if let Some(assignment) = &assignment {
+            assignment.decide(catalog, self.level, None, partitions)?;
+            replication_factor = assignment.replication_factor();
+        }
         let nodes = nodes(catalog);
         let replication_factor =
             if replication_factor == 0 { default_replication_factor(catalog) } else { replication_factor };
@@ -419,7 +432,7 @@ impl Controller {
         }
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
         settings::check_queues_level(&name, &configs, self.level)?;
-        let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
+        let mut configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
         if config::has_encryption(&configs) {
             self.check_master_key()?;
@@ -435,6 +448,7 @@ impl Controller {
         if validate_only {
             return Ok((Decided::Valid, None));
         }
+        configs.extend(assignment.as_ref().map(Assignment::to_entry));
         let id = self.make_topic_id();
         let change = Change::CreateTopic { id, name, partitions, replication_factor, configs };
         Ok((Decided::Topic(id), Some(change)))
@@ -469,8 +483,12 @@ fn mix(state: u64) -> u64 {
     state ^ state >> 31
 }
 
-fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided, Option<Change>), Refusal> {
-    let topic = known(catalog, &request.name)?;
+fn add_partitions(
+    catalog: &Catalog,
+    request: &AddPartitions,
+    level: Level,
+) -> Result<(Decided, Option<Change>), Refusal> {
+    let topic = known(catalog, request.topic())?;
     check_partitions(request.partitions)?;
     if let Some(mirrored) = catalog.mirrors().unpromoted(topic.id) {
         let message = format!(
@@ -488,6 +506,10 @@ fn add_partitions(catalog: &Catalog, request: &AddPartitions) -> Result<(Decided
             request.partitions
         );
         return Err(Refusal { reason: Reason::InvalidPartitions, message });
+    }
+    if let Some(assignment) = request.assignment()? {
+        assignment.decide(catalog, level, Some(topic), request.partitions)?;
+        return Ok((Decided::Topic(topic.id), Some(assignment.add_to(topic))));
     }
     let change = Change::AddPartitions { id: topic.id, partitions: request.partitions };
     Ok((Decided::Topic(topic.id), Some(change)))

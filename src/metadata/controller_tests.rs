@@ -275,3 +275,40 @@ fn topic_ids_differ_and_are_version_4_uuids() {
     assert_eq!(ids.len(), 1000);
     assert!(ids.iter().all(|id| id.0[6] >> 4 == 4 && id.0[8] >> 6 == 2));
 }
+
+#[test]
+fn assigned_partitions_are_placed_as_requested_once_all_nodes_can_read_that() {
+    let mut catalog = Catalog::default();
+    let members = (1..=4).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
+    catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+    let assigned = |text: &str| text.parse::<Assignment>().unwrap();
+    let add =
+        |total, text| Command::AddPartitions(AddPartitions::new("orders", total, Some(&assigned(text))));
+    let configs = vec![assigned("4:1,4:2").to_entry()];
+    let create = CreateTopic { name: "orders".to_owned(), partitions: 2, configs, ..Default::default() };
+    let mut controller = Controller::new(1);
+    for command in [Command::Create(create), add(5, "3:1,2:4,1:3")] {
+        controller.handle_level(Level::QUEUES);
+        assert!(controller.decide(&catalog, command.clone()).unwrap_err().message.contains("upgrade"));
+        controller.handle_level(Level::NEWEST);
+        controller.handle_command(ORIGIN, command);
+        let Some(Step::Log(change)) = controller.poll(&catalog) else { panic!("nothing to log") };
+        assert_eq!(change.level(), Level::ASSIGNMENTS);
+        assert_eq!(
+            controller.handle_lead_lost(),
+            Some((ORIGIN, Err(outcome_unknown()))),
+            "a retry is not safe"
+        );
+        catalog.apply(&Change::decode(&change.encode()).unwrap());
+    }
+    let topic = catalog.by_name("orders").unwrap();
+    let placed = Assignment(topic.partition_ids().map(|id| catalog.target(id)).collect());
+    assert_eq!(placed.to_string(), "4:1,4:2,3:1,2:4,1:3");
+    assert_eq!((topic.replication_factor, topic.configs.len()), (2, 0));
+    for (text, problem) in
+        [("1:1", "twice"), ("1:9", "no node 9"), ("1", "same number"), ("1:2,2:1", "lists 2")]
+    {
+        assert!(controller.decide(&catalog, add(6, text)).unwrap_err().message.contains(problem), "{text}");
+    }
+    assert!(["", "1,", "1::2", "-1", "a"].iter().all(|text| text.parse::<Assignment>().is_err()));
+}

@@ -84,7 +84,8 @@ impl GroupSetting {
     }
 
     /// Validates a value. Errors use Kafka's wording, which its tools print.
-    pub(super) fn check(&self, value: &str) -> Result<(), String> {
+    #[doc(hidden)]
+    pub fn check(&self, value: &str) -> Result<(), String> {
         let key = self.key;
         let invalid = |problem: &str| {
             let value: String = value.chars().take(QUOTED_VALUE_CHARS_MAX).collect();

@@ -57,20 +57,26 @@ pub const fn full_disk_message(is_among_others: bool) -> &'static str {
     }
 }
 
-/// Returns the message for partitions without a leader.
-pub fn leaderless_message(count: u64) -> String {
+/// Returns the message for partitions without a leader. The remedy depends on whether any node is unreachable.
+pub fn leaderless_message(count: u64, unreachable_nodes: u64) -> String {
     let (partitions, have, take, their) = format_partition_count(count);
+    let remedy = if unreachable_nodes > 0 {
+        "start the nodes that cannot be reached"
+    } else {
+        "all nodes are connected, so if this lasts, some hang or their disks are full or lost; for lost disks, see `cluster recover`"
+    };
     format!(
-        "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: start the nodes that \
-         are missing"
+        "{partitions} {have} no leader and {take} no records; more than half of {their} replicas must be available: {remedy}"
     )
 }
 
 /// Returns the message for partitions that are under-replicated because of these nodes.
 pub fn under_replicated_message(count: u64, behind: &[NodeBehind]) -> String {
     let (partitions, have, _, their) = format_partition_count(count);
+    let may_be_down = behind.is_empty() || behind.iter().any(|node| node.why == LagReason::Gone);
+    let remedy = if may_be_down { format!("; all of {their} nodes have to be up") } else { String::new() };
     format!(
-        "{partitions} led here {have} fewer replicas in sync than there should be: {}; all of {their} nodes have to be up",
+        "{partitions} led here {have} fewer replicas in sync than there should be: {}{remedy}",
         describe_lag(behind)
     )
 }

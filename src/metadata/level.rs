@@ -7,7 +7,7 @@
 
 use ringmain_wire::peer::{
     LAYOUT_VERSION, METADATA_KINDS_VERSION, QUEUES_VERSION, QUOTAS_VERSION, SAFEGUARDS_VERSION,
-    SECURITY_VERSION, STORAGE_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
+    SECURITY_VERSION, SETTINGS_VERSION, STORAGE_VERSION, TRANSACTIONS_VERSION, USERS_VERSION, VERSION_MIN,
 };
 
 /// A level of the metadata log.
@@ -15,7 +15,7 @@ use ringmain_wire::peer::{
 pub struct Level(u8);
 
 /// For each level, the first version of the inter-node protocol that reads it.
-const FIRST_PROTOCOL_VERSIONS: [u16; 10] = [
+const FIRST_PROTOCOL_VERSIONS: [u16; 11] = [
     VERSION_MIN,
     METADATA_KINDS_VERSION,
     USERS_VERSION,
@@ -26,6 +26,7 @@ const FIRST_PROTOCOL_VERSIONS: [u16; 10] = [
     STORAGE_VERSION,
     SECURITY_VERSION,
     QUEUES_VERSION,
+    SETTINGS_VERSION,
 ];
 
 impl Level {
@@ -50,8 +51,12 @@ impl Level {
     pub const SECURITY: Self = Self(8);
     /// Adds share groups.
     pub const QUEUES: Self = Self(9);
+    /// Adds manual replica assignments.
+    pub const ASSIGNMENTS: Self = Self(10);
+    /// Adds broker settings that change at runtime.
+    pub const SETTINGS: Self = Self(10);
     /// The highest level that this release reads.
-    pub const NEWEST: Self = Self::QUEUES;
+    pub const NEWEST: Self = Self::SETTINGS;
 
     /// The error message for transactions while the level is too low.
     #[doc(hidden)]

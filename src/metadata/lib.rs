@@ -22,6 +22,7 @@ pub mod mirror;
 pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;
+pub mod runtime_settings;
 pub mod share_settings;
 mod share_values;
 pub mod storage;

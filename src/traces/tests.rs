@@ -80,7 +80,8 @@ impl Shard {
 
     fn spans(&self) -> Vec<Value> {
         let spans: Vec<Span> = self.queue.try_iter().collect();
-        let body = otlp::Encoder::new("c", NodeId(1), 5).encode(&spans, 1_000);
+        let body =
+            otlp::Encoder::new("c", NodeId(1), 5, otlp::Encoding::Json, &[].into()).encode(&spans, 1_000);
         assert!(!String::from_utf8_lossy(&body).contains("secret"));
         let body: Value = serde_json::from_slice(&body).unwrap();
         body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone()
@@ -200,12 +201,21 @@ fn retained_trace_data_is_bounded() {
 }
 
 #[test]
-fn a_collector_may_reject_some_spans() {
-    let responses = [
-        r#"{"partialSuccess":{"rejectedSpans":"3"}}"#,
-        r#"{"partialSuccess":{"rejectedSpans":4}}"#,
-        "{}",
-        "",
-    ];
-    assert_eq!(responses.map(|response| otlp::rejected(response.as_bytes())), [3, 4, 0, 0]);
+fn only_an_otlp_response_is_accepted_and_it_may_reject_some_spans() {
+    let json = |body: &str| otlp::rejected(Some("Application/JSON; charset=utf-8"), body.as_bytes());
+    assert_eq!(json(r#"{"partialSuccess":{"rejectedSpans":"3"}}"#), Some(3));
+    assert_eq!(json(r#"{"partialSuccess":{"rejectedSpans":4}}"#), Some(4));
+    assert_eq!(["{}", r#"{"partialSuccess":{"errorMessage":"a"},"later":1}"#].map(json), [Some(0); 2]);
+    assert_eq!(["OK", "[]", "null", r#"{"partialSuccess":1}"#].map(json), [None; 4]);
+    assert_eq!([otlp::rejected(Some("text/html"), b"{}"), otlp::rejected(Some("text/html"), b"")], [None; 2]);
+    assert_eq!([json(""), otlp::rejected(None, b"")], [Some(0); 2]);
+
+    let protobuf = |body: &[u8]| otlp::rejected(Some("application/x-protobuf"), body);
+    let partial = b"\x0a\x06\x08\xac\x02\x12\x01a";
+    assert_eq!(
+        [protobuf(b""), protobuf(b"\x0a\0\x10\x07"), protobuf(partial)],
+        [Some(0), Some(0), Some(300)]
+    );
+    assert!((1..partial.len()).all(|length| protobuf(&partial[..length]).is_none()));
+    assert_eq!([protobuf(b"<html>"), protobuf(b"\x08\x01"), protobuf(&[0xff; 20])], [None; 3]);
 }

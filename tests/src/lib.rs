@@ -2,6 +2,7 @@
 //!
 //! Must never import glommio, io_uring, or anything of the product other than its public interface.
 
+pub mod administered;
 pub mod broker;
 pub mod commands;
 pub mod container;

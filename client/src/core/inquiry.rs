@@ -13,8 +13,10 @@ use ringmain_wire::native::layout::{DecommissionRequest, LayoutRequest, Reassign
 use ringmain_wire::native::messages::{
     ACKS_CHECK_ONLY, DescribeTopicRequest, MetadataRequest, ProducePart, ProduceRequest,
 };
-use ringmain_wire::native::permissions::AlterAclsRequest;
+use ringmain_wire::native::permissions::{AlterAclsRequest, AuthorizedOperationsRequest};
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::settings::SettingOverride;
+use ringmain_wire::native::status::ClusterStatusRequest;
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::trash::{PurgeTopicRequest, UndeleteTopicRequest};
 use ringmain_wire::native::users::AlterUserRequest;
@@ -48,14 +50,22 @@ pub(crate) enum Inquiry {
     TopicSizes,
     /// Returns the partitions that cause most of their shard's load.
     Hot(HotRequest),
+    /// What every node stores and leads.
+    Status(ClusterStatusRequest),
     /// Lists ACLs.
     Acls,
     /// Changes ACLs.
     AlterAcls(AlterAclsRequest),
+    /// Returns the operations that this client may perform.
+    AuthorizedOperations(AuthorizedOperationsRequest),
     /// Lists quotas.
     Quotas,
     /// Changes quotas.
     AlterQuota(QuotaEntry),
+    /// Lists the runtime settings.
+    Settings,
+    /// Sets or resets a runtime setting.
+    AlterSetting(SettingOverride),
     /// Returns the placement of partitions and the moves in progress.
     Layout(LayoutRequest),
     /// Moves partitions.
@@ -101,6 +111,7 @@ impl Inquiry {
             Self::AlterUser(_)
                 | Self::AlterAcls(_)
                 | Self::AlterQuota(_)
+                | Self::AlterSetting(_)
                 | Self::Reassign(_)
                 | Self::Undelete(_)
                 | Self::Purge(_)
@@ -123,10 +134,14 @@ impl Inquiry {
             Self::AlterUser(_) => Api::AlterUser,
             Self::TopicSizes => Api::TopicSizes,
             Self::Hot(_) => Api::HotPartitions,
+            Self::Status(_) => Api::ClusterStatus,
             Self::Acls => Api::ListAcls,
             Self::AlterAcls(_) => Api::AlterAcls,
+            Self::AuthorizedOperations(_) => Api::AuthorizedOperations,
             Self::Quotas => Api::ListQuotas,
             Self::AlterQuota(_) => Api::AlterQuota,
+            Self::Settings => Api::DescribeSettings,
+            Self::AlterSetting(_) => Api::AlterSettings,
             Self::Layout(_) => Api::Layout,
             Self::Reassign(_) => Api::Reassign,
             Self::Decommission(_) => Api::Decommission,
@@ -178,12 +193,16 @@ impl Pending {
             | Inquiry::DeletedTopics
             | Inquiry::Acls
             | Inquiry::Quotas
+            | Inquiry::Settings
             | Inquiry::TopicSizes => {
                 connection.send(api, &(), Vec::new(), deadline, purpose);
             }
             Inquiry::Replicas(name) => {
                 let body = DescribeTopicRequest { name: name.clone() };
                 connection.send(api, &body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::Status(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::Hot(body) => {
                 connection.send(api, body, Vec::new(), deadline, purpose);
@@ -195,6 +214,9 @@ impl Pending {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::AlterUser(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::AuthorizedOperations(body) => {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::AlterAcls(body) => {
@@ -213,6 +235,9 @@ impl Pending {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::Drain(body) => {
+                connection.send(api, body, Vec::new(), deadline, purpose);
+            }
+            Inquiry::AlterSetting(body) => {
                 connection.send(api, body, Vec::new(), deadline, purpose);
             }
             Inquiry::AlterQuota(body) => {

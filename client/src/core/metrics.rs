@@ -68,6 +68,11 @@ pub struct ClientMetrics {
 }
 
 impl ClientCore {
+    /// Returns the total size of the batches that a consumer has decoded, before decompression.
+    pub(crate) fn batch_bytes_read(&self, consumer: super::ConsumerKey) -> u64 {
+        self.consumers.get(&consumer).map_or(0, |consumer| consumer.batch_bytes_read)
+    }
+
     /// Returns a snapshot of the client's counters and gauges.
     pub fn metrics(&self) -> ClientMetrics {
         let buffered: usize = self.producers.values().map(super::Producer::buffered_bytes).sum();

@@ -252,6 +252,12 @@ impl Consumer {
         state.core.position(self.handle.key, state.core.partition(topic, partition)?)
     }
 
+    /// Returns the total size of the batches read so far, before decompression. Prefetched batches do not count.
+    #[doc(hidden)]
+    pub fn batch_bytes_read(&self) -> u64 {
+        self.handle.client.shared().lock().core.batch_bytes_read(self.handle.key)
+    }
+
     /// Returns the records of the next batch, or the failure of a partition. Waits indefinitely, even across broker restarts.
     ///
     /// # Errors

@@ -4,6 +4,7 @@ use ringmain_wire::native::drain::{DrainRequest, DrainResponse};
 use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest, RecoverResponse,
 };
+use ringmain_wire::native::status::{ClusterStatusRequest, ClusterStatusResponse};
 
 use super::Client;
 use crate::core::Inquiry;
@@ -18,6 +19,15 @@ impl Client {
     /// As above.
     pub async fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
         self.inquire(Inquiry::Layout(LayoutRequest { with_topics })).await
+    }
+
+    /// Returns what every node stores and leads, with the sizes of all partitions or only of those that are moving.
+    ///
+    /// # Errors
+    /// Returns an error if the broker rejects the request or does not respond in time.
+    #[doc(hidden)]
+    pub async fn cluster_status(&self, all_sizes: bool) -> Result<ClusterStatusResponse, ClientError> {
+        self.inquire(Inquiry::Status(ClusterStatusRequest { all_sizes })).await
     }
 
     /// Starts or cancels partition moves. [`layout`](Self::layout) shows when they have finished.

@@ -20,6 +20,7 @@ mod quotas;
 mod range;
 mod receipt;
 mod records;
+mod settings;
 mod spans;
 mod storage;
 #[cfg(feature = "opentelemetry")]

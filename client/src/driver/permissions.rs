@@ -1,6 +1,8 @@
 //! Requests that change and list ACLs.
 
-use ringmain_wire::native::permissions::{AclsResponse, AlterAclsRequest};
+use ringmain_wire::native::permissions::{
+    AclsResponse, AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,
+};
 
 use super::Client;
 use crate::core::Inquiry;
@@ -23,5 +25,17 @@ impl Client {
     /// As above.
     pub async fn list_acls(&self) -> Result<AclsResponse, ClientError> {
         self.inquire(Inquiry::Acls).await
+    }
+
+    /// Returns the operations that this client may perform.
+    ///
+    /// # Errors
+    /// As above.
+    #[doc(hidden)]
+    pub async fn authorized_operations(
+        &self,
+        request: AuthorizedOperationsRequest,
+    ) -> Result<AuthorizedOperationsResponse, ClientError> {
+        self.inquire(Inquiry::AuthorizedOperations(request)).await
     }
 }

@@ -196,6 +196,10 @@ impl CatchUpReads {
 impl Replicas {
     /// Sets the catch-up rate in bytes per second. Twice the rate of new records applies if that is higher.
     pub fn set_catch_up_rate(&mut self, bytes_per_second: u64) {
+        if bytes_per_second > self.catching_up.rate {
+            // The pause after the last read was computed from the lower rate.
+            self.catching_up.next_read_at = Mono::default();
+        }
         self.catching_up.rate = bytes_per_second;
     }
 
@@ -398,6 +402,17 @@ mod tests {
         assert_eq!(store.counters().batches, 1, "it is appended");
         replicas.update_live_rate(Duration::from_secs(1), &store);
         assert_eq!(replicas.catching_up.live_rate, 0);
+    }
+
+    #[test]
+    fn a_higher_rate_ends_the_pause_of_the_lower_one() {
+        let (_, mut replicas) = follower(Mono(1), &Voters(vec![copy_on(1), copy_on(2)]), 9);
+        replicas.set_catch_up_rate(1);
+        replicas.catching_up.handle_read_started(Mono(1), 1);
+        for (rate, is_free) in [(1, false), (CATCH_UP_RATE_DEFAULT, true)] {
+            replicas.set_catch_up_rate(rate);
+            assert_eq!(replicas.catching_up.is_free(Mono(2), false), is_free);
+        }
     }
 
     #[test]

@@ -180,7 +180,7 @@ impl Replicas {
 
     /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
     /// know yet.
-    fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
+    pub fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
         let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
         self.local_replicas.iter().filter_map(move |(&id, replica)| {
             let partition = store.partition(id)?;

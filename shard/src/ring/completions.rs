@@ -267,7 +267,7 @@ impl<H: Host, N: Engine> EventLoop<H, N> {
         match result {
             Ok(_) | Err(libc::EOWNERDEAD | libc::EBADFD | libc::ECANCELED) => {}
             Err(libc::ENOMEM | libc::EAGAIN | libc::EOVERFLOW) => self.wake(shard),
-            Err(errno) => panic!("waking shard {shard} failed with error {errno}, which it never should"),
+            Err(errno) => panic!("waking shard {shard} failed: {}", std::io::Error::from_raw_os_error(errno)),
         }
     }
 }

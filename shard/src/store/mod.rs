@@ -64,7 +64,7 @@ pub use removal::RESERVE;
 pub use retention::{HeldBack, trusted_time};
 pub use sharing::SharingConfig;
 pub use stages::StoreStages;
-pub use upkeep::UpkeepConfig;
+pub use upkeep::{UpkeepConfig, set_scrub_rate};
 
 use aging::Arrivals;
 use compaction::Compactions;

@@ -89,6 +89,8 @@ struct RunningInspection {
     /// The partition's truncation count when the inspection began. The result is void if it has changed.
     truncations: u64,
     is_cancelled: bool,
+    /// The scrub rate has changed, so the segment is cancelled and read again at the new rate.
+    restarts: bool,
 }
 
 /// The progress of the scrub.
@@ -157,6 +159,14 @@ impl Upkeep {
     }
 }
 
+/// Sets the read rate of the scrub, also for the segment that it is reading.
+pub fn set_scrub_rate(store: &mut Store, bytes_per_second: u64) {
+    store.upkeep.config.scrub_bytes_per_second = bytes_per_second;
+    for RunningInspection { request, restarts, .. } in &mut store.upkeep.under_way {
+        *restarts |= request.kind == InspectionKind::Scrub && request.bytes_per_second != bytes_per_second;
+    }
+}
+
 impl Store {
     /// Starts the inspections that are due, and cancels those that block a removal or the shutdown.
     pub(super) fn drive_inspections<M>(&mut self, now: Now, effects: &mut Effects<M>) {
@@ -166,7 +176,10 @@ impl Store {
         }
         for under_way in self.upkeep.under_way.iter_mut().filter(|under_way| !under_way.is_cancelled) {
             let InspectionRequest { partition, extent, .. } = &under_way.request;
-            if self.closing || self.removal.has_pending_segment(*partition, extent.name()) {
+            if self.closing
+                || under_way.restarts
+                || self.removal.has_pending_segment(*partition, extent.name())
+            {
                 under_way.is_cancelled = true;
                 effects.push(Effect::CancelInspection { kind: under_way.request.kind });
             }
@@ -270,6 +283,8 @@ impl Store {
             Err(Unsound::Cancelled) => {
                 if request.kind == InspectionKind::Seal {
                     self.upkeep.want(id, base);
+                } else if under_way.restarts {
+                    self.upkeep.scrub.last = self.upkeep.scrub.before;
                 }
             }
             // The data read may be obsolete, and its file may have been removed legitimately.
@@ -345,6 +360,7 @@ impl Store {
             request: request.clone(),
             truncations,
             is_cancelled: false,
+            restarts: false,
         });
         effects.push(Effect::Inspect { request });
     }

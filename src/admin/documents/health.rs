@@ -202,7 +202,7 @@ fn problems_of(stats: &ShardStats, is_reported: bool, is_among_others: bool) -> 
         ),
         (
             count("partitions_without_leader"),
-            leaderless_message(count("partitions_without_leader")),
+            leaderless_message(count("partitions_without_leader"), count("nodes_unreachable")),
         ),
         (
             count("partitions_under_replicated"),
@@ -283,6 +283,17 @@ mod tests {
     }
 
     #[test]
+    fn starting_nodes_is_advised_only_if_some_are_unreachable() {
+        for (unreachable, remedy) in
+            [(1, "start the nodes that cannot be reached"), (0, "see `cluster recover`")]
+        {
+            let stats = stats(&[("partitions_without_leader", 2), ("nodes_unreachable", unreachable)]);
+            let problems = HealthDocument::new(&stats, None).problems;
+            assert!(problems[0].ends_with(remedy), "{problems:?}");
+        }
+    }
+
+    #[test]
     fn damage_that_is_repaired_is_no_problem() {
         let problems = |counters: &[(&str, u64)]| HealthDocument::new(&stats(counters), None).problems.len();
         assert_eq!(problems(&[("segments_damaged_total", 2), ("segments_corrupt", 0)]), 0);
@@ -306,8 +317,8 @@ mod tests {
         let health = HealthDocument::new(&stats, Some(&cluster));
         assert_eq!(health.problems.len(), 3, "{health:?}");
         assert_eq!(health.problems[0], cluster.problems[0]);
-        let lacking = "3 partitions led here have fewer replicas in sync than there should be: the disk of node 3 is full; ";
-        assert!(health.problems[1].contains(lacking), "{health:?}");
+        let lacking = "3 partitions led here have fewer replicas in sync than there should be: the disk of node 3 is full";
+        assert!(health.problems[1].ends_with(lacking), "{health:?}");
         assert!(health.problems[2].contains("1 partition has fewer records here"), "{health:?}");
         assert_eq!((health.nodes[0].node, health.nodes[0].reachable), (2, false));
     }

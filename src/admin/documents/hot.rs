@@ -37,7 +37,7 @@ answers! {
         batches_per_second: u64,
         /// Bytes of batches, as compressed.
         bytes_per_second: u64,
-        /// The partition's fraction of its shard's writes, from 0 to 1.
+        /// The partition's fraction of its shard's writes, from 0 to 1. Not utilization: it can be 1 on a nearly idle shard.
         share_of_shard: f64,
         /// Whether the partition gets as much as its shard can handle.
         hot: bool,

@@ -83,7 +83,7 @@ answers! {
     }
 }
 
-fn numbers(nodes: &[NodeId]) -> Vec<u32> {
+pub(super) fn numbers(nodes: &[NodeId]) -> Vec<u32> {
     nodes.iter().map(|node| node.get()).collect()
 }
 

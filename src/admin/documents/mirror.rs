@@ -3,70 +3,110 @@
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::mirror::{MirrorStatus, PartitionStatus, TopicState, TopicStatus};
 use serde::Serialize;
+use serde_json::{Value, json};
 
-/// A mirror. Fields may only be added: programs read them.
-#[derive(Debug, Serialize)]
-pub struct MirrorDocument {
-    /// Its name.
-    pub name: String,
-    /// The source's bootstrap brokers, as a `kafka://` URL.
-    pub source: String,
-    /// The pattern that selects its topics.
-    pub pattern: String,
-    /// The limit on the bytes per second that each node copies.
-    pub throttle: Option<u64>,
-    /// Whether ACLs and quotas are copied.
-    pub copies_access: bool,
-    /// Whether it has been promoted as a whole.
-    pub promoted: bool,
-    /// Its topics.
-    pub topics: Vec<MirroredTopic>,
-    /// The groups whose offsets it has copied.
-    pub groups: Vec<String>,
-    /// How long ago the source had these offsets.
-    pub groups_lag_ms: Option<u64>,
-    /// What is wrong, apart from the problems of single partitions.
-    pub problems: Vec<String>,
-    /// What does not carry over from the source.
-    pub notes: Vec<String>,
+use super::{Schema, answers};
+
+answers! {
+    /// Mirrors by name.
+    struct MirrorsDocument {
+        mirrors: Vec<MirrorDocument>,
+    }
+
+    /// A mirror.
+    struct MirrorDocument {
+        /// Its name.
+        name: String,
+        /// The source's bootstrap brokers, as a `kafka://` URL.
+        source: String,
+        /// The pattern that selects its topics.
+        pattern: String,
+        /// The limit on the bytes per second that each node copies.
+        throttle: Option<u64>,
+        /// Whether ACLs and quotas are copied.
+        copies_access: bool,
+        /// Whether it has been promoted as a whole.
+        promoted: bool,
+        /// Its topics.
+        topics: Vec<MirroredTopic>,
+        /// The groups whose offsets it has copied.
+        groups: Vec<String>,
+        /// How long ago the source had these offsets.
+        groups_lag_ms: Option<u64>,
+        /// What is wrong, apart from the problems of single partitions.
+        problems: Vec<String>,
+        /// What does not carry over from the source.
+        notes: Vec<String>,
+    }
+
+    /// A topic of a mirror.
+    struct MirroredTopic {
+        /// Its name.
+        name: String,
+        /// `mirroring`, `promoting` or `promoted`.
+        state: &'static str,
+        /// The sum over its partitions, if all are known.
+        lag_records: Option<u64>,
+        /// The maximum over its partitions, if all are known.
+        lag_ms: Option<u64>,
+        /// The share of the source's offsets that have been copied, rounded down.
+        copied_percent: Option<u8>,
+        /// Its partitions.
+        partitions: Vec<MirroredPartition>,
+    }
+
+    /// A partition of a mirror.
+    struct MirroredPartition {
+        /// Its index.
+        partition: u32,
+        /// The source's first offset, as last seen.
+        source_start_offset: i64,
+        /// The offset after the last copied record.
+        end_offset: Option<i64>,
+        /// The source's high watermark, as last seen.
+        source_end_offset: Option<i64>,
+        /// The offsets that the source is known to have beyond the copy.
+        lag_records: Option<u64>,
+        /// How long ago the source had no more than the copy has.
+        lag_ms: Option<u64>,
+        /// Why nothing is copied.
+        problem: Option<String>,
+        /// Whether the problem is permanent.
+        stopped: bool,
+    }
 }
 
-/// A topic of a mirror. Fields may only be added: programs read them.
+/// The result of a promotion.
 #[derive(Debug, Serialize)]
-pub struct MirroredTopic {
-    /// Its name.
-    pub name: String,
-    /// `mirroring`, `promoting` or `promoted`.
-    pub state: &'static str,
-    /// The sum over its partitions, if all are known.
-    pub lag_records: Option<u64>,
-    /// The maximum over its partitions, if all are known.
-    pub lag_ms: Option<u64>,
-    /// The share of the source's offsets that have been copied, rounded down.
-    pub copied_percent: Option<u8>,
-    /// Its partitions.
-    pub partitions: Vec<MirroredPartition>,
+pub struct PromotedDocument {
+    /// The mirror, with only the promoted topics.
+    #[serde(flatten)]
+    pub mirror: MirrorDocument,
+    /// Whether the promotion did not wait for the source.
+    pub forced: bool,
 }
 
-/// A partition of a mirror. Fields may only be added: programs read them.
-#[derive(Debug, Serialize)]
-pub struct MirroredPartition {
-    /// Its index.
-    pub partition: u32,
-    /// The source's first offset, as last seen.
-    pub source_start_offset: i64,
-    /// The offset after the last copied record.
-    pub end_offset: Option<i64>,
-    /// The source's high watermark, as last seen.
-    pub source_end_offset: Option<i64>,
-    /// The offsets that the source is known to have beyond the copy.
-    pub lag_records: Option<u64>,
-    /// How long ago the source had no more than the copy has.
-    pub lag_ms: Option<u64>,
-    /// Why nothing is copied.
-    pub problem: Option<String>,
-    /// Whether the problem is permanent.
-    pub stopped: bool,
+impl Schema for PromotedDocument {
+    fn schema() -> Value {
+        let forced =
+            json!({ "type": "object", "properties": { "forced": bool::schema() }, "required": ["forced"] });
+        json!({ "allOf": [MirrorDocument::schema(), forced] })
+    }
+}
+
+impl PromotedDocument {
+    /// Describes a promotion from the mirror's status before and after it.
+    pub fn new(before: &MirrorStatus, mut after: MirrorStatus, forced: bool) -> Self {
+        let is_new = |name: &str| {
+            !before.topics.iter().any(|topic| topic.name == name && topic.state == TopicState::Promoted)
+        };
+        after.topics.retain(|topic| topic.state == TopicState::Promoted);
+        // A repeated promotion shows the earlier result.
+        if after.topics.iter().any(|topic| is_new(&topic.name)) {
+            after.topics.retain(|topic| is_new(&topic.name));
+        }
+        Self { mirror: MirrorDocument::new(&after), forced }
+    }
 }
 
 /// Escapes the characters that would control a terminal or reorder its text.

@@ -1,7 +1,9 @@
 //! The JSON documents that both the CLI and the HTTP API return. Programs read them, so fields may only be added.
 
 mod acl;
+mod backup;
 mod bytes;
+mod cluster;
 mod group;
 mod health;
 mod hot;
@@ -19,7 +21,9 @@ mod transaction;
 mod user;
 
 pub use self::acl::{AclDocument, AclsDocument, TrialDocument};
+pub use self::backup::{BackupReportDocument, BackupsDocument};
 pub use self::bytes::JsonBytes;
+pub use self::cluster::{ClusterStatusDocument, NodeStatusDocument};
 pub use self::group::{
     DeletedGroupsDocument, ExplanationDocument, GroupDocument, GroupsDocument, SeekDocument,
 };

@@ -110,6 +110,7 @@ plain! {
     &str: { "type": "string" },
     bool: { "type": "boolean" },
     f64: { "type": "number" },
+    u8: { "type": "integer", "minimum": 0, "maximum": 255 },
     u16: { "type": "integer", "minimum": 0, "maximum": 65535 },
     u32: { "type": "integer", "minimum": 0, "maximum": 4294967295u32 },
     u64: { "type": "integer", "minimum": 0 },

@@ -6,7 +6,7 @@ mod settings;
 use ringmain_client::{ErrorCode, GroupErrorCode, QueueError};
 
 pub use self::redrive::{Redrive, redrive};
-pub use self::settings::{alter_settings, enable_dead_letters, settings};
+pub use self::settings::{all_settings, alter_settings, enable_dead_letters, settings};
 
 /// Returns the stable name of an error for JSON output.
 pub const fn error_name(error: QueueError) -> &'static str {

@@ -16,16 +16,23 @@ use crate::consumers::queues::{find, topics_of};
 /// # Errors
 /// Returns the broker's error.
 pub async fn settings(client: &Client, group: &str) -> Result<BTreeMap<String, String>, ClientError> {
-    let own = |ConfigEntry { key, value }| {
-        let (key, owner) = key.split_once(':')?;
-        (owner == group).then(|| (key.to_owned(), value))
-    };
-    Ok(find_topic(client, OFFSETS_TOPIC)
-        .await?
-        .into_iter()
-        .flat_map(|it| it.configs)
-        .filter_map(own)
-        .collect())
+    Ok(all_settings(client).await?.remove(group).unwrap_or_default())
+}
+
+/// Returns the settings of every group that has some, as far as the client may see them.
+///
+/// # Errors
+/// Returns the broker's refusal, or the failure to reach it.
+pub async fn all_settings(
+    client: &Client,
+) -> Result<BTreeMap<String, BTreeMap<String, String>>, ClientError> {
+    let mut groups = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for entry in find_topic(client, OFFSETS_TOPIC).await?.into_iter().flat_map(|topic| topic.configs) {
+        if let Some((key, group)) = entry.key.split_once(':') {
+            groups.entry(group.to_owned()).or_default().insert(key.to_owned(), entry.value);
+        }
+    }
+    Ok(groups)
 }
 
 /// Changes a group's settings, all or none. The group need not exist.

@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use ringmain_commands::failure::Failure;
+use ringmain_commands::text_file::text_of;
 use toml::{Table, Value};
 
 /// The default file, read if it exists and no other is named.
@@ -98,23 +99,6 @@ fn joined(entries: &[Value]) -> Option<String> {
     entries.map(|entries| entries.join(","))
 }
 
-/// Decodes a file as UTF-8, without the byte order mark that some editors add.
-fn text_of(path: &Path, bytes: Vec<u8>) -> Result<String, Failure> {
-    let text = String::from_utf8(bytes).map_err(|error| {
-        let position = error.utf8_error().valid_up_to();
-        let line = 1 + error.as_bytes()[..position].iter().filter(|&&byte| byte == b'\n').count();
-        let message = format!("{}: line {line} is not UTF-8 text", path.display());
-        let is_utf_16 = [b"\xff\xfe", b"\xfe\xff"].iter().any(|&mark| error.as_bytes().starts_with(mark));
-        let from = if is_utf_16 { "UTF-16" } else { "LATIN1" };
-        Failure::failed("config_invalid", message)
-            .hint(format!("save it as UTF-8, or convert it: iconv -f {from} -t UTF-8"))
-    })?;
-    Ok(match text.strip_prefix('\u{feff}') {
-        Some(rest) => rest.to_owned(),
-        None => text,
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -150,15 +134,6 @@ mod tests {
         assert!(said("[node]\nid 3\n").contains("r.toml: line 2: "), "{}", said("[node]\nid 3\n"));
         assert!(said("id = 3\n").contains("id stands outside of any section"));
         assert!(said("[node]\nid = [3]\n").contains("node.id is neither"));
-    }
-
-    #[test]
-    fn the_encoding_of_a_file_is_told_where_it_is_not_understood() {
-        let text = |bytes: &[u8]| text_of(Path::new("r.toml"), bytes.to_vec());
-        assert_eq!(text(b"\xef\xbb\xbf[node]\r\nid = 3\r\n").as_deref(), Ok("[node]\r\nid = 3\r\n"));
-        let said = format!("{:?}", text(b"# a\n# gr\xfc\xdfe\n").unwrap_err());
-        assert!(said.contains("line 2 is not UTF-8") && said.contains("LATIN1"), "{said}");
-        assert!(format!("{:?}", text(b"\xff\xfe[\0").unwrap_err()).contains("iconv -f UTF-16"));
     }
 
     #[test]

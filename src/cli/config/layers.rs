@@ -2,13 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
+use clap::{Command, CommandFactory};
 use ringmain_commands::failure::Failure;
 use ringmain_commands::suggest::nearest;
 
 use super::file::File;
 use super::keys::tier::UNQUOTED;
 use super::keys::{KEYS, Key, find};
+use crate::cli::arguments::Arguments;
 
 /// The prefix of environment variables. Those that also contain a double underscore are settings.
 const PREFIX: &str = "RINGMAIN_";
@@ -66,7 +69,7 @@ impl Values {
                 }
             }
         }
-        for (variable, text) in variables {
+        for (variable, text) in variables.filter(|(variable, _)| !is_client_variable(variable)) {
             let Some(name) = name_of(&variable) else {
                 problems.extend(misspelt(&variable));
                 continue;
@@ -132,6 +135,18 @@ impl Values {
     }
 }
 
+/// The variables that flags of any command read. They may resemble a setting, as `RINGMAIN_CA` does `traces.ca`.
+static CLIENT_VARIABLES: LazyLock<Vec<String>> = LazyLock::new(|| variables_of(&Arguments::command()));
+
+fn variables_of(command: &Command) -> Vec<String> {
+    let own = command.get_arguments().filter_map(|flag| Some(flag.get_env()?.to_str()?.to_owned()));
+    own.chain(command.get_subcommands().flat_map(variables_of)).collect()
+}
+
+fn is_client_variable(variable: &str) -> bool {
+    variable.starts_with(PREFIX) && CLIENT_VARIABLES.iter().any(|name| name == variable)
+}
+
 /// Names a setting in a file.
 fn in_file(name: &str, path: &Path) -> String {
     format!("{name} in {}", path.display())
@@ -166,12 +181,8 @@ fn unknown(called: &str) -> Failure {
 }
 
 /// Returns an error for a variable without a separator that would be a setting with other underscores or with a section. Others are
-/// ignored: `RINGMAIN_BROKER` is for clients, and container platforms set `RINGMAIN_SERVICE_HOST` and such.
+/// ignored: container platforms set `RINGMAIN_SERVICE_HOST` and such.
 fn misspelt(variable: &str) -> Option<Failure> {
-    // This is the authority that clients trust, not `traces.ca`.
-    if variable == "RINGMAIN_CA" {
-        return None;
-    }
     let letters = |name: &str| name.replace(['_', '.'], "").to_lowercase();
     let given = letters(variable.strip_prefix(PREFIX)?);
     let meant = KEYS.iter().find(|key| {
@@ -254,6 +265,14 @@ mod tests {
         let wrong = resolve(&[], &[], "[node]\nshards = 0\n").map(drop);
         let words = "node.shards in r.toml: \"0\" is not valid: expected a number from 1 to 1024, or auto";
         assert_eq!(wrong, Err(Failure::failed("config_invalid", words)));
+    }
+
+    #[test]
+    fn no_variable_of_a_client_is_taken_for_a_setting() {
+        assert!(is_client_variable("RINGMAIN_CA") && is_client_variable("RINGMAIN_TOKEN_FILE"));
+        let variables: Vec<_> = CLIENT_VARIABLES.iter().map(|name| (name.as_str(), "?")).collect();
+        let values = resolve(&[], &variables, "").unwrap();
+        assert!(KEYS.iter().all(|key| !values.is_set(key.name) && !is_client_variable(&key.variable())));
     }
 
     #[test]

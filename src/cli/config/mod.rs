@@ -18,7 +18,7 @@ use self::file::File;
 use self::keys::Key;
 pub(super) use self::layers::{Origin, Values};
 use ringmain_commands::common::Format;
-use ringmain_commands::failure::Failure;
+use ringmain_commands::failure::{Failure, note};
 use ringmain_commands::output::{Table, write_document, write_text};
 
 use super::serve;
@@ -85,13 +85,14 @@ pub(super) fn valid_settings(config: Option<&Path>) -> (Values, usize) {
 }
 
 /// Returns the environment variables. A value that is not UTF-8 gets replacement characters, and is rejected later.
-fn variables() -> impl Iterator<Item = (String, String)> {
+pub(super) fn variables() -> impl Iterator<Item = (String, String)> {
     std::env::vars_os()
         .filter_map(|(name, text)| Some((name.into_string().ok()?, text.to_string_lossy().into_owned())))
 }
 
 fn print(arguments: &PrintArguments, format: Format) -> Result<(), Failure> {
     let values = resolve(&BTreeMap::new(), arguments.config.as_deref())?;
+    note_trace_variables(&values, format);
     match format {
         Format::Json => {
             let settings: Vec<_> = values.iter().map(SettingDocument::new).collect();
@@ -102,12 +103,19 @@ fn print(arguments: &PrintArguments, format: Format) -> Result<(), Failure> {
     }
 }
 
+fn note_trace_variables(values: &Values, format: Format) {
+    for message in serve::traces::notes(values, variables()) {
+        note(format, "otel_variables", &message);
+    }
+}
+
 fn lint(arguments: &LintArguments, format: Format) -> Result<(), Failure> {
     let file = File::find(arguments.file.as_deref())?;
     let (values, mut problems) = Values::gather(&BTreeMap::new(), variables(), file.as_ref());
     if problems.is_empty() {
         // Check the combinations of settings.
         problems.extend(serve::check(&values).err());
+        note_trace_variables(&values, format);
     }
     let count = problems.len();
     match problems.pop() {
@@ -194,7 +202,9 @@ fn toml_text(values: &Values) -> String {
         let is_number = value.parse::<i64>().is_ok_and(|number| number.to_string() == value);
         let bare = is_number || value.parse::<bool>().is_ok();
         let value = if bare { value.to_owned() } else { toml::Value::from(value).to_string() };
-        let comment = if value == "\"\"" { "# " } else { "" };
+        // An explicit `off` would override the `OTEL_*` variables.
+        let is_unset_url = key.name == keys::traces::URL.name && !values.is_set(key.name);
+        let comment = if value == "\"\"" || is_unset_url { "# " } else { "" };
         let _ = writeln!(text, "# {} ({})\n{comment}{name} = {value}", key.what, key.unit);
     }
     text
@@ -215,6 +225,7 @@ mod tests {
             toml_text(&values("[storage]\nlog_size = \"2GiB\"\nmemory = 67108864\n[node]\npin = false\n"));
         let again = values(&printed);
         assert_eq!(toml_text(&again), printed);
+        assert!(!again.is_set(keys::traces::URL.name));
         assert!(
             printed.contains("\nlog_size = \"2GiB\"\n") && printed.contains("\nmemory = 67108864\n"),
             "{printed}"

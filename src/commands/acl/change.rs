@@ -1,13 +1,14 @@
 //! `acl allow`, `acl deny` and `acl remove`.
 
 use clap::{ArgGroup, Args};
-use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation, ROLE};
+use ringmain_access::permissions::{ANY, Acl, CLUSTER, Kind, Operation};
+use ringmain_admin::acls::{self, Syntax, parse_operation};
 use ringmain_admin::documents::AclsDocument;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 
 use super::{AdminBrokerArguments, principal};
 use crate::common::Format;
-use crate::failure::{EXIT_FAILED, Failure};
+use crate::failure::Failure;
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
 
@@ -53,13 +54,6 @@ pub struct ChangeArguments {
     broker: AdminBrokerArguments,
 }
 
-fn parse_operation(text: &str) -> Result<Operation, String> {
-    Operation::of_name(text).ok_or_else(|| {
-        let known: Vec<&str> = Operation::ALL.iter().map(|operation| operation.name()).collect();
-        format!("expected {}", known.join(", "))
-    })
-}
-
 impl ChangeArguments {
     /// Returns one ACL for each operation.
     fn acls(&self, is_allowed: bool) -> Vec<AclEntry> {
@@ -85,25 +79,11 @@ impl ChangeArguments {
 
 /// Returns why an ACL is invalid or could never have an effect.
 fn problem_of(entry: &AclEntry, change: Change) -> Option<String> {
-    let acl = match Acl::parse(entry.clone()) {
-        Ok(acl) => acl,
-        Err(problem) => return Some(problem),
-    };
-    // An ACL that another tool has created can be removed as it is.
-    if change == Change::Remove {
-        return None;
+    match change {
+        // An ACL that another tool has created can be removed as it is.
+        Change::Remove => Acl::parse(entry.clone()).err(),
+        Change::Allow | Change::Deny => acls::check_new(entry, Syntax::Flags).err(),
     }
-    if acl.principal.strip_prefix(ROLE) == Some(ANY) {
-        return Some("a role is named in full; --user '*' stands for everybody".to_owned());
-    }
-    let (kind, name, operation) = (acl.kind, &acl.name, acl.operation);
-    if !kind.has(operation) {
-        return Some(format!("nobody can {operation} a {kind}; see the manual for what there is"));
-    }
-    let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty() && !acl.is_prefix)?;
-    Some(format!(
-        "{name:?} is one name and no pattern: for all that begin so, use --{kind} {prefix} --prefix"
-    ))
 }
 
 /// Changes ACLs and prints those that changed.
@@ -120,17 +100,7 @@ pub(super) fn run(arguments: &ChangeArguments, change: Change, format: Format) -
                 .await?;
             return Ok(wanted);
         }
-        let either = [wanted, arguments.acls(false)].concat();
-        let known = client.list_acls().await?.acls;
-        let remove: Vec<AclEntry> = either.into_iter().filter(|entry| known.contains(entry)).collect();
-        if remove.is_empty() {
-            let message = "there is no such permission or ban";
-            return Err(
-                Failure::from_message(EXIT_FAILED, "unknown_acl", message).hint("see `ringmain acl list`")
-            );
-        }
-        client.alter_acls(AlterAclsRequest { remove: remove.clone(), ..AlterAclsRequest::default() }).await?;
-        Ok(remove)
+        Ok(acls::remove(&client, [wanted, arguments.acls(false)].concat()).await?)
     })?;
     match format {
         Format::Json => write_document(&AclsDocument::changed(changed)),

@@ -1,7 +1,8 @@
 //! `acl list`.
 
 use clap::Args;
-use ringmain_access::permissions::{Acl, Force, USER};
+use ringmain_access::permissions::{Force, USER};
+use ringmain_admin::acls;
 use ringmain_admin::documents::{AclDocument, AclsDocument};
 
 use super::{AdminBrokerArguments, principal};
@@ -29,9 +30,7 @@ pub struct ListArguments {
 /// Prints the ACLs by user, and whether they are enforced.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
     let mut response =
-        with_client(&arguments.broker.broker(), async |client| Ok(client.list_acls().await?))?;
-    // `role list` shows these.
-    response.acls.retain(|entry| !Acl::parse(entry.clone()).is_ok_and(|acl| acl.membership().is_some()));
+        with_client(&arguments.broker.broker(), async |client| Ok(acls::list(&client).await?))?;
     if let Some(principal) = principal(arguments.user.as_deref(), arguments.role.as_deref()) {
         response.acls.retain(|acl| acl.principal == principal);
     }

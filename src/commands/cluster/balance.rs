@@ -1,5 +1,6 @@
 //! `cluster balance`.
 
+mod report;
 mod spreading;
 
 use std::collections::BTreeMap;
@@ -8,18 +9,19 @@ use std::time::Duration;
 use clap::Args;
 use ringmain_admin::documents::{HealthDocument, LayoutDocument};
 use ringmain_client::Client;
-use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
+use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::cluster::ClusterDescription;
 use ringmain_wire::native::layout::LayoutResponse;
 use serde::Serialize;
 
+use self::report::Report;
 use self::spreading::{Partition, spread};
 use super::moves::{self, MoveArguments, is_idle};
 use super::plan::{Entry, Plan};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
-use crate::output::{Table, write_document, write_text};
-use crate::session::with_client;
+use crate::output::{write_document, write_text};
+use crate::session::{if_supported, with_client};
 use crate::time::parse_duration;
 
 /// The default throttle in bytes per second. Balancing is not urgent.
@@ -31,14 +33,14 @@ Examples:
   ringmain cluster balance
   ringmain cluster balance --dry-run > plan.json   # for `cluster reassign`
 
-It spreads replicas over racks first. Half of what a partition weighs is that it is there, half is its part of the records
-that come while it is measured. The throttle is 32MiB unless it is given. Nothing is begun while something is wrong, or
-is moving already.")]
+It spreads each partition over the racks, then each topic over the nodes, and then evens out the nodes' numbers of
+partitions, stored bytes and load. It reports what stays uneven. The default throttle is 32MiB. It starts nothing while
+the cluster has a problem or partitions are moving.")]
 pub struct BalanceArguments {
     /// Print the plan, and move nothing.
     #[arg(long, conflicts_with_all = ["throttle", "wait"])]
     dry_run: bool,
-    /// How long to measure the load of partitions; 0 balances by count alone.
+    /// How long to measure the load of partitions; 0 balances by count and stored bytes alone.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = parse_measure)]
     measure: Duration,
     #[command(flatten)]
@@ -55,6 +57,8 @@ fn parse_measure(text: &str) -> Result<Duration, String> {
 #[derive(Serialize)]
 struct Document {
     plan: Plan,
+    #[serde(flatten)]
+    report: Report,
     #[serde(flatten)]
     layout: LayoutDocument,
 }
@@ -73,40 +77,45 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
             ),
             calm => calm?,
         }
-        let placements = layout
-            .topics
-            .iter()
-            .flat_map(|topic| (0..).zip(&topic.partitions).map(|placement| (topic.name.as_str(), placement)));
-        let placements: Vec<(&str, (u32, &Vec<NodeId>))> = placements.collect();
-        let load = |topic: &str, index: u32| {
-            loads.get(topic).and_then(|loads| loads.get(index as usize)).copied().unwrap_or(0)
-        };
-        let partition = |&(topic, (index, nodes)): &(&str, (u32, &Vec<NodeId>))| Partition {
-            nodes: nodes.clone(),
-            load: load(topic, index),
-        };
-        let before: Vec<Partition> = placements.iter().map(partition).collect();
+        let status = if_supported(client.cluster_status(true).await)?.unwrap_or_default();
+        let (mut names, mut before) = (Vec::new(), Vec::new());
+        for (number, topic) in layout.topics.iter().enumerate() {
+            for (index, nodes) in (0_u32..).zip(&topic.partitions) {
+                let load =
+                    loads.get(&topic.name).and_then(|loads| loads.get(index as usize)).copied().unwrap_or(0);
+                names.push((topic.name.as_str(), index));
+                before.push(Partition { topic: number, nodes: nodes.clone(), bytes: 0, load });
+            }
+        }
+        // With only some of the sizes, the nodes that have not reported would look empty.
+        let sizes: Option<Vec<u64>> =
+            names.iter().map(|&(topic, index)| status.size_of(topic, PartitionIndex(index))).collect();
+        before.iter_mut().zip(sizes.iter().flatten()).for_each(|(partition, &bytes)| partition.bytes = bytes);
         let is_down = |node| cluster.nodes.iter().any(|other| other.node == node && !other.reachable);
         let usable = layout.nodes.iter().filter(|node| !node.is_leaving && !is_down(node.node));
-        let after =
-            spread(&usable.map(|node| (node.node, node.rack.as_deref())).collect::<Vec<_>>(), before.clone());
-        let changed = placements.iter().zip(&after).filter(|((_, (_, nodes)), after)| **nodes != after.nodes);
+        let usable: Vec<_> = usable.map(|node| (node.node, node.rack.as_deref())).collect();
+        let after = spread(&usable, before.clone());
+        let changed =
+            names.iter().zip(before.iter().zip(&after)).filter(|(_, (before, after))| before != after);
         let plan = Plan::of(
-            changed.map(|(&(topic, (index, _)), after)| Entry::new(topic, index, &after.nodes)).collect(),
+            changed.map(|(&(topic, index), (_, after))| Entry::new(topic, index, &after.nodes)).collect(),
         );
+        let report = Report::new(&usable, &before, &after, sizes.is_some());
         if arguments.dry_run {
+            report.caveats.iter().for_each(|caveat| note(format, "uneven", caveat));
             return write_text(&format!("{}\n", plan.json()));
         }
         let moves: Vec<_> = plan.partitions.iter().map(Entry::to_move).collect();
         moves::request_moves(&client, &moves, arguments.moves.throttle.or(Some(THROTTLE_DEFAULT))).await?;
         if format == Format::Text {
-            write_text(&table(&layout, &before, &after))?;
+            write_text(&report.text())?;
         }
         let layout = arguments.moves.layout(&client, format, is_idle).await?;
         match format {
-            Format::Json => write_document(&Document { plan, layout: LayoutDocument::new(&layout) })?,
-            Format::Text if moves.is_empty() => write_text("the cluster is balanced\n")?,
-            Format::Text => write_text(&moves::status(&layout))?,
+            Format::Json => write_document(&Document { plan, report, layout: LayoutDocument::new(&layout) })?,
+            Format::Text if !moves.is_empty() => write_text(&moves::status(&layout))?,
+            Format::Text if report.caveats.is_empty() => write_text("the cluster is balanced\n")?,
+            Format::Text => write_text("no move was found that improves the balance\n")?,
         }
         arguments.moves.check_waited(is_idle(&layout))
     })
@@ -142,28 +151,4 @@ async fn measure(client: &Client, span: Duration) -> Result<BTreeMap<String, Vec
         (topic.name.clone(), ids.map(|id| records(id).unwrap_or(0)).collect())
     };
     Ok(topics.iter().map(of_topic).collect())
-}
-
-/// Renders each node's replicas, leaders and load before and after the moves.
-fn table(layout: &LayoutResponse, before: &[Partition], after: &[Partition]) -> String {
-    let mut table = Table::new(&[">NODE", "RACK", ">COPIES", ">LEADS", ">OF THE LOAD"]);
-    let all: u64 = before.iter().map(|partition| partition.load * partition.nodes.len() as u64).sum();
-    for member in &layout.nodes {
-        let figures = |partitions: &[Partition]| {
-            let here = || partitions.iter().filter(|partition| partition.nodes.contains(&member.node));
-            let leads = here().filter(|partition| partition.nodes[0] == member.node).count();
-            let percent = (100 * here().map(|partition| partition.load).sum::<u64>()).checked_div(all);
-            [
-                here().count().to_string(),
-                leads.to_string(),
-                percent.map_or_else(|| "-".to_owned(), |percent| format!("{percent} %")),
-            ]
-        };
-        let cells = figures(before).into_iter().zip(figures(after));
-        let cells =
-            cells.map(|(before, after)| if before == after { after } else { format!("{before} -> {after}") });
-        let rack = member.rack.clone().unwrap_or_else(|| "-".to_owned());
-        table.row([member.node.to_string(), rack].into_iter().chain(cells).collect());
-    }
-    table.render()
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use ringmain_admin::documents::{InfoDocument, LayoutDocument};
+use ringmain_admin::documents::{ClusterStatusDocument, InfoDocument, LayoutDocument};
+use ringmain_metadata::level::HELD_BACK_PREFIX;
 use ringmain_wire::ids::NodeId;
-use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription, NodeDriver};
+use ringmain_wire::native::cluster::NodeDriver;
 use ringmain_wire::native::layout::LayoutResponse;
 use ringmain_wire::native::messages::StatsResponse;
 use ringmain_wire::plural::size;
+use serde::Serialize;
 
 use super::stages;
 use crate::common::{BrokerArguments, Format};
@@ -18,8 +20,16 @@ use crate::session::{if_supported, with_client};
 use crate::time::format_time;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  ringmain cluster info --format json\n  ringmain cluster info --stages")]
+#[command(after_help = "\
+Examples:
+  ringmain cluster info
+  ringmain cluster info --counters --stages
+
+A star marks the controller. STORED is the size of a node's records; DISK USED and DISK FREE are those of its file system.")]
 pub struct InfoArguments {
+    /// Add the memory use and counters of the responding node's shards. JSON always has them.
+    #[arg(long)]
+    counters: bool,
     /// Add how long produce requests have spent in each of their stages since the node started.
     #[arg(long)]
     stages: bool,
@@ -27,68 +37,114 @@ pub struct InfoArguments {
     broker: BrokerArguments,
 }
 
-/// Prints the cluster's nodes, and the memory and counters of the responding node's shards.
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+struct Document {
+    #[serde(flatten)]
+    info: InfoDocument,
+    /// Null for a broker that predates clusters.
+    status: Option<ClusterStatusDocument>,
+}
+
+/// Prints the cluster's nodes and, on request, the counters and latencies of the responding one.
 pub(super) fn run(arguments: &InfoArguments, format: Format) -> Result<(), Failure> {
-    let (stats, cluster, drivers, latencies, layout) = with_client(&arguments.broker, async |client| {
+    with_client(&arguments.broker, async |client| {
         let stats = client.stats().await?;
         let latencies = if arguments.stages { Some(client.stages().await?.of_all_shards()) } else { None };
         let cluster = if_supported(client.describe_cluster().await)?;
-        let layout = if_supported(client.layout(false).await)?
-            .filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
-        Ok((stats, cluster, if_supported(client.drivers().await)?.unwrap_or_default(), latencies, layout))
-    })?;
-    match format {
-        Format::Json => {
+        let layout = if_supported(client.layout(false).await)?.unwrap_or_default();
+        let drivers = if_supported(client.drivers().await)?.unwrap_or_default();
+        let status = if_supported(client.cluster_status(false).await)?;
+        let status =
+            cluster.as_ref().map(|cluster| ClusterStatusDocument::new(cluster, &layout, status.as_ref()));
+        let layout = Some(layout).filter(|layout| layout.nodes.len() + layout.former_nodes.len() > 1);
+        if format == Format::Json {
             let info = InfoDocument::new(&stats, latencies.as_deref(), cluster.as_ref(), &drivers);
-            write_document(&InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info })
+            let info = InfoDocument { layout: layout.as_ref().map(LayoutDocument::new), ..info };
+            return write_document(&Document { info, status });
         }
-        Format::Text => {
-            let latencies =
-                latencies.map_or(String::new(), |latencies| format!("\n{}", stages::text(&latencies)));
-            let history = layout.as_ref().map(history).unwrap_or_default();
-            write_text(&(text(&stats, cluster.as_ref(), &drivers) + &latencies + &history))
-        }
-    }
+        let sections = [
+            Some(heading(&stats, &drivers)),
+            status.as_ref().map(|status| nodes(status, &arguments.broker.broker)),
+            status.as_ref().map(|status| summary(status, &stats)),
+            layout.as_ref().map(history).filter(|lines| !lines.is_empty()),
+            arguments.counters.then(|| counters(&stats)),
+            latencies.map(|latencies| stages::text(&latencies)),
+        ];
+        write_text(&sections.into_iter().flatten().collect::<Vec<_>>().join("\n"))
+    })
 }
 
-/// Renders the cluster's nodes and the problems between them. Empty for a single node.
-fn nodes(cluster: &ClusterDescription, drivers: &[NodeDriver]) -> String {
-    if cluster.nodes.len() < 2 {
-        return String::new();
-    }
-    let mut table = Table::new(&[">NODE", "ADDRESS", "KAFKA", "VERSION", ">SHARDS", "DRIVER", "STATE"]);
-    for NodeDescription { node, address, broker_version, shards, reachable, kafka_address } in &cluster.nodes
-    {
-        let state = if *node == cluster.node {
-            "answers"
-        } else if *reachable {
-            "connected"
-        } else {
-            "cannot be reached"
-        };
-        let role = if *node == cluster.controller { ", controller" } else { "" };
-        let known = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+fn or_unknown(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "unknown".to_owned(), |value| value.to_string())
+}
+
+/// Renders the cluster's nodes. A node that runs alone has no address for other nodes, and shows `broker` instead.
+fn nodes(status: &ClusterStatusDocument, broker: &str) -> String {
+    let mut table = Table::new(&[
+        "NODE",
+        "ADDRESS",
+        "KAFKA",
+        "RACK",
+        "VERSION",
+        "STATE",
+        ">LEADERS",
+        ">REPLICAS",
+        ">STORED",
+        ">DISK USED",
+        ">DISK FREE",
+    ]);
+    for node in &status.nodes {
         table.row(vec![
-            node.to_string(),
-            known(address),
-            known(kafka_address),
-            known(broker_version),
-            if *shards == 0 { "-".to_owned() } else { shards.to_string() },
-            known(driver_of(drivers, *node)),
-            format!("{state}{role}"),
+            format!("{}{}", node.node, if status.controller == Some(node.node) { "*" } else { "" }),
+            or_unknown(node.address.as_deref().or((status.nodes.len() == 1).then_some(broker))),
+            node.kafka_address.as_deref().unwrap_or("-").to_owned(),
+            node.rack.as_deref().unwrap_or("-").to_owned(),
+            or_unknown(node.version.as_ref()),
+            node.state.to_owned(),
+            or_unknown(node.leaders),
+            or_unknown(node.replicas),
+            or_unknown(node.stored_bytes.map(size)),
+            or_unknown(node.disk_used_bytes.map(size)),
+            or_unknown(node.disk_free_bytes.map(size)),
         ]);
     }
-    let problems: String = cluster.problems.iter().map(|problem| format!("problem: {problem}\n")).collect();
-    format!("{}{problems}\n", table.render())
+    table.render()
 }
 
-/// Renders racks, membership changes and operations in progress, one per line after a blank line.
+/// Renders the controller, the state of the partitions, the nodes that hold an upgrade back, and the problems between nodes.
+fn summary(status: &ClusterStatusDocument, stats: &StatsResponse) -> String {
+    let controller = status.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
+    let states = [
+        (status.under_replicated, "under-replicated"),
+        (status.leaderless, "without a leader"),
+        (status.unreported.filter(|&count| count > 0), "in an unknown state"),
+    ];
+    let states: String =
+        states.into_iter().filter_map(|(count, state)| Some(format!(", {} {state}", count?))).collect();
+    let mut lines = vec![
+        format!("controller: {controller}"),
+        format!("partitions: {}{states}", or_unknown(status.partitions)),
+    ];
+    for counter in stats.shards.iter().take(1).flat_map(|shard| &shard.counters) {
+        if counter.name == "metadata_level" {
+            lines.push(format!("metadata level: {}", counter.value));
+        } else if let Some(node) = counter.name.strip_prefix(HELD_BACK_PREFIX) {
+            lines.push(format!(
+                "node {node} holds the metadata level back: it runs an older release, or has not been reached"
+            ));
+        }
+    }
+    lines.extend(status.problems.iter().map(|problem| format!("problem: {problem}")));
+    lines.join("\n") + "\n"
+}
+
+/// Renders membership changes and operations in progress, one per line.
 fn history(layout: &LayoutResponse) -> String {
     let members = layout.nodes.iter().filter_map(|member| {
-        let rack = member.rack.as_ref().map(|rack| format!("is in rack {rack}"));
         let joined = member.joined.map(|at| format!("joined at {}", format_time(at)));
         let learns = (!member.votes).then(|| "has no vote on the metadata".to_owned());
-        let facts: Vec<String> = [rack, joined, learns].into_iter().flatten().collect();
+        let facts: Vec<String> = [joined, learns].into_iter().flatten().collect();
         (!facts.is_empty()).then(|| format!("node {} {}\n", member.node, facts.join(", ")))
     });
     let former = layout.former_nodes.iter().map(|node| format!("node {node} has been decommissioned\n"));
@@ -96,8 +152,7 @@ fn history(layout: &LayoutResponse) -> String {
         format!("at {} node {} went on without lost disks\n", format_time(recovery.at), recovery.node)
     });
     let under_way = layout.under_way.iter().map(|message| format!("under way: {message}\n"));
-    let lines: String = members.chain(former).chain(recoveries).chain(under_way).collect();
-    if lines.is_empty() { lines } else { format!("\n{lines}") }
+    members.chain(former).chain(recoveries).chain(under_way).collect()
 }
 
 /// Returns a node's IO driver, or an empty string if it is unknown.
@@ -114,8 +169,21 @@ fn without_uring(drivers: &[NodeDriver]) -> String {
     without.map(line).collect()
 }
 
-/// Renders a line about the node, the cluster's nodes, and a table of all counters with one column per shard.
-fn text(stats: &StatsResponse, cluster: Option<&ClusterDescription>, drivers: &[NodeDriver]) -> String {
+/// Renders the cluster's id and a line about the responding node.
+fn heading(stats: &StatsResponse, drivers: &[NodeDriver]) -> String {
+    let cluster_id = uuid::Uuid::from_bytes(stats.cluster_id);
+    let driver = Some(driver_of(drivers, stats.node)).filter(|driver| !driver.is_empty());
+    format!(
+        "cluster {cluster_id}\nnode {}, version {}{}\n{}",
+        stats.node,
+        stats.broker_version,
+        driver.map_or(String::new(), |driver| format!(", driver {driver}")),
+        without_uring(drivers),
+    )
+}
+
+/// Renders a table of all counters with one column per shard.
+fn counters(stats: &StatsResponse) -> String {
     let mut head = vec!["".to_owned()];
     head.extend(stats.shards.iter().map(|stats| format!(">SHARD {}", stats.shard)));
     let mut table = Table::new(&head.iter().map(String::as_str).collect::<Vec<_>>());
@@ -124,17 +192,7 @@ fn text(stats: &StatsResponse, cluster: Option<&ClusterDescription>, drivers: &[
             stats.shards.iter().map(|shard| cells.get(&shard.shard.get()).cloned().unwrap_or_default());
         table.row([name].into_iter().chain(cells).collect());
     }
-    let cluster_id = uuid::Uuid::from_bytes(stats.cluster_id);
-    let driver = Some(driver_of(drivers, stats.node)).filter(|driver| !driver.is_empty());
-    format!(
-        "cluster {cluster_id}\nnode {}, version {}{}\n{}\n{}{}",
-        stats.node,
-        stats.broker_version,
-        driver.map_or(String::new(), |driver| format!(", driver {driver}")),
-        without_uring(drivers),
-        cluster.map(|cluster| nodes(cluster, drivers)).unwrap_or_default(),
-        table.render()
-    )
+    table.render()
 }
 
 /// Returns each shard's values by name, in the order in which the first shard reports them.
@@ -163,7 +221,9 @@ fn rows(stats: &StatsResponse) -> Vec<(String, BTreeMap<u16, String>)> {
 #[cfg(test)]
 mod tests {
     use ringmain_wire::ids::ShardId;
+    use ringmain_wire::native::cluster::{ClusterDescription, NodeDescription};
     use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStats};
+    use ringmain_wire::native::status::{ClusterStatusResponse, DiskUsage, NodeStatus};
 
     use super::*;
 
@@ -199,7 +259,7 @@ mod tests {
 
     #[test]
     fn older_broker_reports_no_drivers() {
-        assert!(text(&stats(), None, &[]).contains("node 1, version 0.1.0\n\n"));
+        assert!(heading(&stats(), &[]).ends_with("node 1, version 0.1.0\n"));
     }
 
     #[test]
@@ -217,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn cluster_nodes_are_printed_first() {
+    fn figures_of_older_and_unreachable_nodes_are_unknown() {
         let node = |node, address: &str, reachable| NodeDescription {
             node: NodeId(node),
             address: address.to_owned(),
@@ -226,29 +286,45 @@ mod tests {
             reachable,
             kafka_address: if node == 3 { String::new() } else { format!("{node}:9092") },
         };
-        let mut cluster = ClusterDescription {
+        let cluster = ClusterDescription {
             node: NodeId(1),
             controller: NodeId(2),
             nodes: vec![node(1, "", true), node(2, "b:33092", true), node(3, "c:33092", false)],
             problems: vec!["node 3 (c:33092) cannot be reached".to_owned()],
             ..ClusterDescription::default()
         };
+        let silent = |node| NodeStatus { node: NodeId(node), replicas: 2, ..NodeStatus::default() };
+        let disk = Some(DiskUsage { total: 900, used: 300, free: 500 });
+        let reported = ClusterStatusResponse {
+            address: Some("a:33092".to_owned()),
+            nodes: vec![
+                NodeStatus { is_drained: true, stored_bytes: Some(100), disk, ..silent(1) },
+                NodeStatus { leaders: 2, ..silent(2) },
+                silent(3),
+            ],
+            partitions: 2,
+            unreported: 2,
+            ..ClusterStatusResponse::default()
+        };
+        let status = |reported| ClusterStatusDocument::new(&cluster, &LayoutResponse::default(), reported);
         assert_eq!(
-            nodes(&cluster, &drivers()),
-            "NODE  ADDRESS  KAFKA   VERSION  SHARDS  DRIVER  STATE\n\
-             \u{20}  1  -        1:9092  0.1.0         1  uring   answers\n\
-             \u{20}  2  b:33092  2:9092  0.1.0         1  epoll   connected, controller\n\
-             \u{20}  3  c:33092  -       -             -  -       cannot be reached\n\
-             problem: node 3 (c:33092) cannot be reached\n\n"
+            nodes(&status(Some(&reported)), ""),
+            "NODE  ADDRESS  KAFKA   RACK  VERSION  STATE    LEADERS  REPLICAS   STORED  DISK USED  DISK FREE\n\
+             1     a:33092  1:9092  -     0.1.0    drained        0         2    100 B      300 B      500 B\n\
+             2*    b:33092  2:9092  -     0.1.0    up             2         2  unknown    unknown    unknown\n\
+             3     c:33092  -       -     unknown  down           0         2  unknown    unknown    unknown\n"
         );
-        cluster.nodes.truncate(1);
-        assert_eq!(nodes(&cluster, &drivers()), "");
+        assert!(summary(&status(Some(&reported)), &stats()).contains("leader, 2 in an unknown state\n"));
+        assert_eq!(
+            summary(&status(None), &stats()),
+            "controller: node 2\npartitions: unknown\nproblem: node 3 (c:33092) cannot be reached\n"
+        );
     }
 
     #[test]
     fn the_table_has_a_column_for_each_shard() {
         assert_eq!(
-            text(&stats(), None, &drivers()),
+            heading(&stats(), &drivers()) + "\n" + &counters(&stats()),
             "cluster 01010101-0101-0101-0101-010101010101\nnode 1, version 0.1.0, driver uring\n\
              node 2 runs on epoll instead of io_uring: nobody has it; build it\n\n\
              \u{20}                                 SHARD 0              SHARD 1\n\

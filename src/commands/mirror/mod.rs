@@ -10,8 +10,9 @@ pub mod source;
 mod status;
 
 use clap::Subcommand;
-use ringmain_admin::documents::mirror::{MirrorDocument, printable};
-use ringmain_client::{Client, ClientError};
+use ringmain_admin::documents::mirror::MirrorDocument;
+use ringmain_admin::mirrors::escaped;
+use ringmain_client::Client;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 
 use crate::common::{BrokerArguments, Format};
@@ -95,14 +96,6 @@ fn request_once(
 
 fn single(mut mirrors: Vec<MirrorStatus>) -> Result<MirrorStatus, Failure> {
     mirrors.pop().ok_or_else(|| Failure::failed("protocol", "the broker's response describes no mirror"))
-}
-
-/// Escapes the broker's message, which may quote the source.
-fn escaped(error: ClientError) -> ClientError {
-    match error {
-        ClientError::Refused { code, message } => ClientError::Refused { code, message: printable(&message) },
-        other => other,
-    }
 }
 
 /// Returns one line for each text, after a label.

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use clap::Args;
-use ringmain_admin::documents::mirror::{MirrorDocument, printable};
+use ringmain_admin::documents::mirror::{MirrorDocument, PromotedDocument, printable};
 use ringmain_client::Client;
-use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus, TopicState};
+use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::plural::counted;
-use serde::Serialize;
 
 use super::{labelled, or_dash, request};
 use crate::clock::instant;
@@ -42,14 +41,6 @@ pub struct PromoteArguments {
     force: bool,
     #[command(flatten)]
     broker: BrokerArguments,
-}
-
-/// Fields may only be added: programs read them.
-#[derive(Serialize)]
-struct PromotedDocument {
-    #[serde(flatten)]
-    mirror: MirrorDocument,
-    forced: bool,
 }
 
 /// Repeats a promotion until the topics accept producers, and reports on stderr what it waits for.
@@ -100,53 +91,43 @@ pub async fn promote(
 
 pub(super) fn run(arguments: &PromoteArguments, format: Format) -> Result<(), Failure> {
     let PromoteArguments { name, topics, force, broker } = arguments;
-    let (before, mut after) = with_client(broker, async |client| {
+    let (before, after) = with_client(broker, async |client| {
         let before = request(&client, MirrorRequest::Status(Some(name.clone()))).await?;
         Ok((before, promote(&client, name, topics.as_deref(), *force, broker.timeout, format).await?))
     })?;
-    let is_new = |name: &str| {
-        !before.topics.iter().any(|topic| topic.name == name && topic.state == TopicState::Promoted)
-    };
-    after.topics.retain(|topic| topic.state == TopicState::Promoted);
-    // A repeated command shows the earlier result.
-    if after.topics.iter().any(|topic| is_new(&topic.name)) {
-        after.topics.retain(|topic| is_new(&topic.name));
-    }
-    let promoted = PromotedDocument { mirror: MirrorDocument::new(&after), forced: *force };
+    let promoted = PromotedDocument::new(&before, after, *force);
     match format {
         Format::Json => write_document(&promoted),
-        Format::Text => write_text(&promoted.text()),
+        Format::Text => write_text(&summary(&promoted)),
     }
 }
 
-impl PromotedDocument {
-    fn text(&self) -> String {
-        let MirrorDocument { name, topics, .. } = &self.mirror;
-        let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
-        let has_gap = self.forced || topics.iter().any(|topic| topic.lag_records.is_some_and(|lag| lag > 0));
-        format!(
-            "promoted {} of mirror {name}{}{}\n{}{}{}restart producers and consumers with the address of this cluster\n",
-            counted(names.len(), "topic"),
-            if names.is_empty() { "" } else { ": " },
-            names.join(", "),
-            if has_gap { self.gaps() } else { String::new() },
-            labelled("note", &self.mirror.notes),
-            labelled("problem", &self.mirror.all_problems()),
-        )
-    }
+fn summary(PromotedDocument { mirror, forced }: &PromotedDocument) -> String {
+    let MirrorDocument { name, topics, .. } = mirror;
+    let names: Vec<_> = topics.iter().map(|topic| topic.name.as_str()).collect();
+    let has_gap = *forced || topics.iter().any(|topic| topic.lag_records.is_some_and(|lag| lag > 0));
+    format!(
+        "promoted {} of mirror {name}{}{}\n{}{}{}restart producers and consumers with the address of this cluster\n",
+        counted(names.len(), "topic"),
+        if names.is_empty() { "" } else { ": " },
+        names.join(", "),
+        if has_gap { gaps(mirror) } else { String::new() },
+        labelled("note", &mirror.notes),
+        labelled("problem", &mirror.all_problems()),
+    )
+}
 
-    /// Lists what each partition may lack.
-    fn gaps(&self) -> String {
-        let mut table = Table::new(&["TOPIC", ">PARTITION", ">MAY BE MISSING FROM", ">KNOWN MISSING"]);
-        for topic in &self.mirror.topics {
-            for partition in &topic.partitions {
-                let (from, known) = (or_dash(partition.end_offset), or_dash(partition.lag_records));
-                table.row(vec![topic.name.clone(), partition.partition.to_string(), from, known]);
-            }
+/// Lists what each partition may lack.
+fn gaps(mirror: &MirrorDocument) -> String {
+    let mut table = Table::new(&["TOPIC", ">PARTITION", ">MAY BE MISSING FROM", ">KNOWN MISSING"]);
+    for topic in &mirror.topics {
+        for partition in &topic.partitions {
+            let (from, known) = (or_dash(partition.end_offset), or_dash(partition.lag_records));
+            table.row(vec![topic.name.clone(), partition.partition.to_string(), from, known]);
         }
-        table.render()
-            + "what the source accepted after the mirror last reached it is missing too, and not counted\n"
     }
+    table.render()
+        + "what the source accepted after the mirror last reached it is missing too, and not counted\n"
 }
 
 #[cfg(test)]
@@ -163,7 +144,7 @@ mod tests {
             let partitions = vec![PartitionStatus { end, source_end, ..PartitionStatus::default() }];
             let topics = vec![TopicStatus { name: "t".to_owned(), partitions, ..TopicStatus::default() }];
             let mirror = MirrorDocument::new(&MirrorStatus { topics, ..MirrorStatus::default() });
-            PromotedDocument { mirror, forced }.text().split_whitespace().collect::<Vec<_>>().join(" ")
+            summary(&PromotedDocument { mirror, forced }).split_whitespace().collect::<Vec<_>>().join(" ")
         };
         assert!(text(Some(10), true).contains("MISSING t 0 7 3 "));
         assert!(text(Some(7), true).contains("MISSING t 0 7 0 "));

@@ -1,11 +1,10 @@
 //! `mirror status`.
 
 use ringmain_admin::documents::mirror::MirrorDocument;
-use ringmain_wire::native::mirror::MirrorRequest;
+use ringmain_admin::mirrors;
 use ringmain_wire::plural::{counted, size};
-use serde::Serialize;
 
-use super::{escaped, labelled, or_dash};
+use super::{labelled, or_dash};
 use crate::common::{BrokerArguments, Format};
 use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
@@ -14,18 +13,11 @@ use crate::session::with_client;
 /// Exit code if a mirror has problems, as of `cluster health`.
 const EXIT_PROBLEMS: u8 = 10;
 
-/// Fields may only be added: programs read them.
-#[derive(Serialize)]
-struct StatusDocument<'a> {
-    mirrors: &'a [MirrorDocument],
-}
-
 pub(super) fn run(name: Option<String>, broker: &BrokerArguments, format: Format) -> Result<(), Failure> {
-    let request = MirrorRequest::Status(name);
-    let mirrors = with_client(broker, async |client| Ok(client.mirror(request).await.map_err(escaped)?))?;
-    let mirrors: Vec<_> = mirrors.iter().map(MirrorDocument::new).collect();
+    let document = with_client(broker, async |client| Ok(mirrors::status(&client, name).await?))?;
+    let mirrors = &document.mirrors;
     let written = match format {
-        Format::Json => write_document(&StatusDocument { mirrors: &mirrors }),
+        Format::Json => write_document(&document),
         Format::Text if mirrors.is_empty() => {
             note(format, "no_mirrors", "there are no mirrors; make one with `ringmain mirror create`");
             Ok(())

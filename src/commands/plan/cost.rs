@@ -13,7 +13,7 @@ use super::capacity::LoadDocument;
 use super::load::{LoadArguments, heading, no_load, parse_retention};
 use super::measure::Measured;
 use super::prices::{Operations, Prices, Savings};
-use super::savings::{Bill, Outlook, Saved};
+use super::savings::{Bill, Measure, Outlook, Saved};
 use super::sizing::{Load, NODES_MAX};
 use super::tier::TierCost;
 use super::units::{DAY, between, bytes, decimals, grouped, parse_bytes, parse_capacity_bytes, span, whole};
@@ -95,9 +95,14 @@ struct CostDocument<'a> {
     operations: [Operation; 3],
     load: Option<LoadDocument>,
     measured: Option<&'a Measured>,
+    /// The built-in target and unit prices belong to the example. For other clusters, the text shows only those from the user's prices.
+    #[serde(skip)]
+    shows_target: bool,
+    #[serde(skip)]
+    shows_operations: bool,
 }
 
-#[derive(Debug, Serialize)]
+#[derive(Debug, PartialEq, Serialize)]
 struct Operation {
     name: &'static str,
     before: f64,
@@ -187,6 +192,7 @@ impl CostArguments {
         // A total that includes the tier cannot save on it again.
         let is_tiered = order.tier.is_some() && total.is_none();
         let rates = if is_tiered { Savings { tier_percent: 0.0, ..prices.savings } } else { prices.savings };
+        let built_in = Prices::built_in();
         CostDocument {
             currency: &prices.currency,
             is_example,
@@ -204,6 +210,9 @@ impl CostArguments {
             operations: operations(&prices.operations),
             load: load.map(LoadDocument::new),
             measured,
+            shows_target: is_example || rates.target_percent != built_in.savings.target_percent,
+            shows_operations: is_example
+                || operations(&prices.operations) != operations(&built_in.operations),
         }
     }
 }
@@ -232,7 +241,9 @@ impl CostDocument<'_> {
         } else {
             ""
         };
-        format!("{example}{}\n{}\n{}", self.months_text(), self.savings_text(), self.operations_text())
+        let operations =
+            if self.shows_operations { format!("\n{}", self.operations_text()) } else { String::new() };
+        format!("{example}{}\n{}{operations}", self.months_text(), self.savings_text())
     }
 
     fn months_text(&self) -> String {
@@ -273,8 +284,20 @@ impl CostDocument<'_> {
         table.render()
     }
 
-    fn savings_text(&self) -> String {
-        let Outlook { bill, target, measures, phases, saved, left } = &self.savings;
+    fn measures_table(&self) -> Table {
+        let Outlook { measures, saved, left, .. } = &self.savings;
+        let mut table = Table::new(&["SAVED A MONTH", ">ALONE", ">STACKED"]);
+        for Measure { name, saved, .. } in measures {
+            table.row(vec![(*name).to_owned(), grouped(saved.alone), grouped(saved.stacked)]);
+        }
+        for (name, sum) in [("all measures", saved), ("left to pay", left)] {
+            table.row(vec![name.to_owned(), String::new(), grouped(sum.stacked)]);
+        }
+        table
+    }
+
+    fn phases_table(&self) -> Table {
+        let Outlook { measures, phases, saved, left, .. } = &self.savings;
         let mut table = Table::new(&["SAVED A MONTH", ">ALONE", ">STACKED", ">THIS VERSION"]);
         let mut row = |name: String, saved: &Saved| {
             table.row(vec![name, grouped(saved.alone), grouped(saved.stacked), grouped(saved.this_version)]);
@@ -287,11 +310,27 @@ impl CostDocument<'_> {
         }
         row("all phases".to_owned(), saved);
         row("left to pay".to_owned(), left);
+        table
+    }
+
+    fn savings_text(&self) -> String {
+        let Outlook { bill, target, left, .. } = &self.savings;
+        let (table, caveat) = if self.is_example {
+            (self.phases_table(), "ALONE counts the same bytes several times")
+        } else {
+            (
+                self.measures_table(),
+                "the savings are assumptions from [savings] in the prices, not measurements",
+            )
+        };
+        let verdict = if left.this_version <= *target { "met" } else { "not met" };
+        let target = self
+            .shows_target
+            .then(|| format!("the target of {} is {verdict} in this version; ", grouped(*target)));
         let million =
             self.bill_per_million_messages.map(|price| format!("; {} a million messages", unit_price(price)));
         format!(
-            "savings on {} of {} (storage {}, compute {}, network {}){}\n\n{}\n\
-             the target of {} is {} in this version; ALONE counts the same bytes several times\n",
+            "savings on {} of {} (storage {}, compute {}, network {}){}\n\n{}\n{}{caveat}\n",
             self.savings_disk
                 .as_ref()
                 .map_or_else(|| "a bill".to_owned(), |disk| format!("the {disk} total")),
@@ -301,8 +340,7 @@ impl CostDocument<'_> {
             grouped(bill.network),
             million.unwrap_or_default(),
             table.render(),
-            grouped(*target),
-            if left.this_version <= *target { "met" } else { "not met" },
+            target.unwrap_or_default(),
         )
     }
 
@@ -338,6 +376,18 @@ mod tests {
     fn the_manual_shows_what_is_printed() {
         let printed = text("", None);
         assert!(include_str!("../../../docs/planning.md").contains(&printed), "{printed}");
+    }
+
+    #[test]
+    fn phases_target_and_unit_prices_belong_to_the_example() {
+        let shown = |text: String| ["phase", "target", "AS THE PRICES SAY"].map(|word| text.contains(word));
+        assert_eq!(shown(text("", None)), [true; 3]);
+        assert_eq!(shown(text("", Some(&EXAMPLE))), [false; 3]);
+        assert_eq!(shown(text("--nodes 4", None)), [false; 3]);
+        let own =
+            Prices::parse(b"[savings]\ntarget_percent = 5\n[operations]\nproduce_million = 2\n").unwrap();
+        let line = Line::try_parse_from(["cost"]).unwrap();
+        assert_eq!(shown(line.cost.reckon(&own, Some(&EXAMPLE), None).text()), [false, true, true]);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! `--from-cluster`: samples every node twice, and reads a few records to estimate the compression ratio.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use ringmain_access::internal_topics::is_internal;
@@ -8,7 +9,7 @@ use ringmain_client::{
     Client, ClientError, ConsumerConfig, ErrorCode, Fetched, PartitionEnds, Record, Security, Start,
 };
 use ringmain_metadata::config::SettingsInForce;
-use ringmain_wire::ids::{NodeId, PartitionId, TopicId};
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use serde::Serialize;
 
 use super::forecast::{DiskOutlook, Sample, SamplePair, Topic, Traffic};
@@ -19,9 +20,9 @@ use crate::failure::{Failure, note};
 use crate::output::Progress;
 use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, connect_to, if_supported, with_connected};
 
-/// How many of the busiest topics are sampled, and how many of the newest records are read from each.
+/// How many of the busiest topics are sampled, and how many bytes of records are read from each.
 const SAMPLED_TOPICS_MAX: usize = 8;
-const SAMPLED_RECORDS_MAX: u64 = 100;
+const SAMPLED_BYTES_MAX: usize = 1 << 20;
 
 type EndOffsets = BTreeMap<PartitionId, PartitionEnds>;
 /// Why nodes could not be measured.
@@ -93,8 +94,8 @@ pub(super) fn measure(
         }
         let nodes = cluster.nodes.len().max(watched.len()) as u32;
         let traffic = Traffic::of(&watched, &topics, nodes, unlimited_seconds);
-        let compression = match &last_ends {
-            Some((_, ends)) => compression(&client, &topics, &traffic, (&watched, nodes), ends).await,
+        let compression = match first_ends.as_ref().zip(last_ends.as_ref()) {
+            Some(((_, first), (_, last))) => compression(&client, &topics, &traffic, first, last).await,
             None => None,
         };
         let members: Option<Vec<u32>> = with_short_timeout(client.list_groups(""))
@@ -244,36 +245,52 @@ async fn compression(
     client: &Client,
     topics: &BTreeMap<TopicId, Topic>,
     traffic: &Traffic,
-    (watched, nodes): (&[SamplePair], u32),
-    ends: &EndOffsets,
+    first: &EndOffsets,
+    last: &EndOffsets,
 ) -> Option<f64> {
-    // The offsets of a compacted topic do not give its number of records.
-    let mut busiest: Vec<_> = traffic.topics.iter().filter(|(id, _)| !topics[id].is_compacted).collect();
+    let mut busiest: Vec<_> = traffic.topics.iter().collect();
     busiest.sort_by(|one, other| other.1.total_cmp(one.1));
     let (mut plain, mut stored) = (0.0, 0.0);
     for (id, rate) in busiest.into_iter().take(SAMPLED_TOPICS_MAX) {
         let topic = &topics[id];
-        let held = ends.iter().filter(|(partition, _)| partition.topic == *id);
-        let held: Vec<_> = held
-            .map(|(partition, ends)| (ends.stored_end.get() - ends.start.get(), partition.index))
-            .collect();
-        let records: i64 = held.iter().map(|(records, _)| records).sum();
-        let bytes: u64 = watched.iter().filter_map(|node| node.after.topic_bytes.get(id)).sum();
-        let Some(&(_, fullest)) = held.iter().max().filter(|_| records > 0 && bytes > 0) else { continue };
-        let consumer = client.consumer(ConsumerConfig::default());
-        let sample = with_short_timeout(async {
-            consumer.assign(&topic.name, fullest, Start::Tail(SAMPLED_RECORDS_MAX)).await?;
-            consumer.next().await
-        });
-        let Some(Fetched::Records { records: sample, .. }) = sample.await else { continue };
-        let plain_each = sample.iter().map(uncompressed_bytes).sum::<usize>() as f64 / sample.len() as f64;
-        let copies = f64::from(topic.replication_factor.max(1));
-        let stored_each = bytes as f64 * f64::from(nodes) / watched.len() as f64 / copies / records as f64;
-        plain += rate / copies * plain_each / stored_each;
-        stored += rate / copies;
+        // An earlier end offset is the start of a batch, so the sample consists of whole batches.
+        let written = last
+            .iter()
+            .filter(|(partition, _)| partition.topic == *id)
+            .filter_map(|(id, ends)| Some((id.index, first.get(id)?.end.max(ends.start)..ends.end)))
+            .max_by_key(|(_, offsets)| offsets.end.get() - offsets.start.get());
+        let Some((partition, offsets)) = written else { continue };
+        let Some(ratio) = sample_ratio(client, &topic.name, partition, offsets).await else { continue };
+        let sent = rate / f64::from(topic.replication_factor.max(1));
+        plain += sent * ratio;
+        stored += sent;
     }
+    (stored > 0.0).then(|| hundredths(plain / stored))
+}
+
+/// Compares the size of the first records in `offsets` with the size of the batches that contain them.
+async fn sample_ratio(
+    client: &Client,
+    topic: &str,
+    partition: PartitionIndex,
+    offsets: Range<Offset>,
+) -> Option<f64> {
+    let consumer = client.consumer(ConsumerConfig::default());
+    let mut plain = 0;
+    // A sample that is cut short is still valid.
+    with_short_timeout(async {
+        consumer.assign(topic, partition, Start::Offset(offsets.start)).await?;
+        while plain < SAMPLED_BYTES_MAX
+            && consumer.position(topic, partition).is_some_and(|position| position.offset < offsets.end)
+            && let Fetched::Records { records, .. } = consumer.next().await?
+        {
+            plain += records.iter().map(uncompressed_bytes).sum::<usize>();
+        }
+        Ok(())
+    })
+    .await;
     // A ratio below 1 only reflects batch headers, which producers do not count.
-    (stored > 0.0).then(|| hundredths(plain / stored).max(1.0))
+    (plain > 0).then(|| (plain as f64 / consumer.batch_bytes_read() as f64).max(1.0))
 }
 
 fn uncompressed_bytes(record: &Record) -> usize {

@@ -1,14 +1,14 @@
 //! `quota set` and `quota remove`.
 
 use clap::{ArgGroup, Args};
-use ringmain_access::quotas::{AlterQuota, Entity, Key, REQUEST_PERCENTAGE};
-use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_access::quotas::{Key, REQUEST_PERCENTAGE};
+use ringmain_admin::quotas;
 
 use super::EntityArguments;
 use super::list::print;
 use crate::acl::AdminBrokerArguments;
 use crate::common::Format;
-use crate::failure::{EXIT_FAILED, Failure};
+use crate::failure::Failure;
 use crate::output::write_text;
 use crate::session::with_client;
 use crate::size::parse_byte_rate;
@@ -80,12 +80,9 @@ fn parse_bytes(text: &str) -> Result<f64, String> {
 pub(super) fn set(arguments: &SetArguments, format: Format) -> Result<(), Failure> {
     let SetArguments { whom, produce, consume, partitions, connections, request_percentage, broker } =
         arguments;
-    let values = Key::ALL.into_iter().zip([*produce, *consume, *partitions, connections.map(f64::from)]);
-    let values = values.filter(|(_, value)| value.is_some()).map(|(key, value)| (key.word(), value));
-    let values = values.chain(request_percentage.map(|value| (REQUEST_PERCENTAGE, Some(value))));
+    let rates = [*produce, *consume, *partitions, connections.map(f64::from)];
     // Validate here, before the user has to log in.
-    let alter = Entity::parse(whom.parts()).and_then(|entity| AlterQuota::new(entity, values));
-    let request = alter.map_err(Failure::usage)?.request();
+    let request = quotas::set_request(whom.entity()?, rates, *request_percentage).map_err(Failure::usage)?;
     with_client(&broker.broker(), async |client| Ok(client.alter_quota(request.clone()).await?))?;
     print(&[request], format)
 }
@@ -96,23 +93,9 @@ pub(super) fn remove(arguments: &RemoveArguments, format: Format) -> Result<(), 
     let named = Key::ALL.into_iter().zip([*produce, *consume, *partitions]).filter(|(_, is_named)| *is_named);
     let named: Vec<&str> =
         named.map(|(key, _)| key.word()).chain(request_percentage.then_some(REQUEST_PERCENTAGE)).collect();
-    let entity = Entity::parse(whom.parts()).map_err(Failure::usage)?;
-    let removed = with_client(&broker.broker(), async |client| {
-        let subjects = entity.subjects();
-        let known = client.list_quotas().await?.quotas.into_iter().filter(|known| known.entity == subjects);
-        let limits = known.flat_map(|known| known.limits);
-        let limits = limits.filter(|limit| named.is_empty() || named.contains(&limit.key.as_str())).collect();
-        let removed = QuotaEntry { entity: subjects.clone(), limits };
-        if removed.limits.is_empty() {
-            let message = format!("{entity} has no such quota");
-            return Err(Failure::from_message(EXIT_FAILED, "unknown_quota", &message)
-                .hint("see `ringmain quota list`"));
-        }
-        let mut request = removed.clone();
-        request.limits.iter_mut().for_each(|limit| limit.rate_bits = None);
-        client.alter_quota(request).await?;
-        Ok(removed)
-    })?;
+    let entity = whom.entity()?;
+    let removed =
+        with_client(&broker.broker(), async |client| Ok(quotas::remove(&client, &entity, &named).await?))?;
     match format {
         Format::Json => print(&[removed], format),
         Format::Text => {

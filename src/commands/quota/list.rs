@@ -1,7 +1,6 @@
 //! `quota list`: lists client quotas.
 
 use clap::Args;
-use ringmain_access::quotas::Entity;
 use ringmain_admin::documents::{QuotaDocument, QuotasDocument};
 use ringmain_wire::native::quotas::QuotaEntry;
 
@@ -26,10 +25,7 @@ pub struct ListArguments {
 
 /// Prints all quotas, or those that match the given entity.
 pub(super) fn run(arguments: &ListArguments, format: Format) -> Result<(), Failure> {
-    let wanted = match arguments.whom.parts().next() {
-        Some(_) => Entity::parse(arguments.whom.parts()).map_err(Failure::usage)?.subjects(),
-        None => Vec::new(),
-    };
+    let wanted = if arguments.whom.is_empty() { Vec::new() } else { arguments.whom.entity()?.subjects() };
     let mut response =
         with_client(&arguments.broker.broker(), async |client| Ok(client.list_quotas().await?))?;
     response.quotas.retain(|quota| wanted.iter().all(|part| quota.entity.contains(part)));

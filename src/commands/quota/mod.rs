@@ -4,8 +4,8 @@ mod change;
 mod list;
 
 use clap::{Args, Subcommand};
-use ringmain_access::quotas::Subject;
-use ringmain_admin::documents::QUOTA_DEFAULT;
+use ringmain_access::quotas::Entity;
+use ringmain_admin::quotas;
 
 use self::change::{RemoveArguments, SetArguments};
 use self::list::ListArguments;
@@ -47,12 +47,12 @@ struct EntityArguments {
 }
 
 impl EntityArguments {
-    /// Returns the entity's parts as type and name. The default entity has no name.
-    fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
-        let named = Subject::ALL.into_iter().zip([&self.user, &self.client_id, &self.ip]);
-        named.filter_map(|(subject, name)| {
-            let name = name.as_deref()?;
-            Some((subject.word(), (name != QUOTA_DEFAULT).then_some(name)))
-        })
+    const fn is_empty(&self) -> bool {
+        self.user.is_none() && self.client_id.is_none() && self.ip.is_none()
+    }
+
+    fn entity(&self) -> Result<Entity, Failure> {
+        quotas::entity(self.user.as_deref(), self.client_id.as_deref(), self.ip.as_deref())
+            .map_err(Failure::usage)
     }
 }

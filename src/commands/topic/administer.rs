@@ -4,6 +4,7 @@ use clap::Args;
 use ringmain_admin::documents::{DeletedDocument, TopicDocument, durability};
 use ringmain_client::{Client, ClientError};
 use ringmain_metadata::controller::PARTITIONS_MAX;
+use ringmain_metadata::layout::assignment::{self, Assignment};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, TopicDescription};
 
@@ -19,6 +20,7 @@ use crate::session::with_client;
 #[command(after_help = "\
 Examples:
   ringmain topic create orders --partitions 4
+  ringmain topic create payments --replica-assignment 1:2:3,2:3:4
   ringmain topic create images --config max.message.bytes=4000000")]
 pub struct CreateArguments {
     /// Name of the topic: 1 to 249 of a-z A-Z 0-9 . _ -
@@ -29,6 +31,9 @@ pub struct CreateArguments {
     /// Replicas of each partition [default: 3, or as many as there are nodes].
     #[arg(long, value_name = "R", value_parser = within(1..=u16::MAX))]
     replication_factor: Option<u16>,
+    /// The nodes of each partition, preferred leader first: 1:2,2:3 creates two partitions with two replicas each.
+    #[arg(long, value_name = "NODE:NODE,...", conflicts_with_all = ["partitions", "replication_factor"])]
+    replica_assignment: Option<Assignment>,
     /// A setting that differs from its default; may be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = Setting::parse)]
     config: Vec<Setting>,
@@ -83,13 +88,24 @@ pub struct DeleteArguments {
 
 /// Creates a topic.
 pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), Failure> {
-    let CreateArguments { name, partitions, replication_factor, config, broker } = arguments;
-    let configs = config.into_iter().map(Setting::into_entry).collect();
+    let CreateArguments { name, partitions, replication_factor, replica_assignment, config, broker } =
+        arguments;
+    let assigned = replica_assignment.as_ref();
+    let configs =
+        config.into_iter().map(Setting::into_entry).chain(assigned.map(Assignment::to_entry)).collect();
+    let partitions = assigned.map_or(partitions, Assignment::partitions);
     // Zero selects the cluster's default.
     let replication_factor = replication_factor.unwrap_or(0);
     let request = CreateTopicRequest { name, partitions, replication_factor, configs, validate_only: false };
     let (created, document) = with_client(&broker, async |client| {
-        with_document(&client, client.create_topic_with_replicas(request)).await.map_err(Failure::from)
+        with_document(&client, client.create_topic_with_replicas(request)).await.map_err(|error| {
+            // An older release takes the assignment for an unknown setting.
+            if assigned.is_some() && error.to_string().contains(assignment::KEY) {
+                return Failure::failed("unsupported", "this broker does not support --replica-assignment")
+                    .hint("upgrade all nodes");
+            }
+            Failure::from(error)
+        })
     })?;
     print_result(&created, &document, format, |topic| {
         let (partitions, replicas) = (topic.partitions.len(), topic.replication_factor);

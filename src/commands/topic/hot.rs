@@ -65,7 +65,7 @@ pub fn text(document: &HotDocument) -> String {
             .to_owned();
     }
     let head =
-        ["TOPIC", ">PARTITION", ">NODE", ">SHARD", ">RECORDS/S", ">BYTES/S", ">OF SHARD", "STATE", "KEYS"];
+        ["TOPIC", ">PARTITION", ">NODE", ">SHARD", ">RECORDS/S", ">BYTES/S", ">WRITE SHARE", "STATE", "KEYS"];
     let mut table = Table::new(&head);
     let is_listed = |(rank, busy): &(usize, &BusyDocument)| busy.hot || *rank < LISTED_MAX;
     let listed: Vec<_> = document.partitions.iter().enumerate().filter(is_listed).collect();
@@ -101,9 +101,40 @@ pub fn text(document: &HotDocument) -> String {
     if let more @ 1.. = document.partitions.len() - listed.len() {
         text.push_str(&format!("and {more} more with fewer bytes; --format json lists all\n"));
     }
+    if listed.iter().any(|(_, busy)| !busy.hot) {
+        text.push_str("\nWRITE SHARE compares a partition with the others on its shard. It is not utilization: only \"hot\" means at capacity.\n");
+    }
     for busy in &document.partitions {
         text.extend(busy.words.iter().map(|words| format!("\n{words}\n")));
         text.extend(busy.remedies.iter().map(|remedy| format!("  - {}\n", remedy.words)));
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_wire::ids::PartitionIndex;
+    use ringmain_wire::native::hot::{BusyPartition, HotResponse, ShardHeat};
+
+    use super::*;
+
+    #[test]
+    fn the_share_of_a_quiet_shard_does_not_read_as_utilization() {
+        let busy = BusyPartition {
+            topic: "orders".to_owned(),
+            index: PartitionIndex(0),
+            partitions: 2,
+            records_per_second: 37,
+            batches_per_second: 37,
+            bytes_per_second: 3700,
+            share: 580,
+            heat: None,
+            keys: None,
+        };
+        let shards = vec![ShardHeat { partitions: vec![busy], ..ShardHeat::default() }];
+        let printed = text(&HotDocument::new(HotResponse { shards, unheard: Vec::new() }));
+        for part in ["WRITE SHARE  STATE", "58 %  keeps up", "not utilization"] {
+            assert!(printed.contains(part), "{printed}");
+        }
+    }
 }

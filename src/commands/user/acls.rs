@@ -1,6 +1,5 @@
 //! ACLs belong to a name, so they outlive a user and apply to the next user of that name. `user create` and `user delete` point that out.
 
-use ringmain_access::permissions::{Acl, USER};
 use ringmain_client::Client;
 use ringmain_wire::native::permissions::AclEntry;
 use ringmain_wire::plural::counted;
@@ -14,17 +13,6 @@ pub(super) async fn list_for_note(client: &Client, format: Format) -> Vec<AclEnt
         note(format, "permissions", &format!("cannot check which permissions name this user: {error}"));
         Vec::new()
     })
-}
-
-/// The ACLs that name `user`, including those that make it a member of a role.
-pub(super) fn of_user(acls: &[AclEntry], user: &str) -> Vec<AclEntry> {
-    let is_member = |entry: &AclEntry| {
-        entry.name == user && Acl::parse(entry.clone()).is_ok_and(|acl| acl.membership().is_some())
-    };
-    acls.iter()
-        .filter(|acl| acl.principal.strip_prefix(USER) == Some(user) || is_member(acl))
-        .cloned()
-        .collect()
 }
 
 /// Warns that a new user has rights from the start.

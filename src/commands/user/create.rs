@@ -3,10 +3,9 @@
 use core::time::Duration;
 
 use clap::Args;
-use ringmain_access::scram::{Credentials, ITERATIONS_DEFAULT, SALT_SEED_BYTES, salt};
 use ringmain_access::users::AlterUser;
-use ringmain_admin::documents::UserDocument;
-use ringmain_client::scram::Mechanism;
+use ringmain_admin::acls::of_user;
+use ringmain_admin::users;
 
 use super::acls;
 use crate::common::{BrokerArguments, Format, parse_brokers, parse_timeout};
@@ -88,16 +87,12 @@ impl AdminArguments {
 pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Failure> {
     let broker = arguments.admin.broker()?;
     let alter = new_user(&arguments.name, arguments.password_file.as_deref(), arguments.is_super)?;
-    let mechanisms: Vec<Mechanism> = alter.logins.iter().map(|(mechanism, _)| *mechanism).collect();
-    let all_acls = with_client(&broker, async |client| {
-        client.alter_user(alter.request()).await?;
-        Ok(acls::list_for_note(&client, format).await)
+    let (created, all_acls) = with_client(&broker, async |client| {
+        Ok((users::create(&client, alter).await?, acls::list_for_note(&client, format).await))
     })?;
-    acls::warn_inherited_acls(format, &arguments.name, &acls::of_user(&all_acls, &arguments.name));
+    acls::warn_inherited_acls(format, &arguments.name, &of_user(&all_acls, &arguments.name));
     match format {
-        Format::Json => {
-            write_document(&UserDocument::new(arguments.name.clone(), arguments.is_super, mechanisms))
-        }
+        Format::Json => write_document(&created),
         Format::Text => write_text(&format!("created {}\n", arguments.name)),
     }
 }
@@ -107,19 +102,6 @@ pub(super) fn run(arguments: &CreateArguments, format: Format) -> Result<(), Fai
 /// # Errors
 /// Returns an error if the file has no password.
 pub fn new_user(name: &str, password_file: Option<&str>, is_super: bool) -> Result<AlterUser, Failure> {
-    let mut logins = Vec::new();
-    if let Some(password) = password_file.map(password::read).transpose()? {
-        for mechanism in Mechanism::ALL {
-            let seed: [u8; SALT_SEED_BYTES] = password::draw()?;
-            let credentials = Credentials::of_password(mechanism, &password, salt(seed), ITERATIONS_DEFAULT);
-            logins.push((mechanism, Some(credentials.expect("the default number of iterations is valid"))));
-        }
-    }
-    Ok(AlterUser {
-        name: name.to_owned(),
-        is_new: true,
-        is_super: Some(is_super),
-        logins,
-        ..AlterUser::default()
-    })
+    let password = password_file.map(password::read).transpose()?;
+    Ok(users::new_user(name, password.as_deref(), is_super)?)
 }

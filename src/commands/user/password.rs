@@ -1,13 +1,11 @@
 //! `user password`: changes a user's password.
 
 use clap::Args;
-use ringmain_access::users::AlterUser;
-use ringmain_admin::documents::UserDocument;
-use ringmain_client::scram::Mechanism;
+use ringmain_admin::users::set_password;
 
 use super::create::{AdminArguments, new_user};
 use crate::common::Format;
-use crate::failure::{EXIT_FAILED, Failure};
+use crate::failure::Failure;
 use crate::output::{write_document, write_text};
 use crate::session::with_client;
 
@@ -32,19 +30,9 @@ pub struct PasswordArguments {
 pub(super) fn run(arguments: &PasswordArguments, format: Format) -> Result<(), Failure> {
     let (name, broker) = (&arguments.name, arguments.admin.broker()?);
     let credentials = new_user(name, Some(&arguments.password_file), false)?;
-    let alter = AlterUser { is_new: false, is_super: None, ..credentials };
-    let is_super = with_client(&broker, async |client| {
-        let Some(user) = client.list_users().await?.into_iter().find(|user| user.name == *name) else {
-            let message = format!("there is no user {name:?}");
-            return Err(
-                Failure::from_message(EXIT_FAILED, "unknown_user", &message).hint("see `ringmain user list`")
-            );
-        };
-        client.alter_user(alter.request()).await?;
-        Ok(user.is_super)
-    })?;
+    let user = with_client(&broker, async |client| Ok(set_password(&client, credentials).await?))?;
     match format {
-        Format::Json => write_document(&UserDocument::new(name.clone(), is_super, Mechanism::ALL.to_vec())),
+        Format::Json => write_document(&user),
         Format::Text => write_text(&format!("changed the password of {name}\n")),
     }
 }

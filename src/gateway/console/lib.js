@@ -1,5 +1,7 @@
 // Shared helpers for elements, formatting, requests and streams. Text is always inserted as text, never as markup.
 
+const present = (children) => children.flat(Infinity).filter((child) => child !== undefined && child !== null && child !== false);
+
 /** Creates an element: `h("a", { href }, "text", child)`; function-valued properties become event listeners. */
 export function h(name, properties = {}, ...children) {
   const element = document.createElement(name);
@@ -8,7 +10,7 @@ export function h(name, properties = {}, ...children) {
     if (typeof value === "function") element.addEventListener(key, value);
     else element.setAttribute(key, value === true ? "" : value);
   }
-  element.append(...children.flat().filter((child) => child !== undefined && child !== null));
+  element.append(...present(children));
   return element;
 }
 
@@ -33,6 +35,12 @@ export function bytes(value) {
 export function micros(value) {
   if (value === null || value === undefined) return "–";
   return value >= 1000 ? `${(value / 1000).toFixed(value >= 10000 ? 0 : 1)} ms` : `${Math.round(value)} µs`;
+}
+
+export function duration(milliseconds) {
+  if (milliseconds === null || milliseconds === undefined) return "–";
+  const [unit, size] = [["d", 864e5], ["h", 36e5], ["min", 6e4]].find(([, size]) => milliseconds >= 2 * size) ?? ["s", 1000];
+  return milliseconds > 0 && milliseconds < 1000 ? `${number(milliseconds)} ms` : `${number(milliseconds / size)} ${unit}`;
 }
 
 export function time(milliseconds) {
@@ -73,7 +81,7 @@ export async function ask(address, method = "GET", body = undefined, signal = un
   const document = await response.json().catch(() => undefined);
   // A failed login attempt is reported in the login form itself.
   if (response.status === 401 && !(["/session", "/oidc"].includes(address) && method === "POST")) dispatchEvent(new Event("login"));
-  if (!response.ok) throw Object.assign(new Error(document?.detail ?? `the broker responded with ${response.status}`), { status: response.status });
+  if (!response.ok) throw Object.assign(new Error(document?.detail ?? `the broker responded with ${response.status}`), { status: response.status, code: document?.code });
   if (document === undefined) throw new Error("the response was incomplete");
   return document;
 }
@@ -99,8 +107,8 @@ export function watch(address, signal, take, tell = () => {}, last = "") {
       if (opened.readyState !== EventSource.CLOSED) return;
       // Browsers do not reconnect after an error response, such as a proxy's while the broker starts.
       const again = () => setTimeout(() => source === opened && follow(), 3000);
-      // They also hide the status, so fetch it separately and stop retrying on 403.
-      ask(address, "GET", undefined, signal).then(again, (error) => error.status === 403 ? tell(error.message) : again());
+      // They also hide the status, so fetch it separately and stop retrying on 400 or 403.
+      ask(address, "GET", undefined, signal).then(again, (error) => [400, 403].includes(error.status) ? tell(error.message) : again());
     };
     source.addEventListener("problem", (event) => tell(JSON.parse(event.data).detail));
   };
@@ -114,6 +122,75 @@ export function watch(address, signal, take, tell = () => {}, last = "") {
   follow();
 }
 
+/** Runs `load` now, and then at intervals while the page is visible. A failure of the first run throws; later ones show a banner. */
+export async function poll(signal, load, milliseconds = 3000) {
+  await load();
+  const banner = h("p", { class: "banner warn", role: "status" });
+  const again = async () => {
+    if (signal.aborted) return;
+    try {
+      if (!document.hidden) await load();
+      banner.remove();
+    } catch (error) {
+      if (signal.aborted) return;
+      banner.textContent = `This page is out of date: ${error.message}. Retrying.`;
+      if (!document.querySelector("main > .banner")) document.querySelector("main").prepend(banner);
+    }
+    setTimeout(again, milliseconds);
+  };
+  setTimeout(again, milliseconds);
+}
+
+/** Replaces an element's children if they differ, and keeps the focus and the tables' scroll positions. */
+export function update(element, ...children) {
+  const next = [...h("div", {}, children).childNodes];
+  if (next.length === element.childNodes.length && next.every((node, index) => node.isEqualNode(element.childNodes[index]))) return;
+  const controls = () => [...element.querySelectorAll("a, button, .scroll")];
+  const focused = controls().indexOf(document.activeElement);
+  const scrolled = [...element.querySelectorAll(".scroll")].map((table) => table.scrollLeft);
+  element.replaceChildren(...next);
+  element.querySelectorAll(".scroll").forEach((table, index) => { table.scrollLeft = scrolled[index] ?? 0; });
+  controls()[focused]?.focus({ preventScroll: true });
+}
+
+let permissions = {};
+
+/** Fetches the user's permissions. `resources` may name the topic or group that the page is about. */
+export async function loadPermissions(resources, signal) {
+  permissions = await ask(`/v1/permissions${query(resources)}`, "GET", undefined, signal);
+}
+
+/** Whether the user may perform an operation on the page's resource of that kind, or else on at least one. The broker enforces it. */
+export const may = (operation, kind = "cluster") => permissions[kind].includes(operation.replace("_", "-"));
+
+export const empty = (...text) => h("p", { class: "empty" }, text);
+
+/** The empty state of a list from which ACLs may hide items. */
+export const none = (things) => empty(permissions.restricted ? `There are no ${things} that you have permission to see.` : `There are no ${things}.`);
+
+export const button = (text, click, kind = undefined) => h("button", { type: "button", class: kind, click }, text);
+
+export const actions = (...buttons) => h("div", { class: "actions" }, buttons);
+
+export const heading = (title, ...buttons) => h("div", { class: "heading" }, h("h1", {}, title), actions(buttons));
+
+/** A status label; `tone` is "good", "warn" or "bad". */
+export const badge = (text, tone = undefined) => h("span", { class: `badge ${tone || ""}` }, text);
+
+/** A drop-down list; each option is a value or `[value, label]`. */
+export const select = (name, options) => h("select", { name },
+  options.map((option) => [option].flat()).map(([value, label]) => h("option", { value }, label ?? value)));
+
+/** Headline figures, each `[label, value, tone]`. */
+export const tiles = (figures) => h("dl", { class: "tiles" },
+  figures.map(([label, value, tone]) => h("div", { class: "tile" }, h("dt", {}, label), h("dd", { class: tone }, value))));
+
+/** A bar with its percentage. */
+export function progress(label, done, total) {
+  const value = total > 0 ? Math.floor(100 * Math.min(1, Math.max(0, done / total))) : 100;
+  return h("span", { class: "progress" }, h("progress", { "aria-label": label, max: 100, value }), `${value}%`);
+}
+
 /** Shows a temporary notice, which screen readers also announce. */
 export function notice(text, wrong = false) {
   const element = h("div", { class: wrong ? "notice wrong" : "notice" }, text);
@@ -124,7 +201,7 @@ export function notice(text, wrong = false) {
 /** The sort order of each table, keyed by its columns, because live pages keep recreating their tables. */
 const sorted = new Map();
 
-const UNITS = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, PiB: 2 ** 50, ms: 1000, s: 1e6 };
+const UNITS = { KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40, PiB: 2 ** 50, ms: 1000, s: 1e6, min: 6e7, h: 36e8, d: 864e8 };
 
 /** A cell's sort key: its number scaled by its unit, or else its text. */
 function worth(row, place) {
@@ -194,6 +271,17 @@ export function dialog(title, fields, action, act, danger = false) {
   const element = h("dialog", { "aria-labelledby": "dialog-title", close: () => element.remove() }, heading, form);
   document.body.append(element);
   element.showModal();
+}
+
+/** A dialog for a destructive action, which runs only after the user has typed `name`. */
+export function confirmByName(title, name, explanation, action, act, fields = []) {
+  const input = h("input", { name: "name", required: name !== "", autocomplete: "off", autocapitalize: "none", spellcheck: "false" });
+  const label = h("span", {}, "Type ", h("code", {}, name), " to confirm");
+  dialog(title, [h("p", {}, explanation), fields, field(label, input)], action, (form) => {
+    // A text field cannot hold line breaks.
+    if (input.value !== name.replace(/[\r\n]/g, "")) throw new Error("The name does not match.");
+    return act(form);
+  }, true);
 }
 
 /** `name=value` lines as an object. */

@@ -29,6 +29,8 @@ export async function resume() {
 
 /** Shows the login form, with the reason why an earlier attempt has `failed`, and calls `enter` on success. */
 export function login(content, enter, failed) {
+  // The previous user's notices may name what the next one may not see.
+  document.getElementById("notices").replaceChildren();
   const wrong = h("p", { class: "wrong", role: "alert" }, failed);
   const button = h("button", { class: "main", type: "submit" }, "Log in");
   const name = h("input", { name: "user", autocomplete: "username", autocapitalize: "none", spellcheck: "false", required: true });
@@ -47,7 +49,7 @@ export function login(content, enter, failed) {
     button.disabled = false;
   };
   const heading = h("h1", {}, "Log in");
-  content.replaceChildren(h("form", { class: "card login", submit }, heading, field("User", name), field("Password", password), wrong, button));
+  content.replaceChildren(h("form", { class: "card login", submit }, heading, field("Username", name), field("Password", password), wrong, button));
   name.focus();
   const click = () => authorize().catch((error) => (wrong.textContent = error.message));
   ask("/oidc").then(({ has_provider }) => {

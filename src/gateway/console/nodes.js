@@ -1,32 +1,36 @@
-// Nodes and their shards: latency, memory and counters.
+// The cluster's nodes, reassignments and unhealthy partitions, and the internals of the node that serves the console.
 
-import { bytes, h, micros, number, table, watch } from "./lib.js";
+import { moveTable, nodeTable, unhealthyTable } from "./cluster.js";
+import { ask, bytes, h, heading, micros, notice, number, poll, table, update } from "./lib.js";
+
+/** Maximum table rows. */
+const SHOWN = 1000;
 
 const words = (name) => name.replace(/_total$/, "").replaceAll("_", " ");
 
-export function nodes(content, signal) {
-  const body = h("div", {}, h("p", { class: "quiet" }, "…"));
-  const silence = h("p", { class: "wrong", role: "status" });
-  content.append(h("h1", {}, "Nodes"), silence, body);
-  watch("/v1/cluster", signal, (cluster) => {
-    const scrolled = [...body.querySelectorAll(".scroll")].map((element) => element.scrollLeft);
-    // Only the responding node reports its shards.
-    const [here, others] = [true, false].map((told) => cluster.nodes.filter(({ shards }) => shards.length > 0 === told));
-    body.replaceChildren(h("p", { class: "quiet" }, `Cluster ${cluster.cluster_id}`), ...here.flatMap(node), ...seen(others));
-    body.querySelectorAll(".scroll").forEach((element, place) => { element.scrollLeft = scrolled[place] ?? 0; });
-  }, (text) => { silence.textContent = text; });
+const addressTable = ({ nodes }) => table("Addresses and capacity", ["Node", "Kafka address", "Internal address", ">Shards", ">Disk free"],
+  nodes.map((node) => [node.node, node.kafka_address ?? "–", node.address ?? "–", number(node.shards), bytes(node.disk_free_bytes)]));
+
+export async function nodes(content, signal) {
+  const [body, local, summary] = [h("div"), h("div"), h("summary")];
+  const loadInternals = async () => {
+    // The responding node comes first.
+    if (details.open) update(local, internals((await ask("/v1/cluster", "GET", undefined, signal)).nodes[0]));
+  };
+  const details = h("details", { toggle: () => loadInternals().catch((error) => signal.aborted || notice(error.message, true)) }, summary, local);
+  content.append(heading("Nodes"), body);
+  await poll(signal, async () => {
+    const status = await ask("/v1/cluster/status", "GET", undefined, signal);
+    update(body, h("p", { class: "quiet" }, `Cluster ${status.cluster_id}, as seen by node ${status.node}`),
+      nodeTable(status), addressTable(status),
+      status.under_way.map((text) => h("p", { class: "banner" }, text)), moveTable(status, SHOWN), unhealthyTable(status, SHOWN));
+    summary.textContent = `Latency, memory and counters of node ${status.node}`;
+    await loadInternals();
+  });
+  content.append(details);
 }
 
-/** The other nodes, as seen by the responding node. */
-function seen(nodes) {
-  if (nodes.length === 0) return [];
-  const rows = nodes.map(({ node, address, version, reachable }) => [
-    String(node), address, version || "–", reachable ? "connected" : h("span", { class: "bad" }, "cannot be reached"),
-  ]);
-  return [h("h2", {}, "Other nodes"), table("As seen by this node", ["Node", "Address", "Version", "State"], rows)];
-}
-
-function node({ node, version, shards, stages }) {
+function internals({ shards, stages }) {
   const columns = shards.map(({ shard }) => `>Shard ${shard}`);
   const owners = shards[0].memory.map(({ owner }, place) => [words(owner), ...shards.map(({ memory }) => {
     const { bytes: held, bytes_max: most } = memory[place];
@@ -35,10 +39,9 @@ function node({ node, version, shards, stages }) {
   const counters = Object.keys(shards[0].counters).map((name) => [words(name), ...shards.map(({ counters }) =>
     (name.includes("bytes") ? bytes : number)(counters[name]))]);
   return [
-    h("h2", {}, `Node ${node}, version ${version}`),
-    table("Produce requests by stage, since the node started", ["Stage", ">Count", ">Median", ">99th percentile", ">99.9th percentile", ">Maximum"],
+    table("Produce latency by stage, since the node started", ["Stage", ">Count", ">Median", ">99th percentile", ">99.9th percentile", ">Maximum"],
       (stages ?? []).map((stage) => [words(stage.stage), number(stage.count), ...[stage.p50_us, stage.p99_us, stage.p999_us, stage.max_us].map(micros)])),
-    h("h2", {}, "Memory"), table("Usage and limit per shard", ["Owner", ...columns], owners),
-    h("h2", {}, "Counters"), table("Current values and totals per shard, since the node started", ["Name", ...columns], counters),
+    table("Memory usage and limit per shard", ["Owner", ...columns], owners),
+    table("Counters per shard, since the node started", ["Name", ...columns], counters),
   ];
 }

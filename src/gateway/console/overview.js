@@ -1,13 +1,16 @@
-// The node's health and current traffic.
+// The cluster's health, nodes and current traffic.
 
-import { ask, bytes, counted, h, micros, number, rate, table, path, watch } from "./lib.js";
+import { moveTable, nodeTable, unhealthyTable } from "./cluster.js";
+import { ask, bytes, counted, empty, h, heading, micros, none, number, path, poll, rate, table, tiles, update, watch } from "./lib.js";
 
 /** Time span of a chart, in seconds. */
 const SHOWN = 60;
+/** Maximum rows of the tables that other pages show in full. */
+const ROWS = 5;
 
 /** A value with a sparkline of the last minute. */
 function tile(name) {
-  const value = h("strong", {}, "–");
+  const value = h("span", {}, "–");
   const chart = document.createElementNS("http://www.w3.org/2000/svg", "svg");
   const line = document.createElementNS("http://www.w3.org/2000/svg", "path");
   chart.setAttribute("viewBox", `0 0 ${SHOWN - 1} 20`);
@@ -24,7 +27,7 @@ function tile(name) {
     const points = past.map((value, place) => `${from + place} ${(19 - (18 * value) / most).toFixed(2)}`);
     line.setAttribute("d", `M${points.join("L")}`);
   };
-  return { element: h("li", { class: "tile" }, h("h2", {}, name), value, chart), show };
+  return { element: h("div", { class: "tile" }, h("dt", {}, name), h("dd", {}, value, chart)), show };
 }
 
 /** Describes a hot partition, its busiest keys and the remedies. */
@@ -37,39 +40,80 @@ function heat(busy) {
     h("ul", {}, busy.remedies.map((remedy) => h("li", {}, remedy.words))));
 }
 
-export async function overview(content, signal) {
-  const state = h("p", {}, "…");
-  const silence = h("p", { class: "wrong", role: "status" });
-  const names = ["Records per second", "Written per second", "Produce latency, median", "Produce latency, 99th percentile"];
-  const tiles = names.map(tile);
-  const busiest = h("div");
-  const hot = h("div");
-  content.append(
-    h("h1", {}, "Overview"), state, silence,
-    h("ul", { class: "tiles" }, tiles.map(({ element }) => element)),
-    hot, h("h2", {}, "Busiest topics"), busiest,
-  );
-  const look = async () => {
-    const health = await ask("/v1/cluster/health", "GET", undefined, signal);
-    state.className = health.healthy ? "good" : "bad";
-    state.replaceChildren(health.healthy ? `Healthy: ${counted(health.shards, "shard")} ${health.shards === 1 ? "serves" : "serve"}.` : h("ul", {}, health.problems.map((problem) => h("li", {}, problem))));
-    const found = health.hot ? (await ask("/v1/cluster/hot", "GET", undefined, signal)).partitions : [];
-    hot.replaceChildren(...found.filter((busy) => busy.hot).map(heat));
-  };
-  await look();
-  const timer = setInterval(() => document.hidden || look().catch(() => {}), 5000);
-  signal.addEventListener("abort", () => clearInterval(timer));
+/** Returns the tone and the text of the health banner. `problems` is undefined until the health check has responded. */
+function verdict(status, problems) {
+  const down = status.nodes.filter(({ state }) => state === "down").map(({ node }) => node);
+  const faults = [
+    status.controller === null && "no controller",
+    down.length > 0 && (down.length === 1 ? `node ${down} is down` : `nodes ${down.join(", ")} are down`),
+    status.leaderless > 0 && counted(status.leaderless, "leaderless partition"),
+    status.under_replicated > 0 && counted(status.under_replicated, "under-replicated partition"),
+  ].filter(Boolean).join(", ");
+  if (status.controller === null || status.leaderless > 0) return ["bad", `Unhealthy: ${faults}`];
+  if (faults) return ["warn", `Degraded: ${faults}`];
+  if (!problems) return ["", "Checking health…"];
+  if (problems.length > 0) return ["bad", `Unhealthy: ${problems[0]}`];
+  if (status.unreported > 0) return ["warn", `All nodes are up, but the state of ${counted(status.unreported, "partition")} is unknown`];
+  return ["good", "The cluster is healthy"];
+}
+
+function figures({ nodes, partitions, under_replicated, leaderless }) {
+  const up = nodes.filter(({ state }) => state !== "down").length;
+  return tiles([
+    ["Nodes up", `${up} of ${nodes.length}`, up < nodes.length && "bad"], ["Partitions", number(partitions)],
+    ["Under-replicated", number(under_replicated), under_replicated > 0 && "warn"], ["Leaderless", number(leaderless), leaderless > 0 && "bad"],
+  ]);
+}
+
+function traffic(content, signal, { node, nodes }) {
+  const local = nodes.length > 1 ? `, node ${node}` : "";
+  const charts = ["Records per second", `Written per second${local}`, `Produce latency p50${local}`, `Produce latency p99${local}`].map(tile);
+  const [busiest, failure] = [h("div"), h("p", { class: "wrong", role: "status" })];
+  content.append(h("h2", {}, "Traffic"), failure, h("dl", { class: "tiles" }, charts.map(({ element }) => element)), busiest);
   watch("/v1/cluster/rates", signal, (rates) => {
-    tiles[0].show(rates.records_per_second, rate(rates.records_per_second));
-    tiles[1].show(rates.bytes_per_second, bytes(rates.bytes_per_second));
-    tiles[2].show(rates.produce_p50_us, micros(rates.produce_p50_us));
-    tiles[3].show(rates.produce_p99_us, micros(rates.produce_p99_us));
+    charts[0].show(rates.records_per_second, rate(rates.records_per_second));
+    charts[1].show(rates.bytes_per_second, bytes(rates.bytes_per_second));
+    charts[2].show(rates.produce_p50_us, micros(rates.produce_p50_us));
+    charts[3].show(rates.produce_p99_us, micros(rates.produce_p99_us));
     const topics = [...rates.topics].sort((one, other) => other.records_per_second - one.records_per_second || other.records - one.records);
-    if (rates.records_per_second === null) return busiest.replaceChildren(h("p", { class: "quiet" }, "There are too many partitions to show rates per topic."));
-    busiest.replaceChildren(topics.length === 0
-      ? h("p", { class: "quiet" }, "There are no topics yet. ", h("a", { href: "#/topics" }, "Create one"), ".")
-      : table("By records per second", ["Topic", ">Records per second", ">Records"], topics.slice(0, 8).map((topic) => [
-        h("a", { href: path`#/topics/${topic.name}` }, topic.name), rate(topic.records_per_second), number(topic.records),
-      ])));
-  }, (words) => { silence.textContent = words; });
+    if (rates.records_per_second === null) return update(busiest, empty("There are too many partitions to show rates per topic."));
+    update(busiest, topics.length === 0 ? none("topics") : table("Busiest topics", ["Topic", ">Records/s", ">Records"], topics.slice(0, ROWS).map((topic) => [
+      h("a", { href: path`#/topics/${topic.name}` }, topic.name), rate(topic.records_per_second), number(topic.records),
+    ])));
+  }, (text) => { failure.textContent = text; });
+}
+
+export async function overview(content, signal) {
+  const get = (name) => ask(`/v1/cluster/${name}`, "GET", undefined, signal);
+  const [summary, findings, body, hot] = [h("summary"), h("ul"), h("div"), h("div")];
+  const banner = h("details", {}, summary, findings);
+  let status;
+  let health;
+  const show = () => {
+    const problems = [...new Set([...(health?.problems ?? []), ...status.problems])];
+    const [tone, text] = verdict(status, health && problems);
+    const lines = [...problems, ...(health?.warnings ?? []), ...status.under_way];
+    banner.className = `banner ${tone}`;
+    update(summary, text, health?.warnings && ` (${counted(health.warnings.length, "warning")})`);
+    update(findings, (lines.length > 0 ? lines : ["No node reports a problem."]).map((line) => h("li", {}, line)));
+    update(body, figures(status), nodeTable(status), moveTable(status, ROWS), unhealthyTable(status, ROWS),
+      Math.max(status.moves.length, status.unhealthy_partitions.length) > ROWS && h("p", {}, h("a", { href: "#/nodes" }, "Show all")));
+  };
+  content.append(heading("Overview"));
+  await poll(signal, async () => {
+    status = await get("status");
+    show();
+  });
+  content.append(banner, body, hot);
+  traffic(content, signal, status);
+  // The health check waits for coordinators and the tier, so the rest of the page must not depend on it.
+  await poll(signal, async () => {
+    try {
+      health = await get("health");
+      update(hot, health.hot && (await get("hot")).partitions.filter((busy) => busy.hot).map(heat));
+    } catch (error) {
+      health = { problems: [`the health check failed: ${error.message}`] };
+    }
+    show();
+  }, 5000);
 }

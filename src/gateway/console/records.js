@@ -1,14 +1,12 @@
 // A topic's records: search, live tail, details, download and produce.
 
-import { ask, counted, dialog, field, h, notice, number, path, query, time, utc, watch } from "./lib.js";
+import { actions, ask, button, counted, dialog, field, h, may, notice, number, path, progress, query, select, time, update, utc, watch } from "./lib.js";
+import { backward, forward } from "./search.js";
 
 /** Records per page. The live tail drops older ones. */
 const SHOWN = 200;
-/** Maximum number of partitions that the broker reads for one request. */
-const READ_AT_ONCE = 1000;
-
-/** Maximum number of partitions to query for older records. With more, the user must select one. */
-const ASKED_AT_ONCE = 50;
+/** With more partitions, the user types a number instead of choosing from a list. */
+const LISTED_PARTITIONS = 1000;
 
 const isBinary = (content) => content !== null && typeof content === "object";
 
@@ -45,212 +43,206 @@ function laidOut(content) {
   });
 }
 
-export function records(body, signal, name, topic) {
-  const address = `${path`/v1/topics/${name}`}/messages`;
-  const partition = topic.partitions.length > READ_AT_ONCE
-    ? h("input", { type: "number", min: 0, max: topic.partitions.length - 1, value: 0, required: true })
-    : h("select", {}, h("option", { value: "" }, "all"), topic.partitions.map(({ partition }) => h("option", { value: partition }, String(partition))));
-  const from = h("select", { change: () => adapt() },
-    h("option", { value: "newest" }, "the newest"), h("option", { value: "start" }, "the first"),
-    h("option", { value: "offset" }, "an offset"), h("option", { value: "time" }, "a time"));
-  const offset = h("input", { type: "number", min: 0, value: 0 });
-  const since = h("input", { type: "datetime-local", step: 1 });
-  const [key, value, header] = [1, 2, 3].map(() => h("input", { type: "search", autocomplete: "off" }));
-  const live = h("input", { type: "checkbox", change: () => look() });
-  const state = h("p", { class: "quiet", role: "status" });
-  const rows = h("tbody");
-  const more = h("button", { hidden: true, click: () => (from.value === "newest" ? loadOlder() : load(next)) }, "More records");
-  const offsetField = field("Offset", offset);
-  const sinceField = field("Time, UTC", since);
-  let shown = [];
-  let next = {};
-  /** When showing the newest records: the lowest offset scanned in each partition. */
-  let oldest = new Map();
-  let follow = new AbortController();
-  signal.addEventListener("abort", () => follow.abort());
+/** Opens the dialog that produces a record, filled in from the record `like` if there is one. */
+export function produce(topic, like = undefined) {
+  const text = (content) => (content === null || content === undefined || isBinary(content) ? "" : content);
+  const headers = (like?.headers ?? []).filter(({ name, value }) => !isBinary(name) && !isBinary(value));
+  const [binaryKey, binary] = [like?.key, like?.value].map((content) => (isBinary(content) ? content : undefined));
+  dialog(`Produce to ${topic.name}`, [
+    binaryKey
+      ? h("p", {}, "The binary key is copied from the original record.")
+      : field("Key (optional)", h("input", { name: "key", autocomplete: "off", value: text(like?.key) })),
+    binary
+      ? h("p", {}, "The binary value is copied from the original record.")
+      : field("Value", h("textarea", { name: "value", rows: 8 }, laidOut(text(like?.value)))),
+    field("Headers, one name=value per line", h("textarea", { name: "headers", rows: 2 }, headers.map(({ name, value }) => `${name}=${value ?? ""}`).join("\n"))),
+    field("Partition (optional)", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
+  ], "Produce", async (form) => {
+    const headers = form.get("headers").split("\n").filter((line) => line.includes("=")).map((line) => {
+      const place = line.indexOf("=");
+      return { name: line.slice(0, place), value: line.slice(place + 1) };
+    });
+    const record = { value: binary ?? form.get("value"), headers };
+    if (binaryKey || form.get("key")) record.key = binaryKey ?? form.get("key");
+    if (form.get("partition")) record.partition = Number(form.get("partition"));
+    const place = await ask(path`/v1/topics/${topic.name}/messages`, "POST", record);
+    notice(`Produced to partition ${place.partition} at offset ${place.offset}.`);
+    dispatchEvent(new Event("produced"));
+  });
+}
 
-  const adapt = () => {
-    offsetField.hidden = from.value !== "offset";
-    sinceField.hidden = from.value !== "time";
-  };
-  const filters = () => ({ partition: partition.value, key: key.value, value: value.value, header: header.value });
-
-  function put(found, fresh) {
-    for (const record of found) {
-      shown.push(record);
-      const row = h("tr", { class: fresh && "fresh" },
-        h("td", {}, time(record.timestamp_ms)),
-        h("td", {}, `${record.partition} / ${record.offset}`),
-        h("td", { class: "mono" }, line(record.key).slice(0, 200)),
-        h("td", { class: "mono" }, h("button", { class: "plain mono", "aria-expanded": "false", click: (event) => toggle(event.currentTarget, row, record) }, line(record.value).slice(0, 300) || "(empty)")));
-      if (fresh) {
-        rows.prepend(row);
-        setTimeout(() => row.classList.remove("fresh"), 900);
-      } else rows.append(row);
-    }
-    while (rows.children.length > SHOWN && fresh) rows.lastChild.remove();
-    if (fresh) shown = shown.slice(-SHOWN);
-  }
-
-  function toggle(button, row, record) {
-    const open = row.nextElementSibling?.classList.contains("open");
-    button.setAttribute("aria-expanded", String(!open));
-    if (open) return row.nextElementSibling.remove();
+/** Returns a record's table section: a row that expands to its details. */
+function recordRows(topic, record) {
+  const toggle = ({ currentTarget }) => {
+    const open = section.querySelector(".open");
+    currentTarget.setAttribute("aria-expanded", String(!open));
+    if (open) return open.remove();
     const headers = record.headers.map(({ name, value }) => `${line(name)}: ${line(value)}`).join("\n");
-    row.after(h("tr", { class: "open" }, h("td", { colspan: 4 },
-      h("h3", {}, "Key"), h("pre", {}, laidOut(record.key)), h("h3", {}, "Value"), h("pre", {}, laidOut(record.value)),
-      headers && [h("h3", {}, "Headers"), h("pre", {}, headers)],
-      h("p", {}, h("button", { click: () => produce(record) }, "Produce a similar record")))));
+    const part = (title, text) => [h("h3", {}, title), h("pre", { tabindex: 0 }, text)];
+    section.append(h("tr", { class: "open" }, h("td", { colspan: 5 },
+      part("Key", laidOut(record.key)), part("Value", laidOut(record.value)), headers && part("Headers", headers),
+      may("write", "topic") && h("p", {}, button("Produce a copy", () => produce(topic, record))))));
+  };
+  const section = h("tbody", {}, h("tr", {},
+    h("td", {}, time(record.timestamp_ms)), h("td", { class: "number" }, record.partition), h("td", { class: "number" }, record.offset),
+    h("td", { class: "mono" }, line(record.key).slice(0, 200)),
+    h("td", { class: "mono" }, h("button", { class: "plain mono", "aria-expanded": "false", click: toggle }, line(record.value).slice(0, 300) || "(empty)"))));
+  return section;
+}
+
+/** Builds the search form, which shows only the fields that apply. */
+function searchForm(topic, search) {
+  const count = topic.partitions.length;
+  const fields = {
+    by: field("Find by", select("by", [["text", "Text anywhere"], ["key_equals", "Key"], ["key", "Key contains"], ["value", "Value contains"], ["header", "Header"]])),
+    term: h("label", { class: "grow" }, "Search for", h("input", { name: "term", type: "search", autocomplete: "off" })),
+    scope: field("Look in", select("scope", [["key", "The key's partition"], ["all", "All partitions"]])),
+    partition: field("Partition", count > LISTED_PARTITIONS
+      ? h("input", { name: "partition", type: "number", min: 0, max: count - 1, placeholder: "All" })
+      : select("partition", [["", "All"], ...topic.partitions.keys()])),
+    from: field("Start offset", select("from", [["newest", "Newest"], ["start", "Oldest"], ["offset", "Custom"], ["time", "Timestamp"], ["live", "Live"]])),
+    offset: field("Offset", h("input", { name: "offset", type: "number", min: 0, value: 0, required: true })),
+    time: field("Timestamp (UTC)", h("input", { name: "time", type: "datetime-local", step: 1, required: true })),
+    bound: field("Records to scan", select("bound", [1e4, 1e6, 1e8].map((bound) => [bound, number(bound)]))),
+  };
+  const adapt = () => {
+    const { by, term, from } = form.elements;
+    const isFiltered = term.value !== "";
+    // A search runs forward.
+    from.options[0].disabled = isFiltered;
+    if (isFiltered && from.value === "newest") from.value = "start";
+    term.placeholder = { key_equals: "The exact key", header: "name, or name=text" }[by.value] ?? "Case-sensitive";
+    const scope = by.value === "key_equals";
+    const applies = { scope, partition: !scope, offset: from.value === "offset", time: from.value === "time", bound: from.value !== "live" };
+    for (const [name, isShown] of Object.entries(applies)) fields[name].hidden = form.elements[name].disabled = !isShown;
+  };
+  const submit = (event) => {
+    event.preventDefault();
+    search();
+  };
+  const form = h("form", { class: "row", role: "search", submit, input: adapt }, Object.values(fields), h("button", { class: "main", type: "submit" }, "Search"));
+  form.elements.bound.value = 1e6;
+  form.elements.from.addEventListener("change", ({ target }) => ["offset", "time"].includes(target.value) || search());
+  adapt();
+  return form;
+}
+
+export function records(body, pageSignal, topic, topicAddress) {
+  const address = `${topicAddress}/messages`;
+  const form = searchForm(topic, search);
+  const [state, controls, notes] = [h("p", { role: "status" }), actions(), h("div")];
+  const head = h("thead", {}, h("tr", {}, [["Timestamp (UTC)", "time"], ["Partition", "number"], ["Offset", "number offset"], ["Key", "key"], ["Value"]]
+    .map(([title, name]) => h("th", { scope: "col", class: name }, title))));
+  const list = h("table", { class: "records" }, head);
+  let shown = [];
+  let running = new AbortController();
+  pageSignal.addEventListener("abort", () => running.abort());
+  addEventListener("produced", () => form.elements.from.value === "newest" && search(), { signal: pageSignal });
+
+  /** Cancels whatever is running, and returns the signal for what follows. */
+  function restart() {
+    running.abort();
+    running = new AbortController();
+    return running.signal;
   }
 
-  /** Loads records from the given offset of each partition, or else as the form specifies. */
-  async function load(places) {
-    more.disabled = true;
-    // A new search aborts this one.
-    const asked = follow.signal;
-    const newest = from.value === "newest";
-    const found = [];
-    try {
-      if (places) {
-        for (const [partition, offset] of Object.entries(places)) {
-          const part = await ask(address + query({ ...filters(), partition, offset, limit: SHOWN }), "GET", undefined, asked);
-          found.push(part);
-        }
-      } else {
-        const partitions = partition.value === "" ? topic.partitions.length : 1;
-        const each = Math.ceil(SHOWN / partitions);
-        const place = { newest: { offset: -each }, start: { offset: "start" }, offset: { offset: offset.value }, time: { time_ms: since.value && utc(since.value) } }[from.value];
-        // Finding the newest records requires the candidates of every partition.
-        found.push(await ask(address + query({ ...filters(), ...place, limit: newest ? each * partitions : SHOWN }), "GET", undefined, asked));
-      }
-    } catch (error) {
-      if (asked.aborted) return;
-      state.textContent = error.message;
-      more.disabled = false;
-      return;
-    }
-    if (asked.aborted) return;
-    const all = found.flatMap(({ messages }) => messages);
-    all.sort((one, other) => (newest ? -1 : 1) * (one.timestamp_ms - other.timestamp_ms || one.offset - other.offset));
-    put(all, false);
-    next = Object.fromEntries(found.flatMap((part) => part.next).filter((place) => place.offset < place.end_offset).map((place) => [place.partition, place.offset]));
-    const left = Object.keys(next).length > 0;
-    more.hidden = !left || newest;
-    if (newest) {
-      const each = Math.ceil(SHOWN / found[0].next.length);
-      oldest = new Map(found[0].next.map((place) => [place.partition, place.end_offset - each]));
-      offerOlder();
-    }
-    more.disabled = false;
-    const isFiltered = [key, value, header].some((input) => input.value);
-    state.textContent = newest && isFiltered
-      ? `${number(shown.length)} found among the newest; start at the first record to search all.`
-      : `${counted(shown.length, "record")}${left && !newest ? ", and there are more" : ""}.`;
-  }
+  const failure = (error) => h("span", { class: "bad" }, error.message);
 
-  const first = (partition) => topic.partitions[partition]?.start_offset ?? 0;
-  const older = () => [...oldest].filter(([partition, offset]) => offset > first(partition));
-
-  function offerOlder() {
-    more.hidden = older().length === 0 || older().length > ASKED_AT_ONCE;
-  }
-
-  /** Loads the previous page of records from each partition. */
-  async function loadOlder() {
-    more.disabled = true;
-    const asked = follow.signal;
-    const each = Math.ceil(SHOWN / oldest.size);
-    try {
-      const found = await Promise.all(older().map(async ([partition, end]) => {
-        const offset = Math.max(first(partition), end - each);
-        const part = await ask(address + query({ ...filters(), partition, offset, limit: end - offset }), "GET", undefined, asked);
-        oldest.set(partition, offset);
-        return part.messages.filter((record) => record.offset < end);
-      }));
-      put(found.flat().sort((one, other) => other.timestamp_ms - one.timestamp_ms || other.offset - one.offset), false);
-      state.textContent = `${counted(shown.length, "record")}.`;
-    } catch (error) {
-      if (!asked.aborted) state.textContent = error.message;
-    }
-    more.disabled = false;
-    offerOlder();
-  }
-
-  function look() {
-    follow.abort();
-    follow = new AbortController();
-    rows.replaceChildren();
+  /** Starts a search as the form specifies. `known` is the topic's description, if it is current. */
+  async function search(known = undefined) {
+    const signal = restart();
+    const { by, term, scope, partition, from, offset, time: since, bound } = Object.fromEntries(new FormData(form));
     shown = [];
-    more.hidden = true;
-    return live.checked ? goOn() : load();
+    list.replaceChildren(head);
+    [controls, notes].forEach((element) => element.replaceChildren());
+    update(state, "Loading…");
+    try {
+      const all = (known ?? await ask(topicAddress, "GET", undefined, signal)).partitions;
+      const isByKey = scope === "key" && term !== "" && all.length > 1;
+      const only = isByKey ? String((await ask(address + query({ partition_of: term, offset: "end" }), "GET", undefined, signal)).next[0].partition) : partition;
+      const wanted = only ? [all[Number(only)]] : all;
+      const readable = wanted.filter(({ end_offset }) => end_offset !== null);
+      const searchAll = () => {
+        form.elements.scope.value = "all";
+        search();
+      };
+      update(notes,
+        isByKey && h("p", { class: "banner" }, `This key maps to partition ${only}. Its records may be elsewhere if the producer uses another partitioner, as librdkafka does, or if partitions were added. `,
+          button("Search all partitions", searchAll, "link")),
+        readable.length < wanted.length && h("p", { class: "banner warn" }, `Results are incomplete: ${counted(wanted.length - readable.length, "partition")} cannot be read now.`));
+      const filter = { [by]: term };
+      if (from === "live" && readable.length > 0) return tail(readable, readable.length === all.length, filter, signal);
+      const start = from === "time" ? { time_ms: utc(since) } : { offset: Number(offset ?? 0) };
+      const isNewest = from === "newest";
+      const cursor = isNewest ? backward(address, readable) : forward(address, readable, start, filter);
+      await scan({ cursor, order: isNewest ? -1 : 1, isFiltered: term !== "", bound: isNewest ? SHOWN : Number(bound), scanned: 0 });
+    } catch (error) {
+      if (!signal.aborted) update(state, failure(error));
+    }
+  }
+
+  /** Advances a search until it has another page of records, reaches its bound or its end, or is cancelled. */
+  async function scan(job) {
+    const signal = restart();
+    const { cursor, order, isFiltered } = job;
+    const [shownMax, scannedMax] = [shown.length + SHOWN, job.scanned + job.bound];
+    const report = (outcome) => {
+      const total = job.scanned + cursor.remaining();
+      update(state, isFiltered
+        ? [progress("Search progress", job.scanned, total), ` ${counted(shown.length, "record")} found, ${number(job.scanned)} of ${number(total)} scanned. `]
+        : `${counted(shown.length, "record")}. `, outcome);
+    };
+    const pause = (outcome) => {
+      report(outcome);
+      controls.replaceChildren(...(cursor.remaining() > 0 ? [button(isFiltered ? "Continue" : "Load more", () => scan(job))] : []));
+    };
+    controls.replaceChildren(button("Cancel", () => {
+      running.abort();
+      pause("Cancelled.");
+    }));
+    try {
+      while (cursor.remaining() > 0 && shown.length < shownMax && job.scanned < scannedMax) {
+        report(isFiltered ? "Searching…" : "Loading…");
+        const { messages, scanned } = await cursor.step(shownMax - shown.length, scannedMax - job.scanned, signal);
+        job.scanned += scanned;
+        if (messages.length === 0) continue;
+        shown.push(...messages.map((record) => ({ record, rows: recordRows(topic, record) })));
+        shown.sort(({ record: one }, { record: other }) => order * (one.timestamp_ms - other.timestamp_ms || one.offset - other.offset));
+        list.append(...shown.map(({ rows }) => rows));
+      }
+      const limit = shown.length < shownMax ? "Stopped at the scan limit." : "Stopped at a full page.";
+      pause(isFiltered && (cursor.remaining() === 0 ? "Search complete." : limit));
+    } catch (error) {
+      if (!signal.aborted) pause(failure(error));
+    }
   }
 
   /** Shows every new record, including those that arrive while the page is hidden. */
-  async function goOn() {
-    const asked = follow.signal;
-    state.textContent = "";
-    let end;
-    try {
-      end = await ask(address + query({ partition: partition.value, offset: "end" }), "GET", undefined, asked);
-    } catch (error) {
-      if (!asked.aborted) state.textContent = error.message;
-      return;
-    }
-    state.textContent = "Waiting for records.";
-    watch(address + query(filters()), asked, (record) => {
-      put([record], true);
-      state.textContent = "Following.";
-    }, (words) => { if (words) state.textContent = words; }, end.next.map((place) => `${place.partition}:${place.offset}`).join());
+  function tail(partitions, isWholeTopic, filter, signal) {
+    const partition = isWholeTopic ? "" : partitions.map(({ partition }) => partition).join();
+    const report = (problem) => update(state, problem || "Live. Waiting for records.");
+    report();
+    controls.replaceChildren(button("Stop", () => {
+      running.abort();
+      controls.replaceChildren();
+      update(state, `${counted(shown.length, "record")}. Stopped.`);
+    }));
+    watch(address + query({ ...filter, partition }), signal, (record) => {
+      const rows = recordRows(topic, record);
+      rows.className = "fresh";
+      head.after(rows);
+      if (shown.unshift({ record, rows }) > SHOWN) shown.pop().rows.remove();
+    }, report, partitions.map(({ partition, end_offset }) => `${partition}:${end_offset}`).join());
   }
 
   function save() {
-    const text = shown.map((record) => JSON.stringify(record)).join("\n") + "\n";
-    const link = h("a", { href: URL.createObjectURL(new Blob([text], { type: "application/x-ndjson" })), download: `${name}.ndjson` });
+    const text = shown.map(({ record }) => JSON.stringify(record)).join("\n") + "\n";
+    const link = h("a", { href: URL.createObjectURL(new Blob([text], { type: "application/x-ndjson" })), download: `${topic.name}.ndjson` });
     link.click();
     setTimeout(() => URL.revokeObjectURL(link.href), 1000);
   }
 
-  function produce(like) {
-    const text = (content) => (content === null || content === undefined || isBinary(content) ? "" : content);
-    const headers = (like?.headers ?? []).filter(({ name, value }) => !isBinary(name) && !isBinary(value));
-    const [binaryKey, binary] = [like?.key, like?.value].map((content) => (isBinary(content) ? content : undefined));
-    dialog(`Produce to ${name}`, [
-      binaryKey
-        ? h("p", {}, "The binary key is copied from the original record.")
-        : field("Key (optional)", h("input", { name: "key", autocomplete: "off", value: text(like?.key) })),
-      binary
-        ? h("p", {}, "The binary value is copied from the original record.")
-        : field("Value", h("textarea", { name: "value", rows: 8 }, laidOut(text(like?.value)))),
-      field("Headers, one name=value per line", h("textarea", { name: "headers", rows: 2 }, headers.map(({ name, value }) => `${name}=${value ?? ""}`).join("\n"))),
-      field("Partition (optional)", h("input", { name: "partition", type: "number", min: 0, max: topic.partitions.length - 1 })),
-    ], "Produce", async (form) => {
-      const headers = form.get("headers").split("\n").filter((line) => line.includes("=")).map((line) => {
-        const place = line.indexOf("=");
-        return { name: line.slice(0, place), value: line.slice(place + 1) };
-      });
-      const record = { value: binary ?? form.get("value"), headers };
-      if (binaryKey || form.get("key")) record.key = binaryKey ?? form.get("key");
-      if (form.get("partition")) record.partition = Number(form.get("partition"));
-      const place = await ask(address, "POST", record);
-      notice(`Stored in partition ${place.partition} at offset ${place.offset}.`);
-      if (!live.checked) look();
-    });
-  }
-
-  const submit = (event) => {
-    event.preventDefault();
-    look();
-  };
-  body.append(
-    h("form", { class: "row", submit }, field("Start at", from), offsetField, sinceField, field("Partition", partition),
-      field("Key contains", key), field("Value contains", value), field("Header, or name=text", header),
-      h("button", { class: "main", type: "submit" }, "Search"), h("label", { class: "inline" }, live, "Follow")),
-    h("div", { class: "row" }, h("button", { click: () => produce() }, "Produce"), h("button", { click: save }, "Download these records")),
-    state,
-    h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Records" }, h("table", { class: "records" },
-      h("thead", {}, h("tr", {}, [["Time, UTC", "time"], ["Partition / offset", "place"], ["Key", "key"], ["Value"]].map(([title, name]) => h("th", { scope: "col", class: name }, title)))), rows)),
-    h("p", {}, more),
-  );
-  adapt();
-  return load();
+  body.append(form, notes, h("div", { class: "status" }, state, controls, button("Download", save)),
+    h("div", { class: "scroll", tabindex: 0, role: "region", "aria-label": "Records" }, list));
+  return search(topic);
 }

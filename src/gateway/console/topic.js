@@ -1,62 +1,86 @@
 // One topic: its records, partitions and settings.
 
-import { ask, bytes, dialog, field, h, notice, number, path, settings, table } from "./lib.js";
-import { records } from "./records.js";
+import { REPLICA_COLUMNS, replicaCells } from "./cluster.js";
+import {
+  ask, badge, button, bytes, confirmByName, dialog, empty, field, h, heading, may, none, notice, number, path, poll, settings, table, tiles, update,
+} from "./lib.js";
+import { produce, records } from "./records.js";
 
-export async function topic(content, signal, name, tab = "records") {
+const reload = () => dispatchEvent(new HashChangeEvent("hashchange"));
+
+export async function topic(content, signal, name, wanted) {
   const address = path`/v1/topics/${name}`;
   const found = await ask(address, "GET", undefined, signal);
   const total = found.partitions.reduce((sum, partition) => sum + (partition.end_offset ?? 0) - (partition.start_offset ?? 0), 0);
-  const fact = (term, value) => h("div", {}, h("dt", {}, term), h("dd", {}, value));
-  const tabs = { records: "Records", partitions: "Partitions", groups: "Groups", settings: "Settings" };
+  const isPartial = found.partitions.some((partition) => partition.end_offset === null);
+  const tabs = [
+    may("read", "topic") && ["records", "Records", records], ["partitions", "Partitions", partitions],
+    may("describe", "group") && ["groups", "Consumers", groups], may("describe-configs", "topic") && ["settings", "Configuration", configs],
+  ].filter(Boolean);
+  const [tab, , show] = tabs.find(([key]) => key === wanted) ?? tabs[0];
+  const remove = () => confirmByName(`Delete topic ${name}?`, name,
+    "Producers and consumers lose access at once. The topic can be restored from Deleted topics only while it is in the trash, if the cluster has one.",
+    "Delete topic", async () => {
+      await ask(address, "DELETE");
+      notice(`Deleted ${name}.`);
+      location.hash = "#/topics";
+    });
   const body = h("div");
   content.append(
-    h("h1", {}, name),
-    h("dl", { class: "facts" },
-      fact("Records", number(total)), fact("Partitions", number(found.partitions.length)),
-      fact("Replication factor", number(found.replication_factor)), fact("On this node's disk", bytes(found.bytes_on_disk)), fact("Durability", found.durability)),
-    h("nav", { class: "tabs", "aria-label": "About this topic" }, Object.entries(tabs).map(([key, title]) =>
-      h("a", { href: `${path`#/topics/${name}`}/${key}`, "aria-current": key === tab && "page" }, title))),
+    heading(name, may("write", "topic") && button("Produce record", () => produce(found)), may("delete", "topic") && button("Delete topic", remove, "danger")),
+    tiles([["Records", `${isPartial ? "≥ " : ""}${number(total)}`], ["Partitions", number(found.partitions.length)],
+      ["Replication factor", number(found.replication_factor)], ["Size on this node", bytes(found.bytes_on_disk)]]),
+    h("nav", { class: "tabs", "aria-label": "About this topic" }, tabs.map(([key, title]) =>
+      h("a", { href: path`#/topics/${name}/${key}`, "aria-current": key === tab && "page" }, title))),
     body,
   );
-  if (tab === "records") return records(body, signal, name, found);
-  if (tab === "partitions") return partitions(body, address, found);
-  if (tab === "groups") return groups(body, signal, name);
-  return configs(body, address, name, found);
+  return show(body, signal, found, address);
 }
 
 /** Maximum table rows; a hundred thousand would freeze the browser. */
 const SHOWN = 1000;
 
-function partitions(body, address, found) {
+/** Returns the label and tone of a partition's problem, if it has one. */
+function fault({ damaged, leader, replicas, offsets_error }) {
+  if (leader === null) return ["Leaderless", "bad"];
+  if (damaged) return ["Damaged, read-only", "bad"];
+  if (offsets_error) return ["Not responding", "bad"];
+  return replicas?.some((replica) => !replica.in_sync) ? ["Under-replicated", "warn"] : undefined;
+}
+
+function partitionTable(all) {
   // Partitions with problems come first.
-  const fails = (partition) => partition.damaged || partition.leader === null || Boolean(partition.offsets_error);
-  const shown = [...found.partitions].sort((one, other) => fails(other) - fails(one) || one.partition - other.partition).slice(0, SHOWN);
-  const caption = shown.length < found.partitions.length ? `Partitions: ${number(shown.length)} of ${number(found.partitions.length)}` : "Partitions";
+  const shown = [...all].sort((one, other) => !fault(one) - !fault(other)).slice(0, SHOWN);
+  const ids = (replicas) => (replicas ?? []).map(({ node }) => node);
+  return table(`Partitions: ${number(shown.length)}${shown.length < all.length ? ` of ${number(all.length)}` : ""}`,
+    ["Partition", "Status", ...REPLICA_COLUMNS, ">Start offset", ">End offset", ">Leader epoch", ">Shard"], shown.map((partition) => [
+      partition.partition, badge(...(fault(partition) ?? ["Healthy", "good"])),
+      ...replicaCells(partition.leader, ids(partition.replicas), ids(partition.replicas?.filter((replica) => replica.in_sync))),
+      partition.start_offset ?? "–", partition.end_offset ?? "–", partition.leader_epoch, partition.shard,
+    ]));
+}
+
+function partitions(body, signal, found, address) {
   const add = () => dialog("Add partitions", [
     h("p", {}, "Existing records are not moved. Keys may map to other partitions afterwards, so per-key order is not preserved across the change."),
     field("New number of partitions", h("input", { name: "partitions", type: "number", min: found.partitions.length + 1, max: 100000, value: found.partitions.length * 2, required: true })),
   ], "Add", async (form) => {
     await ask(`${address}/partitions`, "POST", { partitions: Number(form.get("partitions")) });
-    notice("Added.");
-    dispatchEvent(new HashChangeEvent("hashchange"));
+    notice("Partitions added.");
+    reload();
   });
-  body.append(
-    h("div", { class: "row" }, h("button", { click: add }, "Add partitions")),
-    table(caption, ["Partition", ">Leader", ">Shard", ">Leader epoch", ">First offset", ">Next offset", "State"],
-      shown.map((partition) => [
-        number(partition.partition), partition.leader === null ? "none" : String(partition.leader), String(partition.shard), String(partition.leader_epoch),
-        partition.start_offset === null ? "?" : String(partition.start_offset), partition.end_offset === null ? "?" : String(partition.end_offset),
-        partition.damaged ? h("span", { class: "bad" }, "damaged, read-only") : partition.offsets_error ?? "healthy",
-      ])),
-  );
+  const list = h("div");
+  update(body, may("alter", "topic") && h("div", { class: "row" }, button("Add partitions", add)), list);
+  return poll(signal, async () => {
+    update(list, partitionTable((list.hasChildNodes() ? await ask(address, "GET", undefined, signal) : found).partitions));
+  }, 5000);
 }
 
 /** Maximum number of groups to check, one request each. */
 const GROUPS_LOOKED_AT = 100;
 
 /** Lists the groups that consume the topic, with their lag. */
-async function groups(body, signal, name) {
+async function groups(body, signal, { name }) {
   const known = (await ask("/v1/groups", "GET", undefined, signal)).groups;
   const looked = known.slice(0, GROUPS_LOOKED_AT);
   const rows = [];
@@ -70,37 +94,28 @@ async function groups(body, signal, name) {
   }
   const among = looked.length < known.length ? `, among the first ${GROUPS_LOOKED_AT} of ${number(known.length)}` : "";
   body.append(rows.length
-    ? table(`Groups that read ${name}${among}`, ["Name", "State", ">Partitions", ">Lag"], rows)
-    : h("p", { class: "quiet" }, `No group reads this topic${among}.`));
+    ? table(`Consumer groups${among}`, ["Name", "State", ">Partitions", ">Lag"], rows)
+    : among ? empty(`No group reads this topic${among}.`) : none("consumer groups of this topic"));
 }
 
-function configs(body, address, name, found) {
-  const again = () => dispatchEvent(new HashChangeEvent("hashchange"));
-  const change = () => dialog("Change settings", [
+function configs(body, _signal, found, address) {
+  const change = () => dialog("Edit configuration", [
     field("Settings, one name=value per line; removed settings revert to their defaults",
       h("textarea", { name: "settings", rows: 8 }, Object.entries(found.configs).map(([key, value]) => `${key}=${value}`).join("\n"))),
-  ], "Change", async (form) => {
+  ], "Save", async (form) => {
     const wanted = settings(form.get("settings"));
     const unset = Object.keys(found.configs).filter((key) => !(key in wanted));
     const set = Object.fromEntries(Object.entries(wanted).filter(([key, value]) => found.configs[key] !== value));
     if (unset.length || Object.keys(set).length) await ask(address, "PATCH", { set, unset });
-    notice("Changed.");
-    again();
+    notice("Configuration saved.");
+    reload();
   });
-  const remove = () => dialog(`Delete ${name}?`, [
-    h("p", {}, "Its records are deleted with it, and cannot be restored."),
-    field(`Type ${name} to confirm`, h("input", { name: "name", required: true, autocomplete: "off" })),
-  ], "Delete the topic", async (form) => {
-    if (form.get("name") !== name) throw new Error("That is not its name.");
-    await ask(address, "DELETE");
-    notice(`Deleted ${name}.`);
-    location.hash = "#/topics";
-  }, true);
   const rows = Object.entries({ ...found.values, ...found.configs }).map(([key, value]) => [
-    key, value, key in found.configs ? "set for this topic" : "default", found.differences?.[key] ?? "",
+    key, value, key in found.configs ? badge("Custom", "good") : badge("Default"), found.differences?.[key] ?? "",
   ]);
-  body.append(
-    h("div", { class: "row" }, h("button", { click: change }, "Change settings"), h("button", { class: "danger", click: remove }, "Delete the topic")),
-    table("Effective settings", ["Name", "Value", "Source", "Difference from Kafka"], rows),
+  update(body,
+    may("alter-configs", "topic") && h("div", { class: "row" }, button("Edit configuration", change)),
+    h("p", { class: "quiet" }, `Durability: ${found.durability}`),
+    table("Effective configuration", ["Name", "Value", "Source", "Difference from Kafka"], rows),
   );
 }

@@ -1,11 +1,12 @@
 // The topic list, and topic creation.
 
-import { ask, bytes, dialog, field, h, notice, number, path, rate, settings, table, watch } from "./lib.js";
+import { ask, button, bytes, dialog, field, h, heading, may, none, notice, number, path, poll, rate, settings, table, update, watch } from "./lib.js";
 
 export async function topics(content, signal) {
   const list = h("div");
   const search = h("input", { type: "search", input: () => show() });
   const internal = h("input", { type: "checkbox", change: () => load() });
+  const hasRates = may("describe");
   let known = [];
   let rates = new Map();
 
@@ -15,22 +16,22 @@ export async function topics(content, signal) {
     const rows = found.slice(0, 500).map((topic) => [
       h("th", { scope: "row", class: "name" }, h("a", { href: path`#/topics/${topic.name}` }, topic.name)),
       number(topic.partitions), number(topic.replication_factor),
-      bytes(topic.bytes_on_disk), number(rates.get(topic.name)?.records), rate(rates.get(topic.name)?.records_per_second),
+      bytes(topic.bytes_on_disk), ...(hasRates ? [number(rates.get(topic.name)?.records), rate(rates.get(topic.name)?.records_per_second)] : []),
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
-    list.replaceChildren(known.length === 0
-      ? h("p", { class: "quiet" }, "There are no topics yet.")
-      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">On disk", ">Records", ">Records per second"], rows));
+    update(list, known.length === 0
+      ? none("topics")
+      : table(`Topics: ${shown}`, ["Name", ">Partitions", ">Replicas", ">Size on this node", ...(hasRates ? [">Records", ">Records/s"] : [])], rows));
   };
   const load = async () => {
     known = (await ask(`/v1/topics${internal.checked ? "?internal=true" : ""}`, "GET", undefined, signal)).topics;
     show();
   };
-  const create = () => dialog("New topic", [
+  const create = () => dialog("Create topic", [
     field("Name", h("input", { name: "name", required: true, maxlength: 249, pattern: "[a-zA-Z0-9._\\-]+", autocomplete: "off", title: "letters, digits, dots, underscores and hyphens" })),
     field("Partitions", h("input", { name: "partitions", type: "number", min: 1, max: 100000, value: 4, required: true })),
-    field("Replication factor (1 selects the default: 3, or the number of nodes if smaller)", h("input", { name: "replicas", type: "number", min: 1, value: 1, required: true })),
-    field("Settings, one name=value per line", h("textarea", { name: "settings", rows: 3, placeholder: "retention.ms=604800000" })),
+    field("Replication factor", h("input", { name: "replicas", type: "number", min: 1, placeholder: "Default: 3, or the number of nodes if smaller" })),
+    field("Configuration, one name=value per line", h("textarea", { name: "settings", rows: 3, placeholder: "retention.ms=604800000" })),
   ], "Create", async (form) => {
     const name = form.get("name");
     await ask("/v1/topics", "POST", {
@@ -41,15 +42,14 @@ export async function topics(content, signal) {
     location.hash = path`#/topics/${name}`;
   });
   content.append(
-    h("div", { class: "row" }, h("h1", {}, "Topics"), h("button", { class: "main", click: create }, "New topic")),
-    h("div", { class: "row" }, field("Search", search), h("label", { class: "inline" }, internal, "Show internal topics")),
+    heading("Topics", (may("create") || may("create", "topic")) && button("Create topic", create, "main")),
+    h("div", { class: "row" }, field("Filter by name", search), h("label", { class: "inline" }, internal, "Show internal topics")),
     list,
   );
-  await load();
+  await poll(signal, load, 5000);
+  if (!hasRates) return;
   watch("/v1/cluster/rates", signal, (now) => {
     rates = new Map(now.topics.map((topic) => [topic.name, topic]));
-    // Other clients may create or delete topics.
-    if (!internal.checked && now.topics.length && now.topics.length !== known.length) load().catch(() => {});
-    else show();
+    show();
   });
 }

@@ -4,24 +4,34 @@ use ringmain_client::Record;
 
 use crate::query::Query;
 
-/// The substrings that a record must contain. An empty filter matches every record.
+/// The conditions that a record must meet. An empty filter matches every record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Filter {
     key: Option<Vec<u8>>,
+    /// The whole key.
+    key_equals: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
+    /// A substring of the key, the value, or a header's name or value.
+    text: Option<Vec<u8>>,
     /// A header's name, and a substring that its value must contain.
     header: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Filter {
-    /// Builds the filter from the parameters `key`, `value` and `header`.
+    /// Builds the filter from the parameters `key`, `key_equals`, `value`, `text` and `header`.
     pub(super) fn of(query: &Query) -> Self {
         let bytes = |name| query.text(name).map(|text| text.as_bytes().to_vec());
         let header = query.text("header").map(|text| {
             let (name, value) = text.split_once('=').unwrap_or((text, ""));
             (name.as_bytes().to_vec(), value.as_bytes().to_vec())
         });
-        Self { key: bytes("key"), value: bytes("value"), header }
+        Self {
+            key: bytes("key"),
+            key_equals: bytes("key_equals"),
+            value: bytes("value"),
+            text: bytes("text"),
+            header,
+        }
     }
 
     /// Returns whether a record matches all conditions.
@@ -33,7 +43,14 @@ impl Filter {
             let mut headers = record.headers.iter().filter(|(found, _)| found == name);
             headers.any(|(_, value)| contains(value.as_deref().unwrap_or_default(), wanted))
         };
+        let has_text = |wanted: &Vec<u8>| {
+            let headers = record.headers.iter().flat_map(|(name, value)| [Some(&name[..]), value.as_deref()]);
+            let fields = [record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers);
+            fields.flatten().any(|field| contains(field, wanted))
+        };
         holds(record.key.as_deref(), &self.key)
+            && self.key_equals.as_deref().is_none_or(|wanted| record.key.as_deref() == Some(wanted))
+            && self.text.as_ref().is_none_or(has_text)
             && holds(record.value.as_deref(), &self.value)
             && self.header.as_ref().is_none_or(has_header)
     }
@@ -72,6 +89,12 @@ mod tests {
         };
         let query = Query::parse(&format!("/x?{query}").parse().unwrap(), READ).unwrap();
         Filter::of(&query).takes(&record)
+    }
+
+    #[test]
+    fn text_is_found_in_any_field_and_a_null_key_equals_nothing() {
+        assert!(takes("text=coffee") && takes("text=sour") && takes("text=shop"));
+        assert!(!takes("text=tea") && !takes("text=sourceweb") && !takes("key_equals="));
     }
 
     #[test]

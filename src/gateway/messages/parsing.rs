@@ -1,18 +1,16 @@
 //! Parses the records in a request body.
 
 use core::fmt;
-use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use ringmain_admin::documents::Schema;
+use ringmain_admin::record_input::{Content, UnknownFields, present};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-use crate::body::{json_problem, object};
+use crate::body::object;
 use crate::problem::Problem;
 
 /// Maximum number of records in one request.
@@ -96,21 +94,6 @@ struct Record<'a> {
     timestamp_ms: Option<i64>,
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Header<'a> {
-    #[serde(borrow)]
-    name: &'a RawValue,
-    #[serde(borrow, default, deserialize_with = "present")]
-    value: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Base64 {
-    base64: String,
-}
-
 /// The first records of a list. The rest is not kept, since a list may hold millions of empty ones.
 struct BoundedList<'a>(Vec<&'a RawValue>);
 
@@ -139,11 +122,6 @@ impl<'de> Visitor<'de> for ListVisitor {
         }
         Ok(taken)
     }
-}
-
-/// Distinguishes an explicit null from a missing field.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 impl Records {
@@ -262,63 +240,19 @@ impl Records {
 impl Record<'_> {
     fn read(self) -> Result<NewRecord, Problem> {
         let Self { key, value, headers, partition, timestamp_ms } = self;
-        let Some(value) = value else {
-            return Err(Problem::invalid(
-                "a record has a \"value\"; null deletes its key where a topic is compacted",
-            ));
-        };
         if timestamp_ms.is_some_and(|time| time < 0) {
             return Err(Problem::invalid("timestamp_ms is a time since 1970"));
         }
-        Ok(NewRecord {
-            key: key.map(bytes_of).transpose().map_err(|problem| problem.with_location("key"))?.flatten(),
-            value: bytes_of(value).map_err(|problem| problem.with_location("value"))?,
-            headers: headers
-                .map_or(Ok(Vec::new()), headers_of)
-                .map_err(|problem| problem.with_location("headers"))?,
-            partition,
-            timestamp_ms,
-        })
+        let Content { key, value, headers } = Content::parse(key, value, headers, UnknownFields::Reject)
+            .map_err(|error| {
+                if error.is_malformed {
+                    Problem::new(StatusCode::BAD_REQUEST, "malformed_request", error.message)
+                } else {
+                    Problem::invalid(error.message)
+                }
+            })?;
+        Ok(NewRecord { key, value, headers, partition, timestamp_ms })
     }
-}
-
-/// Returns the bytes that a JSON value represents: its text, its decoded base64, or the JSON itself.
-fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, Problem> {
-    let text = raw.get();
-    match text.as_bytes().first() {
-        Some(b'n') => Ok(None),
-        Some(b'"') => {
-            let text: String = serde_json::from_str(text).map_err(|error| json_problem(&error))?;
-            Ok(Some(text.into_bytes()))
-        }
-        _ => match serde_json::from_str(text) {
-            Ok(Base64 { base64 }) => {
-                let bytes = STANDARD.decode(base64.as_bytes());
-                bytes
-                    .map(Some)
-                    .map_err(|error| Problem::invalid(format!("this is not valid base64: {error}")))
-            }
-            Err(_) => Ok(Some(text.as_bytes().to_vec())),
-        },
-    }
-}
-
-type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
-
-/// Parses headers: a list of names and values, as in read responses, or an object.
-fn headers_of(raw: &RawValue) -> Result<Headers, Problem> {
-    let json_problem = |error: serde_json::Error| json_problem(&error);
-    if raw.get().starts_with('{') {
-        let headers: BTreeMap<String, &RawValue> = serde_json::from_str(raw.get()).map_err(json_problem)?;
-        return headers.into_iter().map(|(name, value)| Ok((name.into_bytes(), bytes_of(value)?))).collect();
-    }
-    let headers: Vec<&RawValue> = serde_json::from_str(raw.get()).map_err(json_problem)?;
-    let read = |header: &RawValue| {
-        let Header { name, value } = object(header.get().as_bytes())?;
-        let name = bytes_of(name)?.ok_or_else(|| Problem::invalid("a header has a name"))?;
-        Ok((name, value.map(bytes_of).transpose()?.flatten()))
-    };
-    headers.into_iter().map(read).collect()
 }
 
 #[cfg(test)]
@@ -346,6 +280,7 @@ mod tests {
             Some(r#"{"b": 1.10, "a": 12345678901234567890123}"#)
         );
         assert_eq!(value("[1, 2]").as_deref(), Some("[1, 2]"));
+        assert_eq!(value(r#"["sale"]"#).as_deref(), Some(r#"["sale"]"#), "an array is never base64");
         assert_eq!(value("true").as_deref(), Some("true"));
         assert_eq!(value("null"), None);
     }
@@ -393,6 +328,7 @@ mod tests {
         assert_eq!(headers(r#"[{"name":"a","value":"1"},{"name":"b","value":null}]"#), expected);
         assert_eq!(headers(r#"{"a":1,"b":null}"#), expected);
         assert!(one(r#"{"value":"","headers":[{"value":"1"}]}"#).is_err());
+        assert!(one(r#"{"value":"","headers":[{"name":"a","vlaue":"1"}]}"#).is_err());
     }
 
     #[test]

@@ -46,6 +46,11 @@ pub(crate) const READ: &[Parameter] = &[
         schema: || json!({ "type": "string", "pattern": "^[0-9]{1,9}(,[0-9]{1,9})*$" }),
     },
     Parameter {
+        name: "partition_of",
+        what: "Read only the partition that the default partitioner (murmur2) chooses for this key.",
+        schema: String::schema,
+    },
+    Parameter {
         name: "offset",
         what: "Where to begin: start, end, an offset, or with a minus sign so many records before the end.",
         schema: || json!({ "type": "string", "pattern": "^(start|end|-?[0-9]{1,18})$" }),
@@ -63,11 +68,22 @@ pub(crate) const READ: &[Parameter] = &[
         schema: || json!({ "type": "integer", "minimum": 1, "maximum": LIMIT_MAX }),
     },
     Parameter {
+        name: "scan_limit",
+        what: "Maximum number of records to examine for a response, whether they match or not.",
+        schema: || json!({ "type": "integer", "minimum": 1, "maximum": u32::MAX }),
+    },
+    Parameter {
         name: "wait_ms",
         what: "How long to wait for a record where there is none; up to 30000.",
         schema: || json!({ "type": "integer", "minimum": 0, "maximum": WAIT_MS_MAX }),
     },
     Parameter { name: "key", what: "Only records whose key contains this.", schema: String::schema },
+    Parameter { name: "key_equals", what: "Only records with exactly this key.", schema: String::schema },
+    Parameter {
+        name: "text",
+        what: "Only records whose key, value or headers contain this.",
+        schema: String::schema,
+    },
     Parameter { name: "value", what: "Only records whose value contains this.", schema: String::schema },
     Parameter {
         name: "header",
@@ -100,6 +116,9 @@ pub(crate) struct MessagesDocument {
     /// Each a [`RecordDocument`].
     messages: Vec<Box<RawValue>>,
     next: Vec<PositionDocument>,
+    /// The number of records examined, if the request has a `scan_limit`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scanned: Option<u32>,
 }
 
 impl Schema for MessagesDocument {
@@ -110,6 +129,7 @@ impl Schema for MessagesDocument {
             "properties": {
                 "messages": { "type": "array", "items": RecordDocument::schema() },
                 "next": Vec::<PositionDocument>::schema(),
+                "scanned": u32::schema(),
             },
             "required": ["messages", "next"],
         })
@@ -120,17 +140,20 @@ impl Schema for MessagesDocument {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     records: usize,
+    /// How many more records may be examined.
+    scan: Option<u32>,
     wait: Duration,
 }
 
 impl Limits {
-    /// Parses the parameters `limit` and `wait_ms`.
+    /// Parses the parameters `limit`, `scan_limit` and `wait_ms`.
     ///
     /// # Errors
     /// Returns an error if a value is out of range.
     pub(crate) fn of(query: &Query) -> Result<Self, Problem> {
         Ok(Self {
             records: query.number("limit", 1..=LIMIT_MAX)?.unwrap_or(LIMIT_DEFAULT),
+            scan: query.number("scan_limit", 1..=u32::MAX)?,
             wait: Duration::from_millis(query.number("wait_ms", 0..=WAIT_MS_MAX)?.unwrap_or(0)),
         })
     }
@@ -204,12 +227,12 @@ async fn respond(
     }
     // This reservation lasts until the response is complete; the response then gets its own.
     let mut reservation = app.response_budget.place();
-    let mut messages = Vec::new();
+    let (mut messages, mut left) = (Vec::new(), limits);
     let next = if limits.wait.is_zero() && places.values().all(|reading| reading.next == reading.end) {
         places
     } else {
         let mut scan = Scan::begin(client, &topic, places).await?;
-        messages = collect_records(&app, &mut scan, &filter, limits, &mut reservation).await?;
+        messages = collect_records(&app, &mut scan, &filter, &mut left, &mut reservation).await?;
         scan.places().clone()
     };
     let next = next.iter().map(|(partition, reading)| PositionDocument {
@@ -217,7 +240,8 @@ async fn respond(
         offset: reading.next.get(),
         end_offset: reading.end.get(),
     });
-    Ok(answer(&MessagesDocument { messages, next: next.collect() }))
+    let scanned = limits.scan.zip(left.scan).map(|(limit, left)| limit - left);
+    Ok(answer(&MessagesDocument { messages, next: next.collect(), scanned }))
 }
 
 /// Collects records until the limit, the end or the deadline is reached. Returns their text, because a record would keep its whole fetch in
@@ -226,7 +250,7 @@ async fn collect_records(
     app: &App,
     scan: &mut Scan,
     filter: &Filter,
-    limits: Limits,
+    limits: &mut Limits,
     reservation: &mut Place,
 ) -> Result<Vec<Box<RawValue>>, Problem> {
     let began = traffic::now();
@@ -241,19 +265,19 @@ async fn collect_records(
         let Ok(fetched) = fetched else { return Ok(taken) };
         let mut fetched = fetched?.into_iter();
         while let Some(record) = fetched.next() {
-            if !filter.takes(&record) {
-                continue;
+            if filter.takes(&record) {
+                let text = to_raw_value(&RecordDocument::new(&record)).expect("documents have text for keys");
+                bytes += text.get().len() + 1;
+                if taken.is_empty() {
+                    reservation.extend(bytes)?;
+                } else if bytes > BYTES_MAX || reservation.extend(bytes).is_err() {
+                    scan.rewind_to(&record);
+                    return Ok(taken);
+                }
+                taken.push(text);
             }
-            let text = to_raw_value(&RecordDocument::new(&record)).expect("documents have text for keys");
-            bytes += text.get().len() + 1;
-            if taken.is_empty() {
-                reservation.extend(bytes)?;
-            } else if bytes > BYTES_MAX || reservation.extend(bytes).is_err() {
-                scan.rewind_to(&record);
-                return Ok(taken);
-            }
-            taken.push(text);
-            if taken.len() == limits.records {
+            limits.scan = limits.scan.map(|left| left - 1);
+            if taken.len() == limits.records || limits.scan == Some(0) {
                 // The next matching record may be far ahead.
                 if let Some(resume_after) = fetched.next() {
                     scan.rewind_to(&resume_after);
@@ -301,11 +325,12 @@ mod tests {
             let selection = Selection::of(&query, Start::Beginning).unwrap();
             let mut scan =
                 Scan::begin(client, TOPIC, selection.find(client, TOPIC).await.unwrap()).await.unwrap();
-            let (filter, limits) = (Filter::of(&query), Limits::of(&query).unwrap());
+            let (filter, mut limits) = (Filter::of(&query), Limits::of(&query).unwrap());
             let mut reservation = stand.app.response_budget.place();
             // On a slow host, one call ends at `SCAN_TIMEOUT` with only some of the records.
             while found.len() < FOUND {
-                let more = collect_records(&stand.app, &mut scan, &filter, limits, &mut reservation).await;
+                let more =
+                    collect_records(&stand.app, &mut scan, &filter, &mut limits, &mut reservation).await;
                 let before = found.len();
                 found.extend(more.unwrap());
                 assert!(found.len() > before);
@@ -345,7 +370,8 @@ mod tests {
         let record = to_raw_value("tea").unwrap();
         let counted = envelope_bytes(2) + 2 * (record.get().len() + 1);
         let messages = vec![record.clone(), record];
-        let answer = MessagesDocument { messages, next: vec![position(), position()] };
+        let answer =
+            MessagesDocument { messages, next: vec![position(), position()], scanned: Some(u32::MAX) };
         let text = serde_json::to_string(&answer).unwrap();
         assert!(text.len() <= counted, "{text}");
     }

@@ -7,6 +7,7 @@ use axum::http::StatusCode;
 use ringmain_admin::consumers::unknown_ends;
 use ringmain_client::{Client, Offset, PartitionIndex, Start, TimestampMs};
 use ringmain_wire::ids::PartitionId;
+use ringmain_wire::partitioner::partition_for_key;
 
 use crate::problem::Problem;
 use crate::query::Query;
@@ -19,8 +20,9 @@ const PARTITIONS_MAX: usize = 10_000;
 /// The partitions and start positions that a request selects.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Selection {
-    /// `None` selects all partitions.
+    /// `None` selects the partition of `key`, or else all partitions.
     partitions: Option<Vec<u32>>,
+    key: Option<String>,
     from: From,
 }
 
@@ -40,7 +42,7 @@ pub(super) struct ReadPosition {
 }
 
 impl Selection {
-    /// Parses the parameters `partition`, `offset`, `time_ms` and `after`. `otherwise` is the default start.
+    /// Parses the parameters `partition`, `partition_of`, `offset`, `time_ms` and `after`. `otherwise` is the default start.
     ///
     /// # Errors
     /// Returns an error if the parameters are invalid or conflict.
@@ -63,7 +65,11 @@ impl Selection {
             (start, None, None) | (None, start, None) => From::Everywhere(start.unwrap_or(otherwise)),
             _ => return Err(Problem::invalid("give one of offset, time_ms and after")),
         };
-        Ok(Self { partitions: partitions.transpose()?, from })
+        let key = query.text("partition_of").map(str::to_owned);
+        if key.is_some() && partitions.is_some() {
+            return Err(Problem::invalid("give one of partition and partition_of"));
+        }
+        Ok(Self { partitions: partitions.transpose()?, key, from })
     }
 
     /// Returns whether the request specifies a start position.
@@ -81,18 +87,22 @@ impl Selection {
     /// browsers from reconnecting.
     pub(super) fn resume_after(event: &str) -> Option<Self> {
         let each = offsets_after_event(event)?;
-        Some(Self { partitions: Some(each.keys().copied().collect()), from: From::After(each) })
+        Some(Self { partitions: Some(each.keys().copied().collect()), key: None, from: From::After(each) })
     }
 
     /// Includes partitions added since, from their first record, unless the request names its partitions.
     #[must_use]
     pub(super) fn with_added_partitions(self, query: &Query) -> Self {
-        if query.text("partition").is_some() { self } else { Self { partitions: None, ..self } }
+        if query.text("partition").or(query.text("partition_of")).is_some() {
+            self
+        } else {
+            Self { partitions: None, ..self }
+        }
     }
 
     /// Returns whether all partitions are selected, including future ones.
     pub(super) const fn selects_all(&self) -> bool {
-        self.partitions.is_none()
+        self.partitions.is_none() && self.key.is_none()
     }
 
     /// Resolves the selection to current offsets.
@@ -116,7 +126,10 @@ impl Selection {
             // The topic was recreated, so the client's cached one is gone.
             client.refreshed_topic(topic).await?;
         }
-        let wanted = self.partitions.clone().unwrap_or_else(|| (0..count).collect());
+        let wanted = self.partitions.clone().unwrap_or_else(|| match &self.key {
+            Some(key) => vec![partition_for_key(key.as_bytes(), count).get()],
+            None => (0..count).collect(),
+        });
         if let Some(missing) = wanted.iter().find(|&&partition| partition >= count) {
             let detail =
                 format!("topic {topic:?} has no partition {missing}: it has {count}, counted from 0");
@@ -247,6 +260,8 @@ mod tests {
         assert!(from("after=0:13&offset=7").is_err() && from("after=x").is_err() && from("after=").is_err());
         assert_eq!(selection("partition=3,1").unwrap().partitions, Some(vec![3, 1]));
         assert!(selection("partition=x").is_err());
+        assert!(selection("partition=0&partition_of=a").is_err());
+        assert!(!selection("partition_of=a").unwrap().selects_all());
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Serves `GET /metrics` for Prometheus: the data of `ringmain cluster info`, plus topic, HTTP and process metrics.
+//! Serves `GET /metrics` for Prometheus: the data of `ringmain cluster info --counters`, plus topic, HTTP and process metrics.
 //!
 //! Labels are shards, memory owners, stages, routes, topics, partitions and groups. The number of client-chosen label values is bounded.
 //!

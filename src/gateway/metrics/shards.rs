@@ -1,4 +1,4 @@
-//! Per-shard metrics: everything that `ringmain cluster info` shows.
+//! Per-shard metrics: everything that `ringmain cluster info --counters` shows.
 
 use ringmain_metadata::health::{decode_lag_counter, rollout_waits_for};
 use ringmain_metadata::level::HELD_BACK_PREFIX;

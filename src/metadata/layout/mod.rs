@@ -10,6 +10,8 @@
 
 mod applying;
 #[doc(hidden)]
+pub mod assignment;
+#[doc(hidden)]
 pub mod availability;
 mod change;
 #[doc(hidden)]

@@ -62,7 +62,12 @@ impl ShardHost {
                 return self.state.last_kafka_address(node, listener);
             }
             let (host, port) = self.kafka.advertised_endpoint(listener);
-            host.filter(|_| port > 0).map(|host| (host, port))
+            // Without an advertised host, the other nodes send clients to the bound one, or else to where they reach this node.
+            let site = || self.state.catalog.layout().site(node).map(|site| site.host.as_str());
+            let has_peers = self.state.links.as_ref().is_some_and(|links| links.status().next().is_some());
+            let host =
+                host.or_else(|| self.kafka.bound_host_of(listener).or_else(site).filter(|_| has_peers));
+            host.filter(|host| port > 0 && !host.is_empty()).map(|host| (host, port))
         })
     }
 
@@ -287,6 +292,17 @@ mod tests {
         );
         let problems = host.describe_cluster().problems;
         problems.into_iter().find(|problem| problem.contains("the same address"))
+    }
+
+    #[test]
+    fn a_node_that_advertises_no_host_is_described_with_the_bound_one() {
+        let settings = KafkaSettings {
+            bound_host: Some("127.0.0.5".to_owned()),
+            port: 7311,
+            ..KafkaSettings::default()
+        };
+        let nodes = connected("127.0.0.1").with_kafka(settings).describe_cluster().nodes;
+        assert_eq!(nodes[0].kafka_address, "127.0.0.5:7311");
     }
 
     #[test]

@@ -39,7 +39,8 @@ impl Authorizer<'_> {
         }
         let message = "this node does not know the current users and permissions of its cluster; try again, or ask another node; see \
                        `cluster health`";
-        Some(Refusal { reason: Reason::NotLeader, message: message.to_owned() })
+        let message = self.state.out_of_service_reason().unwrap_or_else(|| message.to_owned());
+        Some(Refusal { reason: Reason::NotLeader, message })
     }
 
     /// Whether a client is refused all records, because their topic may be deleted or the client may have lost its rights.

@@ -13,7 +13,7 @@ use ringmain_access::users::AlterUser;
 use ringmain_metadata::catalog::Change;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Origin, Refusal,
-    outcome_unknown,
+    outcome_unknown, overrides,
 };
 use ringmain_metadata::layout::deciding;
 use ringmain_metadata::level::Level;
@@ -182,7 +182,9 @@ impl ShardHost {
             } else if let Some(peer) = controller {
                 self.forward_command(peer, origin, command, effects);
             } else if due <= latest {
-                self.send_decision(origin, Err(no_controller()), effects);
+                let refusal = no_controller();
+                let message = self.state.out_of_service_reason().unwrap_or(refusal.message);
+                self.send_decision(origin, Err(Refusal { message, ..refusal }), effects);
             } else if let Some(cluster) = &mut self.state.cluster {
                 cluster.forwarded.waiting.push_back((due, origin, command));
             }
@@ -200,6 +202,9 @@ impl ShardHost {
             return self.send_decision(origin, Err(quotas::too_early()), effects);
         }
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
+        if overrides::updates(&command).is_some() && links.version(to.node) < Level::SETTINGS.protocol() {
+            return self.send_decision(origin, Err(overrides::too_early()), effects);
+        }
         if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
             return self.send_decision(origin, Err(deciding::too_early(to.node)), effects);
         }

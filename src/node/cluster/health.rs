@@ -155,7 +155,8 @@ impl ShardHost {
         let shard = self.state.identity.shard;
         let (leaderless, under_replicated) = (self.state.leaderless(), self.state.under_replicated());
         if leaderless > 0 {
-            wrong.push((Condition::Leaderless, format!("shard {shard}: {}", leaderless_message(leaderless))));
+            let message = leaderless_message(leaderless, self.state.unreachable_nodes());
+            wrong.push((Condition::Leaderless, format!("shard {shard}: {message}")));
         }
         if under_replicated > 0 {
             let words = under_replicated_message(under_replicated, &self.state.nodes_behind());

@@ -191,7 +191,10 @@ impl ShardState {
         } else {
             "this node does not reach the controller of its cluster, and may not know all topics; see `cluster health`"
         };
-        self.may_lack_topics().then(|| Refusal { reason: Reason::NotLeader, message: message.to_owned() })
+        self.may_lack_topics().then(|| Refusal {
+            reason: Reason::NotLeader,
+            message: self.out_of_service_reason().unwrap_or_else(|| message.to_owned()),
+        })
     }
 
     /// Whether this node has peers but is not in a cluster with them yet.

@@ -43,6 +43,7 @@ mod remote_reads;
 mod replica_status;
 mod replication;
 pub(crate) mod rollout;
+pub(crate) mod shard_status;
 mod stale_directory;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -227,6 +228,8 @@ impl ShardHost {
             Kind::Replicas => self.handle_replicas_report(frame),
             Kind::AskHeat => self.handle_heat_query(from, frame),
             Kind::HeatTold => self.handle_heat_report(frame),
+            Kind::StatusRequest => shard_status::handle_request(self, from, frame),
+            Kind::StatusResponse => shard_status::handle_response(self, frame),
             Kind::PaceTold => handle_peer_throttle_rate(self, now.mono, from, frame),
             Kind::SyncReport => cluster.watch.reports.handle_report(now.mono, from, frame),
             Kind::Clock => self.state.handle_clock(now, from, frame),

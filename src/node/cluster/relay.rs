@@ -10,6 +10,7 @@ use ringmain_peer::Peer;
 use ringmain_shard::time::Mono;
 use ringmain_wire::native::cluster::PartitionReplicas;
 use ringmain_wire::native::hot::ShardHeat;
+use ringmain_wire::peer::ShardStatus;
 
 use super::remote::{RemoteRequest, requesting_shard_of};
 use crate::host::ShardHost;
@@ -42,6 +43,8 @@ pub enum Relayed {
     Group(Bytes),
     /// A shard's busiest partitions.
     Heat(ShardHeat),
+    /// What a shard stores and leads.
+    Status(Box<ShardStatus>),
 }
 
 impl ShardHost {
@@ -99,11 +102,13 @@ impl ShardHost {
             Relayed::Replicas(partitions) => self.complete_replicas_query(request, partitions),
             Relayed::Group(frame) => self.complete_forwarded_group_request(request, frame),
             Relayed::Heat(heat) => self.complete_heat_query(request, Some(heat)),
+            Relayed::Status(status) => super::shard_status::complete(self, request, Some(status)),
             Relayed::Unanswered => {
                 // Treat it as an empty response. The number matches only one of these kinds.
                 self.complete_replicas_query(request, Vec::new());
                 self.complete_forwarded_group_request(request, Bytes::new());
                 self.complete_heat_query(request, None);
+                super::shard_status::complete(self, request, None);
             }
         }
     }

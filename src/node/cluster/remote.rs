@@ -38,6 +38,8 @@ pub(crate) enum RemoteRequest {
     Replicas(RequestNumber),
     /// A query for a shard's busiest partitions, for a client's request.
     Heat(RequestNumber),
+    /// A query for what a shard stores and leads, for a client's request.
+    Status(RequestNumber),
     /// A read of records that have no local replica.
     Read(Place),
     /// A query for a partition's high watermark. Nothing waits for it; it is tracked only to avoid duplicates.
@@ -156,7 +158,10 @@ impl RemoteRequests {
         let is_awaited = |request: &RemoteRequest| {
             !matches!(
                 request,
-                RemoteRequest::Watermark(_) | RemoteRequest::Replicas(_) | RemoteRequest::Heat(_)
+                RemoteRequest::Watermark(_)
+                    | RemoteRequest::Replicas(_)
+                    | RemoteRequest::Heat(_)
+                    | RemoteRequest::Status(_)
             )
         };
         self.open.values().filter(move |(.., request)| is_awaited(request)).map(|&(to, ..)| to)
@@ -225,6 +230,7 @@ impl ShardHost {
                 self.handle_report(request, ShardReport::Replicas(Vec::new()));
             }
             RemoteRequest::Heat(request) => self.handle_report(request, ShardReport::Heat(None)),
+            RemoteRequest::Status(request) => self.handle_report(request, ShardReport::Status(None)),
             RemoteRequest::Read(place) => self.fail_remote_read(number, place, effects),
             RemoteRequest::Watermark(partition) => {
                 if let Some(cluster) = &mut self.state.cluster {

@@ -24,9 +24,7 @@ const ABANDONED_MESSAGE: &str = "the cluster has gone on without the data direct
 impl ShardHost {
     /// Describes for operators why the cluster has continued without this node's data, if it has.
     pub(super) fn abandonment_problem(&self) -> Option<String> {
-        self.rollback_problem()
-            .or_else(|| self.state.dismissed_problem())
-            .or_else(|| self.state.is_given_up().then(|| ABANDONED_MESSAGE.to_owned()))
+        self.rollback_problem().or_else(|| self.state.out_of_service_reason())
     }
 
     /// On shard 0: abandons this node's data if the controller's log lacks changes that were committed, and so are applied here. Returns
@@ -71,6 +69,11 @@ impl ShardHost {
 }
 
 impl ShardState {
+    /// Returns why this node has discarded its metadata for good, if it has. That is more useful to a client than what the node lacks.
+    pub(crate) fn out_of_service_reason(&self) -> Option<String> {
+        self.dismissed_problem().or_else(|| self.is_given_up().then(|| ABANDONED_MESSAGE.to_owned()))
+    }
+
     /// Whether the cluster has continued without this node's data.
     pub(crate) fn is_given_up(&self) -> bool {
         self.cluster.as_ref().is_some_and(|cluster| cluster.is_given_up)

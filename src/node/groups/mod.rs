@@ -299,7 +299,9 @@ impl ShardHost {
             };
             self.groups.topic_changes.push((deleted, at));
         }
-        let change = match change {
+        let added = self.state.catalog.assigned_addition(change);
+        let added = added.map(|(id, partitions, _)| Change::AddPartitions { id, partitions });
+        let change = match added.as_ref().unwrap_or(change) {
             Change::AlterTopic { .. } => match StorageChange::of_change(change) {
                 Some(StorageChange::Reveal { id, name }) => {
                     // If the name was used in between, later coordinators would take the topic's new offsets for stale ones.

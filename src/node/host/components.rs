@@ -35,6 +35,7 @@ use crate::host::frame_budget::FrameBudget;
 use crate::metadata::partition_removal::Leaving;
 use crate::metadata::partition_updates::PendingAdjustments;
 use crate::metadata::producer_ids::ProducerIds;
+use crate::metadata::runtime_settings::RuntimeSettings;
 use crate::queues::Queues;
 
 /// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.
@@ -51,6 +52,7 @@ pub(crate) struct ShardState {
     pub(crate) cluster: Option<Cluster>,
     pub(crate) growth: Growth,
     pub(crate) drivers: Drivers,
+    pub(crate) settings: RuntimeSettings,
     /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,

@@ -52,6 +52,7 @@ impl ShardHost {
     /// Sets the rate, in bytes per second, at which old records are read for replicas on other nodes.
     #[must_use]
     pub fn with_catch_up_rate(mut self, bytes_per_second: u64) -> Self {
+        self.state.settings.catch_up_rate = bytes_per_second;
         if let Some(cluster) = &mut self.state.cluster {
             cluster.replicas.set_catch_up_rate(bytes_per_second);
         }

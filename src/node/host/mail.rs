@@ -13,6 +13,7 @@ use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{ShardStages, ShardStats};
+use ringmain_wire::peer::ShardStatus;
 
 use crate::data::fetch_messages::FetchMail;
 use crate::data::partition_tasks::{PartitionTask, TaskResult};
@@ -73,6 +74,12 @@ pub enum Question {
         /// Do not query other nodes.
         this_node_only: bool,
     },
+    /// What the shard stores and leads.
+    #[doc(hidden)]
+    Status {
+        /// The client wants the sizes of all partitions.
+        all_sizes: bool,
+    },
 }
 
 /// A shard's response to a query about its state.
@@ -100,6 +107,9 @@ pub enum ShardReport {
     Drain(Box<DrainResponse>, bool),
     /// The response to [`Question::Heat`]; `None` for a shard of another node that did not respond.
     Heat(Option<ShardHeat>),
+    /// The response to [`Question::Status`]; `None` for a shard of another node that did not respond.
+    #[doc(hidden)]
+    Status(Option<Box<ShardStatus>>),
 }
 
 /// The state of the metadata log.

@@ -51,6 +51,8 @@ use std::time::Duration;
 
 pub use self::node_info::set_keyring;
 pub use crate::metadata::first_user::set_first_user;
+use crate::metadata::runtime_settings::RuntimeSettings;
+pub use crate::metadata::runtime_settings::{LogControl, restore_runtime_settings};
 pub use crate::metadata::trash::enable_trash;
 use ringmain_access::wrong_port::WrongPorts;
 use ringmain_metadata::catalog::Catalog;
@@ -233,6 +235,7 @@ impl ShardHost {
             },
             state: ShardState {
                 leader_epoch: store.leader_epoch,
+                settings: RuntimeSettings::new(store.upkeep.scrub_bytes_per_second),
                 store: Store::new(store, partitions),
                 growth: Growth::new(&catalog),
                 catalog,

@@ -60,6 +60,18 @@ impl<'a> AclEvaluator<'a> {
         !self.is_strict() || self.allows(from, operation, resource)
     }
 
+    /// Whether ACLs are enforced for the client.
+    pub(crate) fn restricts(self, from: &Requester) -> bool {
+        self.is_strict() && !self.is_super_user(caller(from), from.roles.is_some())
+    }
+
+    /// Whether the client may perform an operation on at least one resource of a kind. Does not log a denial.
+    pub(crate) fn grants_anywhere(self, from: &Requester, operation: Operation, kind: Kind) -> bool {
+        let roles = from.roles.as_deref().unwrap_or_default();
+        !self.restricts(from)
+            || self.catalog.permissions().allow_anywhere_with_roles(caller(from), roles, operation, kind)
+    }
+
     /// Whether a caller that is not connected to this shard may perform an operation. Does not log a denial.
     pub(crate) fn grants_to(
         self,

@@ -10,6 +10,7 @@ use ringmain_wire::native::drain::DrainResponse;
 use ringmain_wire::native::hot::ShardHeat;
 use ringmain_wire::native::layout::{LayoutResponse, RecoverResponse};
 use ringmain_wire::native::messages::{Counter, MemoryUse, ShardStages, ShardStats};
+use ringmain_wire::peer::ShardStatus;
 
 use super::ShardHost;
 use super::mail::{Mail, MetadataLog, Question, RequestNumber, ShardReport};
@@ -18,6 +19,7 @@ use super::protocol::Flow;
 use super::reply::{Reply, ResponseContext};
 use super::requester::Requester;
 use super::requests::Waiting;
+use crate::cluster::shard_status;
 use crate::cluster::{drain, rollout};
 use crate::host::components::{Clients, ShardState};
 use crate::host::reply::Response;
@@ -47,6 +49,7 @@ pub(crate) struct ShardReports {
     pub(crate) loss: Box<RecoverResponse>,
     pub(crate) drain: Box<DrainResponse>,
     pub(crate) heat: Vec<ShardHeat>,
+    pub(crate) status: Vec<ShardStatus>,
 }
 
 /// Totals computed in one pass over all partitions.
@@ -99,6 +102,7 @@ impl ShardHost {
             Question::Replicas(topic) => self.query_remote_replicas(number, topic),
             Question::Quorum => self.query_remote_replicas(number, TopicId::METADATA),
             Question::Heat { this_node_only: false } => self.query_remote_heat(number),
+            Question::Status { .. } => shard_status::query(self, number),
             _ => 0,
         };
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -135,6 +139,7 @@ impl ShardHost {
             ShardReport::Drivers(drivers) => gather.reports.drivers = drivers,
             ShardReport::Sizes(sizes) => gather.reports.sizes.extend(sizes),
             ShardReport::Heat(heat) => gather.reports.heat.extend(heat),
+            ShardReport::Status(status) => gather.reports.status.extend(status.map(|status| *status)),
             ShardReport::Quorum(log) => gather.reports.metadata = log,
             ShardReport::Layout(layout) => gather.reports.layout = layout,
             ShardReport::Loss(mut loss, is_first) => {
@@ -167,6 +172,7 @@ impl ShardHost {
         match request {
             Question::Stats => ShardReport::Stats(self.local_stats()),
             Question::Heat { .. } => ShardReport::Heat(Some(local_heat(self))),
+            Question::Status { .. } => ShardReport::Status(Some(Box::new(shard_status::local(self)))),
             Question::Sizes => ShardReport::Sizes(self.state.sizes()),
             Question::Stages => {
                 ShardReport::Stages(self.stages.tell(self.state.identity.shard, self.state.store.stages()))
@@ -332,7 +338,7 @@ impl ShardHost {
 }
 
 impl ShardState {
-    fn sizes(&self) -> Vec<(PartitionId, u64)> {
+    pub(crate) fn sizes(&self) -> Vec<(PartitionId, u64)> {
         let size = |partition: &Partition| {
             let unsettled = partition.tail().from(partition.flushed_end());
             let unsettled: usize = unsettled.map(|batch| batch.bytes.len()).sum();

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use ringmain_metadata::controller::{Command, Decision};
-use ringmain_metadata::layout::deciding::{MOVES_MAX, MoveError, check_move};
+use ringmain_metadata::layout::deciding::{MOVES_MAX, check_move};
 use ringmain_metadata::layout::{LayoutChange, Move};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
@@ -89,23 +89,8 @@ fn requested_move(
         return Ok(Move { partition, nodes: None });
     }
     check_move(&state.catalog, partition, &nodes).map_err(|problem| {
-        let broker = |node: NodeId| node.get().cast_signed();
-        let message = match problem {
-            MoveError::Nowhere => {
-                "The manual partition assignment includes an empty replica list.".to_owned()
-            }
-            MoveError::Twice(node) => format!(
-                "The manual partition assignment includes the broker {} more than once.",
-                broker(node)
-            ),
-            MoveError::NotMember(node) => {
-                format!(
-                    "The manual partition assignment includes broker {}, but no such broker is registered.",
-                    broker(node)
-                )
-            }
-            problem => format!("The partition is not moved: {}.", problem.words()),
-        };
+        let message = super::assignment::replica_list_message(&problem)
+            .unwrap_or_else(|| format!("The partition is not moved: {}.", problem.words()));
         Refused::new(KafkaError::InvalidReplicaAssignment, message)
     })?;
     let before = state.catalog.target(partition).len();

@@ -12,9 +12,9 @@ use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::peer::ListChange;
 
+use super::broker_configs;
 use super::describe_configs::{BROKER, GROUP, TOPIC, acl_resource_of};
 use super::errors::{Refused, code_of_decision};
-use super::throttles;
 use ringmain_metadata::config_descriptions::{
     DescribedSetting, Kind, default_of, describe_topic, is_known, read_value,
 };
@@ -62,8 +62,8 @@ pub(super) struct Changing(Vec<AlteredResource>);
 struct AlteredResource {
     kind: i8,
     name: String,
-    /// The command for the controller, or `None` if there is nothing to change.
-    wanted: Result<Option<Command>, Refused>,
+    /// The commands for the controller; none if there is nothing to change.
+    wanted: Result<Vec<Command>, Refused>,
 }
 
 impl Changing {
@@ -93,12 +93,12 @@ impl Changing {
                     return Ok(change);
                 }
                 // Validate-only requests never reach the controller.
-                let checked = match change {
-                    Some(Command::Alter(change)) => check_alter(catalog, &change),
+                let checked = match change.as_slice() {
+                    [Command::Alter(change)] if wanted.kind != BROKER => check_alter(catalog, change),
                     _ => Ok(()),
                 };
                 checked
-                    .map(|()| None)
+                    .map(|()| Vec::new())
                     .map_err(|refusal| refuse(code_of_decision(refusal.reason), refusal.message))
             });
             AlteredResource { kind: wanted.kind, name: wanted.name.to_owned(), wanted: checked }
@@ -117,7 +117,7 @@ impl Changing {
 
     /// Returns the commands to send to the controller.
     pub(super) fn commands<C: FromIterator<Command>>(&self) -> C {
-        self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()?.clone()).collect()
+        self.0.iter().filter_map(|resource| resource.wanted.as_ref().ok()).flatten().cloned().collect()
     }
 
     /// Returns the result for each resource, given the controller's decisions.
@@ -126,10 +126,11 @@ impl Changing {
         let response = |AlteredResource { kind, name, wanted }: &AlteredResource| {
             let problem = match wanted {
                 Err(refused) => Some((refused.code, refused.message.clone())),
-                Ok(None) => None,
-                Ok(Some(_)) => {
-                    let decision = decisions.next().expect("each command gets a decision");
-                    decision.err().map(|refusal| (code_of_decision(refusal.reason), refusal.message))
+                Ok(commands) => {
+                    let own: Vec<Decision> = decisions.by_ref().take(commands.len()).collect();
+                    own.into_iter()
+                        .find_map(Result::err)
+                        .map(|refusal| (code_of_decision(refusal.reason), refusal.message))
                 }
             };
             let (error_code, message) = problem.unzip();
@@ -145,7 +146,7 @@ impl Changing {
 }
 
 impl Wanted<'_> {
-    fn change(&self, catalog: &Catalog) -> Result<Option<Command>, Refused> {
+    fn change(&self, catalog: &Catalog) -> Result<Vec<Command>, Refused> {
         let alter = match self.kind {
             TOPIC => {
                 let message = || format!("The topic '{}' does not exist.", self.name);
@@ -155,11 +156,11 @@ impl Wanted<'_> {
             GROUP => self.change_group(catalog),
             BROKER => {
                 self.check()?;
-                return throttles::change(self).map(|change| Some(Command::Layout(change)));
+                return broker_configs::commands(catalog, self);
             }
             kind => Err(refuse(KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
         };
-        Ok(alter?.map(Command::Alter))
+        Ok(alter?.map(Command::Alter).into_iter().collect())
     }
 
     /// Builds the change to a topic. The controller computes the resulting settings, because the local ones may be stale.

@@ -11,18 +11,19 @@ use ringmain_wire::kafka::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
 };
 
+use super::assignment;
 use super::errors::admit_topic;
 use super::errors::map_unknown_topic;
 use super::errors::{Refused, code_of_decision};
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
-use super::settings::kafka_node_id;
 use super::topics::duplicates;
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
 use crate::host::components::ShardState;
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
+use crate::metadata::assignment::validate;
 
 /// From this version on, clients understand the error for an exceeded quota (KIP-599).
 const VERSION_OF_QUOTAS: i16 = 3;
@@ -30,7 +31,7 @@ const VERSION_OF_QUOTAS: i16 = 3;
 /// The topics that are to get more partitions, in request order.
 #[derive(Debug)]
 pub(super) struct PartitionIncreases {
-    topics: Vec<(String, Result<u32, Refused>)>,
+    topics: Vec<(String, Result<AddPartitions, Refused>)>,
     /// The request is only validated, so there are no decisions.
     validate_only: bool,
 }
@@ -58,16 +59,18 @@ pub(super) fn kafka_create_partitions(
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut raising = PartitionIncreases { topics: topics.map(wanted).collect(), validate_only };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
-    let command = |(name, wanted): &mut (String, Result<u32, _>)| {
-        let command = |partitions| Command::AddPartitions(AddPartitions { name: name.clone(), partitions });
-        admit_topic(&host.state, &mut mutations, wanted, command)
+    let command = |(_, wanted): &mut (String, Result<AddPartitions, _>)| {
+        admit_topic(&host.state, &mut mutations, wanted, Command::AddPartitions)
     };
     let commands = raising.topics.iter_mut().filter(|_| !validate_only).filter_map(command).collect();
     let form = asked.keep(SavedRequest::CreatePartitions(raising));
     Ok(host.submit_mutations(asked.from, form, commands, &mutations, effects))
 }
 
-fn requested_partitions(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -> Result<u32, Refused> {
+fn requested_partitions(
+    state: &ShardState,
+    topic: &CreatePartitionsTopic<'_>,
+) -> Result<AddPartitions, Refused> {
     let Some(known) = state.catalog.by_name(topic.name) else {
         let message = "This server does not host this topic-partition.";
         return Err(Refused::new(KafkaError::UnknownTopicOrPartition, message));
@@ -88,24 +91,19 @@ fn requested_partitions(state: &ShardState, topic: &CreatePartitionsTopic<'_>) -
         let message = format!("A topic has at most {PARTITIONS_MAX} partitions.");
         return Err(Refused::new(KafkaError::InvalidPartitions, message));
     }
-    if let Some(assignments) = &topic.assignments {
-        let this = kafka_node_id(state);
-        let added = (wanted - known.partitions) as usize;
-        if assignments.len() != added || assignments.iter().any(|placed| placed.broker_ids != [this]) {
-            let message = format!(
-                "The manual assignment places {} partition(s) where {added} are added, or others than broker {this}.",
-                assignments.len()
-            );
-            return Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
-        }
-    }
-    Ok(wanted)
+    let Some(assignments) = &topic.assignments else {
+        return Ok(AddPartitions::new(topic.name, wanted, None));
+    };
+    let assigned = assignment::of_brokers(assignments.iter().map(|assigned| &assigned.broker_ids));
+    let assigned =
+        validate(state, assigned, Some(known), wanted).map_err(|error| assignment::refuse(state, error))?;
+    Ok(AddPartitions::new(topic.name, wanted, assigned.as_ref()))
 }
 
 impl PartitionIncreases {
     pub(super) fn response(&self, decisions: Vec<Decision>) -> CreatePartitionsResponse<'_> {
         let mut decisions = decisions.into_iter();
-        let result = |(name, wanted): &'_ (String, Result<u32, Refused>)| {
+        let result = |(name, wanted): &'_ (String, Result<AddPartitions, Refused>)| {
             let refused = match wanted {
                 Err(refused) => Some((refused.code, refused.message.clone())),
                 Ok(_) if self.validate_only => None,

@@ -9,6 +9,7 @@ use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::controller::{
     Command, CreateTopic, Decided, Decision, NAME_BYTES_MAX, REPLICATION_FACTOR_DEFAULT, check_name,
 };
+use ringmain_metadata::layout::assignment::Assignment;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
@@ -18,12 +19,12 @@ use ringmain_wire::kafka::create_topics::{
 use ringmain_wire::kafka::{Elements, ErrorCode as KafkaError, Written};
 use ringmain_wire::native::messages::ConfigEntry;
 
+use super::assignment;
 use super::errors::admit_topic;
 use super::errors::{Refused, code_of_decision};
 use super::long_lists::LongList;
 use super::needs::is_topic_permitted;
 use super::response_context::SavedRequest;
-use super::settings::kafka_node_id;
 use super::topics::{NO_TOPIC, duplicates};
 use super::{Closing, IncomingRequest};
 use crate::host::ShardHost;
@@ -32,6 +33,7 @@ use crate::host::kafka_settings::KafkaSettings;
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
+use crate::metadata::assignment::validate;
 use ringmain_metadata::config_descriptions::{DescribedSetting, describe_topic, is_known, read_value};
 
 /// Maximum number of topics per request, since each result lists all of the topic's settings.
@@ -95,16 +97,20 @@ fn requested_topic(
         return Err(Refused::new(KafkaError::InvalidTopic, invalid_name(topic.name)));
     }
     let nodes = i16::try_from(state.catalog.staying().count()).unwrap_or(i16::MAX).max(1);
-    let (partitions, replication_factor) = if topic.assignments.is_empty() {
+    let (partitions, replication_factor, assigned) = if topic.assignments.is_empty() {
         let partitions = match topic.num_partitions {
             -1 => kafka.partitions,
             partitions => u32::try_from(partitions).unwrap_or(0),
         };
         let default = nodes.min(REPLICATION_FACTOR_DEFAULT.cast_signed());
         let replication_factor = Some(topic.replication_factor).filter(|&factor| factor != -1);
-        (partitions, replication_factor.unwrap_or(default))
+        (partitions, replication_factor.unwrap_or(default), None)
     } else {
-        (partitions_assigned(state, topic)?, 1)
+        let assigned = requested_assignment(topic)?;
+        let (partitions, replicas) = (assigned.partitions(), assigned.replication_factor().cast_signed());
+        let assigned =
+            validate(state, assigned, None, partitions).map_err(|error| assignment::refuse(state, error))?;
+        (partitions, replicas, assigned)
     };
     if partitions == 0 {
         let message = "Number of partitions was set to an invalid non-positive value.";
@@ -140,36 +146,30 @@ fn requested_topic(
         name: topic.name.to_owned(),
         partitions,
         replication_factor: replication_factor.cast_unsigned(),
-        configs: configs.into_iter().map(config).collect(),
+        configs: configs.into_iter().map(config).chain(assigned.as_ref().map(Assignment::to_entry)).collect(),
         validate_only,
     })
 }
 
-/// Returns the number of partitions in a manual assignment. Allowed only on a single node: a cluster places partitions itself.
-fn partitions_assigned(state: &ShardState, topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
+/// Returns a topic's manual assignment, ordered by partition.
+fn requested_assignment(topic: &CreatableTopic<'_>) -> Result<Assignment, Refused> {
     let refuse = |message: &str| Err(Refused::new(KafkaError::InvalidReplicaAssignment, message));
     if topic.num_partitions != -1 || topic.replication_factor != -1 {
-        let message = "A manual partition assignment was specified, but numPartitions or replicationFactor was not set to -1.";
+        let field = if topic.replication_factor == -1 { "numPartitions" } else { "replication factor" };
+        let message = format!("A manual partition assignment was specified, but {field} was not set to -1.");
         return Err(Refused::new(KafkaError::InvalidRequest, message));
     }
-    let this = kafka_node_id(state);
-    if state.catalog.members().len() > 1 {
-        return refuse(
-            "This cluster places partitions itself; give their number and the replication factor.",
-        );
+    let mut partitions = BTreeMap::new();
+    for assigned in &topic.assignments {
+        let index = assigned.partition_index;
+        if partitions.insert(index, &assigned.broker_ids).is_some() {
+            return refuse(&format!("Found multiple manual partition assignments for partition {index}"));
+        }
     }
-    if topic.assignments.iter().any(|assignment| assignment.broker_ids != [this]) {
-        return refuse(&format!(
-            "The manual partition assignment names other brokers than {this}, the only one."
-        ));
-    }
-    let mut indexes: Vec<i32> =
-        topic.assignments.iter().map(|assignment| assignment.partition_index).collect();
-    indexes.sort_unstable();
-    if indexes.iter().zip(0..).any(|(&index, place)| index != place) {
+    if partitions.keys().zip(0..).any(|(&index, expected)| index != expected) {
         return refuse("partitions should be a consecutive 0-based integer sequence");
     }
-    Ok(u32::try_from(indexes.len()).unwrap_or(0))
+    Ok(assignment::of_brokers(partitions.into_values()))
 }
 
 /// Returns Kafka's error message for an invalid topic name.
@@ -337,6 +337,27 @@ mod tests {
         assert_eq!(ask(&mut client, topics, false), expected);
         assert_eq!(ask(&mut client, vec![topic("a", 1, 1)], false), [(KafkaError::TopicAlreadyExists, -1)]);
         assert_eq!(client.node.shard(1).catalog().topics().count(), 2, "every shard knows");
+    }
+
+    #[test]
+    fn invalid_assignments_get_kafkas_messages() {
+        let mut client = Client::new(1);
+        for (partition_index, broker_ids, ending) in [
+            (1, vec![], "includes an empty replica list."),
+            (1, vec![1, 1], "includes the broker 1 more than once."),
+            (1, vec![-1], "includes broker -1, but no such broker is registered."),
+            (0, vec![1], "assignments for partition 0"),
+            (2, vec![1], "0-based integer sequence"),
+        ] {
+            let first = CreatableReplicaAssignment { partition_index: 0, broker_ids: vec![1] };
+            let assignments = vec![first, CreatableReplicaAssignment { partition_index, broker_ids }];
+            let topics = vec![CreatableTopic { assignments, ..topic("a", -1, -1) }];
+            let answer = client.ask(&CreateTopicsRequest { topics, ..Default::default() });
+            let response: CreateTopicsResponse<'_> = answer.read();
+            let result = response.topics.iter().next().unwrap();
+            assert_eq!(result.error_code, KafkaError::InvalidReplicaAssignment);
+            assert!(result.error_message.as_ref().unwrap().ends_with(ending), "{result:?}");
+        }
     }
 
     #[test]

@@ -23,7 +23,7 @@ use super::long_lists::respond_with_list;
 use super::needs::RequiredAcls;
 use super::needs::has_required_acls;
 use super::settings::kafka_node_id;
-use super::{Closing, IncomingRequest, throttles};
+use super::{Closing, IncomingRequest, broker_configs};
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 use crate::host::permissions::internal_topics::is_setting_visible;
@@ -160,7 +160,7 @@ fn visible_settings<'a>(
             },
         },
         // The cluster-wide defaults.
-        BROKER if name.is_empty() => Ok(throttles::told(&host.state.catalog, None).collect()),
+        BROKER if name.is_empty() => Ok(broker_configs::describe(&host.state.catalog, None).collect()),
         GROUP if name.is_empty() => {
             Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
         }
@@ -172,10 +172,10 @@ fn visible_settings<'a>(
             Ok(reported.collect())
         }
         BROKER if name == kafka_node_id(&host.state).to_string() => {
-            let throttles = throttles::told(&host.state.catalog, Some(host.state.identity.node));
+            let dynamic = broker_configs::describe(&host.state.catalog, Some(host.state.identity.node));
             Ok(config_descriptions::describe_broker(startup_settings(host, from))
                 .into_iter()
-                .chain(throttles)
+                .chain(dynamic)
                 .collect())
         }
         BROKER => {

@@ -9,6 +9,8 @@ mod alter_configs;
 mod alter_partition_reassignments;
 mod alter_replica_log_dirs;
 mod api_versions;
+mod assignment;
+mod broker_configs;
 mod brokers;
 pub(crate) mod chunked_produce;
 mod client_authorizer;

@@ -1,4 +1,4 @@
-//! The broker settings that can be changed at runtime: throttle rates for reassignments.
+//! The throttle rates for reassignments, as broker settings.
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::layout::{LayoutChange, Rate};
@@ -7,7 +7,7 @@ use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::config_changes::{Change, Wanted};
 use super::errors::Refused;
-use ringmain_metadata::config_descriptions::{DescribedSetting, Source};
+use ringmain_metadata::config_descriptions::{DescribedSetting, Kind, Source};
 
 const KEYS: [(&str, Rate, &str); 3] = [
     (
@@ -37,20 +37,20 @@ pub(super) fn told(
             .and_then(|node| catalog.layout().rate(Some(node), rate))
             .map(|own| (own, Source::DynamicBroker));
         let (value, source) = own.or_else(|| Some((catalog.layout().rate(None, rate)?, Source::Cluster)))?;
-        Some(DescribedSetting::dynamic(key, value, source, about))
+        Some(DescribedSetting::dynamic(key, value.to_string(), Kind::Long, source, about))
     })
 }
 
-/// Converts the requested changes of a broker's throttle rates to a layout change.
-pub(super) fn change(wanted: &Wanted<'_>) -> Result<LayoutChange, Refused> {
+pub(super) fn is_throttle(key: &str) -> bool {
+    KEYS.iter().any(|(known, ..)| *known == key)
+}
+
+/// Converts the requested changes of a broker's throttle rates, if there are any, to a layout change.
+pub(super) fn change(wanted: &Wanted<'_>, node: Option<NodeId>) -> Result<Option<LayoutChange>, Refused> {
     let invalid = |message: String| Refused::new(KafkaError::InvalidRequest, message);
     let mut rates: Vec<(Rate, Option<u64>)> = Vec::new();
     for &(key, change) in &wanted.changes {
-        let Some((_, rate, _)) = KEYS.into_iter().find(|(known, ..)| *known == key) else {
-            let message =
-                "Broker settings are fixed at startup; change the broker's configuration and restart it.";
-            return Err(invalid(message.to_owned()));
-        };
+        let Some((_, rate, _)) = KEYS.into_iter().find(|(known, ..)| *known == key) else { continue };
         let bytes = match change {
             Change::Unset => None,
             Change::Set(value) => {
@@ -75,8 +75,5 @@ pub(super) fn change(wanted: &Wanted<'_>) -> Result<LayoutChange, Refused> {
             rates.push((rate, None));
         }
     }
-    let node = Some(wanted.name).filter(|name| !name.is_empty()).map(str::parse).transpose();
-    let node =
-        node.map_err(|_| invalid(format!("Node id must be an integer, but it is: {}", wanted.name)))?;
-    Ok(LayoutChange::Rates { node: node.map(NodeId), rates })
+    Ok((!rates.is_empty()).then_some(LayoutChange::Rates { node, rates }))
 }

@@ -2,6 +2,7 @@
 //!
 //! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions.
 
+pub(crate) mod assignment;
 pub(crate) mod first_user;
 pub(crate) mod levels;
 pub(crate) mod messages;
@@ -9,5 +10,6 @@ pub(crate) mod partition_removal;
 pub(crate) mod partition_updates;
 pub(crate) mod producer_ids;
 pub(crate) mod revocation;
+pub(crate) mod runtime_settings;
 pub(crate) mod topics;
 pub(crate) mod trash;

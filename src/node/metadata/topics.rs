@@ -232,6 +232,7 @@ impl ShardHost {
         trash::end_waiting_fetches(self, change, effects);
         self.data.queues.note_moved();
         self.state.require_catalog_level();
+        super::runtime_settings::apply(&mut self.state);
         crate::tier::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);

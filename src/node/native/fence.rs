@@ -26,9 +26,13 @@ pub(super) fn fence_native(
     match api {
         // A cluster without a majority must be diagnosable and recoverable. The last known users and ACLs decide who may do that.
         Api::Hello | Api::Vouch | Api::CheckPassword => return false,
-        Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::Layout if may_diagnose => {
+        Api::Stats | Api::Stages | Api::Drivers | Api::DescribeCluster | Api::ClusterStatus | Api::Layout
+            if may_diagnose =>
+        {
             return false;
         }
+        // The console needs this before it shows any page.
+        Api::AuthorizedOperations if may_diagnose => return false,
         // A node without authentication may be about to learn that its cluster has it, and clients do not retry after being told that it is
         // off.
         Api::Login if !host.authorizer().judge().is_authentication_off() => return false,

@@ -46,7 +46,9 @@ pub(super) fn native_login(
         }
         Ok(Step::Check(_)) => unreachable!("nobody shows his password here"),
         Err(refusal) => {
-            let (code, problem) = told(refusal);
+            let reason = context.state.out_of_service_reason();
+            let (code, problem) =
+                reason.as_deref().map_or(told(refusal), |reason| (ErrorCode::NotLeader, reason));
             refuse(context.clients, from, header.api, header.correlation, code, problem);
             context.clients.connections.entry(from.connection).and_modify(Connection::close);
             Flow::Next

@@ -20,7 +20,9 @@ mod queues;
 mod quotas;
 mod registry;
 mod response;
+mod settings;
 mod stats;
+mod status;
 mod storage;
 mod topics;
 mod transactions;
@@ -55,7 +57,7 @@ use crate::native::list_offsets::native_list_offsets;
 use crate::native::list_topics::native_list_topics;
 use crate::native::login::native_login;
 use crate::native::metadata::native_metadata;
-use crate::native::permissions::{is_api_authorized, native_alter_acls};
+use crate::native::permissions::{is_api_authorized, native_alter_acls, native_authorized_operations};
 use crate::native::produce::native_produce;
 use crate::native::producer::native_init_producer;
 use crate::native::quotas::{native_alter_quota, native_list_quotas};
@@ -173,6 +175,7 @@ fn handle_native_frame(
         Some(Api::Drivers) => native_query_first_shard(host, from, frame, Question::Drivers, effects),
         Some(Api::DescribeReplicas) => native_describe_replicas(host, from, frame, effects),
         Some(Api::TopicSizes) => native_topic_sizes(host, from, frame, effects),
+        Some(Api::ClusterStatus) => status::native_cluster_status(host, from, frame, effects),
         Some(Api::HotPartitions) => native_hot(host, from, frame, effects),
         Some(Api::Metadata | Api::Leaders) => native_metadata(host, from, frame),
         Some(Api::ListTopics) => native_list_topics(host, from, frame),
@@ -201,6 +204,9 @@ fn handle_native_frame(
         Some(Api::Decommission) => native_decommission(host, from, frame, effects),
         Some(Api::Drain) => native_drain(host, from, frame, effects),
         Some(Api::Recover) => native_recover(host, from, frame, effects),
+        Some(Api::AuthorizedOperations) => native_authorized_operations(&mut host.context(), from, frame),
+        Some(Api::DescribeSettings) => settings::describe(&mut host.context(), from, frame),
+        Some(Api::AlterSettings) => settings::alter(host, from, frame, effects),
         Some(Api::ListQuotas) => native_list_quotas(host, from, frame),
         Some(Api::InitTransactions) => native_init_transactions(host, from, frame),
         Some(Api::ProduceInTransaction) => native_produce_in_transaction(host, now.mono, from, frame),
@@ -225,7 +231,8 @@ fn handle_native_frame(
             storage::native_storage(host, from, frame, api)
         }
         None => {
-            let problem = format!("this broker has no API {}", header.api);
+            let problem =
+                format!("this broker has no API {}; upgrade it to the client's release", header.api);
             refuse(
                 &mut host.clients,
                 from,

@@ -1,19 +1,22 @@
 //! Authorizes requests on the native port, and handles the API that alters ACLs.
 
 use bytes::Bytes;
-use ringmain_access::permissions::{AlterAcls, Operation, Resource};
+use ringmain_access::permissions::{AlterAcls, Kind, Operation, Resource};
 use ringmain_coordinators::groups::Request;
 use ringmain_metadata::controller::Command;
 use ringmain_shard::effect::Effects;
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api, Frame};
 use ringmain_wire::native::groups::CommittedOffsetsResponse;
-use ringmain_wire::native::permissions::AlterAclsRequest;
+use ringmain_wire::native::permissions::{
+    AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,
+};
 
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
 use super::registry::{self, RequiredPermission};
+use super::reply;
 use crate::host::ShardHost;
 use crate::host::components::Clients;
 use crate::host::mail::Mail;
@@ -67,6 +70,38 @@ pub(super) fn may_create(
         );
     }
     is_permitted
+}
+
+/// Responds with the operations that the client may perform.
+pub(super) fn native_authorized_operations(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    use Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write};
+    let Some(AuthorizedOperationsRequest { topic, group }) = decode(context.clients, from, frame) else {
+        return Flow::Next;
+    };
+    let evaluator = context.authorizer().judge();
+    let allowed = |kind: Kind, name: Option<&str>| {
+        [Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs]
+            .into_iter()
+            .filter(|&operation| kind.has(operation))
+            .filter(|&operation| match name {
+                Some(name) => evaluator.grants(from, operation, Resource { kind, name }),
+                None => evaluator.grants_anywhere(from, operation, kind),
+            })
+            .map(|operation| operation.to_string())
+            .collect()
+    };
+    let response = AuthorizedOperationsResponse {
+        is_restricted: evaluator.restricts(from),
+        cluster: allowed(Kind::Cluster, Some(Resource::CLUSTER.name)),
+        topic: allowed(Kind::Topic, topic.as_deref()),
+        group: allowed(Kind::Group, group.as_deref()),
+        transactional_id: allowed(Kind::TransactionalId, None),
+    };
+    reply(context.clients, from, frame, &response)
 }
 
 pub(super) fn refuse_unauthorized(clients: &mut Clients, from: &Requester, frame: &Frame<'_>, words: &str) {

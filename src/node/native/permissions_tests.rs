@@ -30,6 +30,8 @@ use ringmain_wire::native::queues::{
     QueueAction, QueueFetchRequest, QueueGroupRequest, QueueGroupResponse, QueueHeartbeat,
 };
 use ringmain_wire::native::quotas::QuotaEntry;
+use ringmain_wire::native::settings::SettingOverride;
+use ringmain_wire::native::status::ClusterStatusRequest;
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, EndTransactionRequest, InitTransactionsRequest,
@@ -304,6 +306,11 @@ fn about_the_cluster() -> Vec<Asked> {
         stats(Api::Stages),
         ask(Api::DescribeCluster),
         ask(Api::Drivers),
+        cluster(
+            Api::ClusterStatus,
+            request(Api::ClusterStatus, &ClusterStatusRequest::default(), &[]),
+            Operation::Describe,
+        ),
         ask(Api::ListUsers),
         ask(Api::ListAcls),
         cluster(Api::AlterUser, request(Api::AlterUser, &AlterUserRequest::default(), &[]), Operation::Alter),
@@ -332,6 +339,12 @@ fn about_the_cluster() -> Vec<Asked> {
         ),
         cluster(Api::Drain, request(Api::Drain, &DrainRequest::default(), &[]), Operation::Alter),
         cluster(Api::Recover, request(Api::Recover, &RecoverRequest::default(), &[]), Operation::Alter),
+        cluster(Api::DescribeSettings, request(Api::DescribeSettings, &(), &[]), Operation::DescribeConfigs),
+        cluster(
+            Api::AlterSettings,
+            request(Api::AlterSettings, &SettingOverride::default(), &[]),
+            Operation::AlterConfigs,
+        ),
         cluster(Api::ListQuotas, request(Api::ListQuotas, &(), &[]), Operation::DescribeConfigs),
         cluster(
             Api::AlterQuota,
@@ -349,7 +362,7 @@ fn each_api_needs_its_permission_and_no_other() {
     let of_gateway = [Api::Vouch, Api::CheckPassword];
     let of_nobody = [
         &[Api::TopicSizes, Api::HotPartitions, Api::Hello, Api::Login, Api::ListTopics, Api::ListGroups][..],
-        &[Api::ListDeletedTopics],
+        &[Api::ListDeletedTopics, Api::AuthorizedOperations],
         &of_gateway,
     ]
     .concat();

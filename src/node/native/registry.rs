@@ -19,11 +19,14 @@ pub(super) enum RequiredPermission {
 pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
     use Impact::{Audited, ReadOnly, Traffic};
     match api {
-        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword => (RequiredPermission::Nothing, ReadOnly),
+        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword | Api::AuthorizedOperations => {
+            (RequiredPermission::Nothing, ReadOnly)
+        }
         Api::Stats
         | Api::Stages
         | Api::Drivers
         | Api::DescribeCluster
+        | Api::ClusterStatus
         | Api::ListUsers
         | Api::ListAcls
         | Api::DescribeStorage
@@ -36,8 +39,12 @@ pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
         | Api::Drain
         | Api::UndeleteTopic
         | Api::AlterStorage => (RequiredPermission::Cluster(Operation::Alter), Audited),
-        Api::ListQuotas => (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly),
-        Api::AlterQuota => (RequiredPermission::Cluster(Operation::AlterConfigs), Audited),
+        Api::ListQuotas | Api::DescribeSettings => {
+            (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly)
+        }
+        Api::AlterQuota | Api::AlterSettings => {
+            (RequiredPermission::Cluster(Operation::AlterConfigs), Audited)
+        }
         Api::Metadata
         | Api::Leaders
         | Api::ListTopics

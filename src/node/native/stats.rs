@@ -151,6 +151,9 @@ pub(crate) fn native_reports(
         Question::Heat { this_node_only } => {
             form.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
         }
+        Question::Status { all_sizes } => {
+            form.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
+        }
         Question::Quorum => unreachable!("no native client asks for that"),
     }
 }

@@ -6,9 +6,10 @@ use ringmain_access::permissions::{Kind, Operation, Resource};
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
-    default_replication_factor,
+    default_replication_factor, unknown_topic,
 };
 use ringmain_metadata::group_settings::group_of_key;
+use ringmain_metadata::layout::assignment::Assignment;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -33,6 +34,7 @@ use crate::host::permissions::internal_topics::is_setting_visible;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::{Authorizer, RequestContext};
+use crate::metadata::assignment::validate;
 
 /// The leader ID in the description of a partition that currently has no leader.
 const NO_LEADER: NodeId = NodeId(u32::MAX);
@@ -96,11 +98,14 @@ pub(super) fn native_create_topic(
     frame: &Frame<'_>,
     effects: &mut Effects<Mail>,
 ) -> Flow {
-    let Some(request) = decode::<CreateTopicRequest>(&mut host.clients, from, frame) else {
+    let Some(mut request) = decode::<CreateTopicRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
     if !may_create(&mut host.context(), from, frame, &request.name) {
         return Flow::Next;
+    }
+    if let Err(refusal) = check_assignment(&host.state, &mut request) {
+        return reject(host, from, frame, &refusal);
     }
     // Clients that predate clusters send 1 when no replication factor was specified, so it means the cluster's default.
     let is_default =
@@ -113,6 +118,20 @@ pub(super) fn native_create_topic(
         validate_only: request.validate_only,
     });
     change_partitions(host, now, from, frame, command, effects)
+}
+
+fn check_assignment(state: &ShardState, request: &mut CreateTopicRequest) -> Result<(), Refusal> {
+    let Some(assignment) = Assignment::take(&mut request.configs)? else { return Ok(()) };
+    let assignment = validate(state, assignment, None, request.partitions)
+        .map_err(|error| state.refuse_if_metadata_stale().unwrap_or_else(|| error.into()))?;
+    request.configs.extend(assignment.as_ref().map(Assignment::to_entry));
+    Ok(())
+}
+
+fn reject(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, refusal: &Refusal) -> Flow {
+    host.clients
+        .respond_immediately(from.connection, super::encode_refusal(NativeHeader::of(frame), refusal));
+    Flow::Next
 }
 
 pub(super) fn native_alter_topic(
@@ -149,9 +168,12 @@ pub(super) fn native_add_partitions(
     if !may(&mut host.context(), from, frame, Operation::Alter, Resource::topic(&request.name)) {
         return Flow::Next;
     }
-    let command =
-        Command::AddPartitions(AddPartitions { name: request.name, partitions: request.partitions });
-    change_partitions(host, now, from, frame, command, effects)
+    let add = AddPartitions { name: request.name, partitions: request.partitions };
+    // The controller would read this name as another topic's, with an assignment.
+    if add.topic() != add.name {
+        return reject(host, from, frame, &unknown_topic(&add.name));
+    }
+    change_partitions(host, now, from, frame, Command::AddPartitions(add), effects)
 }
 
 pub(super) fn native_delete_topic(
@@ -221,9 +243,16 @@ pub(crate) fn native_decision(
         Ok(Decided::Deleted(id)) => form.encode(&DeleteTopicResponse { id }),
         // The client already knows the result, so the response is empty.
         Ok(Decided::Valid)
-            if [Api::AlterUser, Api::AlterAcls, Api::AlterQuota, Api::Reassign, Api::Decommission]
-                .map(Api::number)
-                .contains(&form.api) =>
+            if [
+                Api::AlterUser,
+                Api::AlterAcls,
+                Api::AlterQuota,
+                Api::AlterSettings,
+                Api::Reassign,
+                Api::Decommission,
+            ]
+            .map(Api::number)
+            .contains(&form.api) =>
         {
             form.encode(&())
         }

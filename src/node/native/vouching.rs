@@ -133,6 +133,11 @@ pub(super) fn native_check_password(
             &CheckPasswordResponse { stamp: stamp.unwrap_or_default() },
         );
     }
+    if let Some(reason) = context.state.out_of_service_reason() {
+        // The gateway has no other node to ask, so it must not retry.
+        refuse(context.clients, from, header.api, header.correlation, ErrorCode::Unsupported, &reason);
+        return Flow::Next;
+    }
     let caller = from.clone().on_behalf_of_address(address_of(address));
     let checked = match str::from_utf8(&password.0) {
         // The caller logged in earlier, and the user's credentials have changed since.

@@ -158,7 +158,7 @@ impl ServeError {
     fn is_out_of_descriptors(&self) -> bool {
         match self {
             // The event loop's message is the only place that still has the error number.
-            Self::Storage(message) => message.ends_with("operating system error 24"),
+            Self::Storage(message) => message.ends_with("(os error 24)"),
             _ => self.errno() == Some(Errno::MFILE.raw_os_error()),
         }
     }
@@ -248,7 +248,10 @@ mod tests {
             ServeError::Lock(directory.clone()),
             ServeError::Boot(BootError::Directory(directory)),
             ServeError::Ring(RingError::Call { name: "io_uring_setup", errno }),
-            ServeError::Storage(format!("preparing a log failed: operating system error {errno}")),
+            ServeError::Storage(format!(
+                "preparing a log failed: {}",
+                ringmain_shard::event::FileError::Failed(errno)
+            )),
         ] {
             assert!(error.hint().is_some_and(|hint| hint.contains("ulimit -n")), "{error}");
         }

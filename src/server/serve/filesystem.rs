@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use ringmain_shard::store::LOG_DIRECTORY;
-use ringmain_tuning::live::mount_options;
+use ringmain_tuning::live::{filesystem_type, mount_options};
 use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags, statfs};
 use tracing::{info, warn};
 
@@ -26,6 +26,10 @@ const UNSAFE_MOUNT_OPTIONS: &[&str] = &["volatile", "fsync=volatile", "nobarrier
 /// Copy-on-write filesystems, by `statfs` magic number (from `linux/magic.h` and their own sources). On these, even overwriting needs free
 /// space, so it fails on a full disk.
 const COPY_ON_WRITE: &[(i64, &str)] = &[(BTRFS, "btrfs"), (0x2fc1_2fc1, "ZFS"), (0xca45_1a4e, "bcachefs")];
+
+/// Types of network filesystems, without the prefix `fuse.`. Names are used because all FUSE filesystems share one magic number.
+const NETWORK: &str = "9p afs beegfs blobfuse blobfuse2 ceph ceph-fuse cifs gcsfuse gfs2 glusterfs gpfs juicefs lustre nfs nfs4 ocfs2 \
+                       rclone s3fs smb3 sshfs wekafs";
 
 /// Disables copy-on-write for a data directory that is still empty, if the filesystem allows it. The result is ignored: [`warn_about_guarantees`] checks
 /// the actual state.
@@ -51,6 +55,12 @@ pub(super) fn warn_about_guarantees(data_dir: &Path, direct_io: bool) {
             "{shown} is on overlayfs: in a container it goes when that is removed, unless it is on a volume"
         );
     }
+    if let Some(name) = filesystem_type(data_dir).filter(|name| is_network(name)) {
+        warn!(
+            "{shown} is on {name}, a network filesystem: syncs and locks depend on its server, so acknowledged records may be lost, \
+             and an outage stalls the broker; use --data-dir on ext4 or xfs, on a local disk or a block volume"
+        );
+    }
     if let Some(option) =
         mount_options(data_dir).iter().find(|option| UNSAFE_MOUNT_OPTIONS.contains(&option.as_str()))
     {
@@ -73,6 +83,10 @@ pub(super) fn warn_about_guarantees(data_dir: &Path, direct_io: bool) {
     }
 }
 
+fn is_network(filesystem: &str) -> bool {
+    NETWORK.split(' ').any(|name| name == filesystem.trim_start_matches("fuse."))
+}
+
 /// Returns the filesystem's name if overwrites of the log are copy-on-write.
 fn copies_on_write(data_dir: &Path) -> Option<&'static str> {
     let log: PathBuf = data_dir.join(LOG_DIRECTORY);
@@ -93,6 +107,13 @@ fn is_empty(data_dir: &Path) -> io::Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn network_filesystems_are_recognized_by_their_type() {
+        assert_eq!(filesystem_type(Path::new("/proc/self")).as_deref(), Some("proc"));
+        assert!(["nfs", "nfs4", "cifs", "fuse.rclone", "fuse.sshfs"].into_iter().all(is_network));
+        assert!(!["", "ext4", "xfs", "fuseblk", "fuse.fuse-overlayfs"].into_iter().any(is_network));
+    }
 
     #[test]
     fn only_a_directory_that_holds_nothing_is_prepared() {

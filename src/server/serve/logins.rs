@@ -34,11 +34,34 @@ pub(super) fn random_bytes() -> Result<[u8; 32], ServeError> {
     Ok(secret)
 }
 
-/// Warns if a single node locks out all clients. A cluster member may still learn of users from other nodes.
-pub(super) fn warn_if_locked_out(demand: Demand, catalog: &Catalog) {
-    if demand == Demand::Required && catalog.cluster().is_none() && catalog.users().count() == 0 {
+/// Warns if a single node locks out all clients.
+pub(super) fn warn_if_locked_out(setup: &Setup, catalog: &Catalog) {
+    if is_locked_out(setup, catalog) {
         warn!(
             "nobody can log in, for there is no user: name the first with --super-user and --super-user-password-file"
         );
+    }
+}
+
+/// A node that has or seeks peers may still learn of users from them.
+fn is_locked_out(setup: &Setup, catalog: &Catalog) -> bool {
+    let seeks_peers =
+        setup.cluster.as_ref().is_some_and(|cluster| !cluster.peers.is_empty() || !cluster.join.is_empty());
+    let has_users = catalog.users().count() > 0 || setup.first_user.is_some() || setup.oidc.is_some();
+    setup.logins == Demand::Required && !has_users && !seeks_peers && catalog.cluster().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::serve::ServeOptions;
+
+    #[test]
+    fn a_joining_node_is_not_locked_out() {
+        let alone = Setup::new(ServeOptions::small("data".into(), 1))
+            .with_logins(Demand::Required)
+            .with_peers(([127, 0, 0, 1], 0).into(), Vec::new());
+        assert!(is_locked_out(&alone, &Catalog::default()));
+        assert!(!is_locked_out(&alone.with_join(vec![("127.0.0.1".to_owned(), 1)]), &Catalog::default()));
     }
 }

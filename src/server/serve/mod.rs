@@ -74,7 +74,7 @@ pub use setup::Setup;
 use shards::{Shard, ShardEvent, Shards};
 use stop::{StopRequest, StopRequests};
 use traces::Exporter;
-pub use traces::TraceSettings;
+pub use traces::{TraceSettings, TraceVariables};
 
 /// Memory per shard for appends whose write has not started.
 const BUFFERED_BYTES_MAX: usize = 32 * 1024 * 1024;
@@ -299,8 +299,8 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let endpoints = ports.endpoints.clone();
 
     let user_rules = logins::user_rules(setup, tls.as_deref());
-    if user_rules.is_none() && setup.first_user.is_none() {
-        logins::warn_if_locked_out(setup.logins, &booted.catalog);
+    if user_rules.is_none() {
+        logins::warn_if_locked_out(setup, &booted.catalog);
     }
     let provider = setup.oidc.clone().map(|settings| Arc::new(Provider::new(settings)));
     let leader_epoch = booted.leader_epoch();
@@ -371,6 +371,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             groups: group_settings.clone().unwrap_or_default(),
             transaction_timeout_max: setup.transaction_timeout_max,
             trash: setup.trash,
+            log: setup.log.clone(),
             first_user: setup.first_user.clone(),
             keyring: Keyring::new(setup.master_keys.clone(), logins::random_bytes()?),
             links,

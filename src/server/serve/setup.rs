@@ -10,6 +10,7 @@ use ringmain_access::connection_permits::ConnectionLimits;
 use ringmain_access::login::Demand;
 use ringmain_access::users::AlterUser;
 use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_node::host::LogControl;
 use ringmain_node::kafka::KafkaSettings;
 use ringmain_peer::{PeerAddress, host_of};
 use ringmain_shard::encryption::MasterKeys;
@@ -31,6 +32,7 @@ pub struct Setup {
     pub(super) groups: Option<GroupSettings>,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) log: Option<LogControl>,
     /// The user to create if the cluster has none.
     pub(super) first_user: Option<AlterUser>,
     /// If `None`, io_uring is used where available.
@@ -112,6 +114,7 @@ impl Setup {
             groups: None,
             transaction_timeout_max: ringmain_coordinators::transactions::TIMEOUT_MAX_DEFAULT,
             trash: ringmain_metadata::trash::KEEP_DEFAULT,
+            log: None,
             driver: None,
             tls: None,
             logins: Demand::Off,
@@ -326,6 +329,13 @@ impl Setup {
     #[doc(hidden)]
     pub fn with_first_user(self, first_user: Option<AlterUser>) -> Self {
         Self { first_user, ..self }
+    }
+
+    /// Lets the runtime setting `log.level` replace the `startup` level of the process, by calling `set`.
+    #[must_use]
+    #[doc(hidden)]
+    pub fn with_log_level(self, startup: String, set: fn(&str)) -> Self {
+        Self { log: Some(LogControl { startup, set }), ..self }
     }
 
     /// Makes Kafka clients reauthenticate after this time, if set. Below a minute, some clients reauthenticate constantly.

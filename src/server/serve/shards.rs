@@ -41,6 +41,7 @@ pub(super) struct Shard {
     pub(super) groups: GroupSettings,
     pub(super) transaction_timeout_max: Duration,
     pub(super) trash: Duration,
+    pub(super) log: Option<ringmain_node::host::LogControl>,
     pub(super) first_user: Option<AlterUser>,
     pub(super) keyring: Keyring,
     /// The links to other nodes, if the node listens for any.
@@ -181,6 +182,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         groups,
         transaction_timeout_max,
         trash,
+        log,
         first_user,
         keyring,
         links,
@@ -255,7 +257,9 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         if let Some(port) = tier {
             ringmain_node::tier::attach(&mut host, port);
         }
-        Ok(among.link(host, links, history))
+        let mut host = among.link(host, links, history);
+        ringmain_node::host::restore_runtime_settings(&mut host, log);
+        Ok(host)
     };
     match encryption {
         Some(config) => {

@@ -41,7 +41,7 @@ impl StopRequests {
                 _ = terminate.recv() => StopRequest::Terminate,
                 _ = interrupt.recv() => StopRequest::Interrupt,
                 Some(()) = async { hang_up.as_mut()?.recv().await } => {
-                    info!("SIGHUP stops the broker, as SIGTERM does: settings are read only at a start");
+                    info!("SIGHUP stops the broker, as SIGTERM does: to change a running one, see `cluster config`");
                     StopRequest::Terminate
                 }
             },

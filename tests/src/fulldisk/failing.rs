@@ -98,8 +98,7 @@ fn fail_once(
 fn is_named(line: &str) -> bool {
     let names_file = line.contains("logs") || line.contains("partitions/") || line.contains("checkpoint");
     // EIO or EROFS: ext4 becomes read-only once it fails to write its own journal.
-    let names_error =
-        ["operating system error 5", "operating system error 30"].iter().any(|error| line.ends_with(error));
+    let names_error = ["(os error 5)", "(os error 30)"].iter().any(|error| line.ends_with(error));
     names_file && names_error && line.contains(" failed: ")
 }
 
@@ -109,8 +108,8 @@ mod tests {
 
     #[test]
     fn a_line_without_file_or_error_does_not_count() {
-        assert!(is_named("write of log group 7 to logs/1-0-0.log failed: operating system error 5"));
-        assert!(!is_named("closing a file failed: operating system error 5"));
+        assert!(is_named("write of log group 7 to logs/1-0-0.log failed: Input/output error (os error 5)"));
+        assert!(!is_named("closing a file failed: Input/output error (os error 5)"));
         assert!(!is_named("settling into partitions/a/0.log failed: no room on the disk"));
     }
 }

@@ -2,18 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Mutex;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain::access::login::Demand;
-use ringmain::serve::{Beside, ServeOptions, Setup};
-use ringmain_client::protocol::{AclEntry, AlterAclsRequest, AlterUserRequest};
-use ringmain_client::{Client, ClientConfig, Security};
+use ringmain_client::protocol::{AclEntry, AlterAclsRequest};
+use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
+use ringmain_tests::administered::Administered;
 use ringmain_tests::http_client::{Answer, Http};
-use ringmain_tests::users::{change, user};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
@@ -34,14 +30,40 @@ impl io::Write for SharedLog {
     }
 }
 
-/// Starts a node with a super user and the ordinary user `clerk`. It does not enforce ACLs yet.
-fn start(data_dir: &Path, super_user: &str) -> (Beside, Http) {
-    let setup = Setup::new(ServeOptions::small(data_dir.to_owned(), 2)).with_logins(Demand::Optional);
-    let node = setup.with_http(SocketAddr::from(([127, 0, 0, 1], 0))).start().unwrap();
-    let clerk = AlterUserRequest { is_super: Some(false), ..user("clerk", Some("pencil")) };
-    change(node.native(), &Security::default(), [user(super_user, Some("pencil")), clerk]).unwrap();
-    let http = Http::at(node.http().unwrap());
-    (node, http)
+/// A method, a route, a body and the expected audit line.
+type Row = (&'static str, &'static str, &'static str, String);
+
+/// The requests to the administration routes. `undeleted` and `purged` are the ids of two topics in the trash.
+fn administration(undeleted: &str, purged: &str) -> Vec<Row> {
+    let acls = r#"{"acls":[{"principal":"User:u","allowed":true,"operation":"all","resource":"cluster"}]}"#;
+    let undeleted = format!(r#"topic "old" ({undeleted}) undeleted as "old""#);
+    let purged = format!(r#"topic "old" ({purged}) purged from the trash"#);
+    let rows = [
+        ("post", "/v1/users", r#"{"name":"u","password":"a"}"#, r#"user "u": password set"#),
+        ("put", "/v1/users/{user}/password", r#"{"password":"b"}"#, r#"user "u": password set"#),
+        ("delete", "/v1/users/{user}", "", r#"user "u": passwords removed"#),
+        ("post", "/v1/acls", acls, "permissions: added allow User:u all on the cluster"),
+        ("post", "/v1/acls/remove", acls, "permissions: removed allow User:u all on the cluster"),
+        (
+            "post",
+            "/v1/quotas",
+            r#"{"user":"u","producer_byte_rate":1}"#,
+            r#"quotas of user "u": producer_byte_rate=1"#,
+        ),
+        ("post", "/v1/quotas/remove", r#"{"user":"u"}"#, r#"quotas of user "u": removed producer_byte_rate"#),
+        ("post", "/v1/transactions/{transactional_id}/abort", "", r#"transaction of "writer" aborted"#),
+        ("post", "/v1/deleted-topics/{id}/undelete", "{}", &undeleted),
+        ("delete", "/v1/deleted-topics/{id}", "", &purged),
+        ("post", "/v1/backups", "", "backup made"),
+        (
+            "post",
+            "/v1/mirrors/{mirror}/promote",
+            r#"{"force":true}"#,
+            r#"forced promotion of mirror "old" requested"#,
+        ),
+        ("delete", "/v1/mirrors/{mirror}", "", r#"mirror "old" deleted"#),
+    ];
+    rows.map(|(method, route, body, line)| (method, route, body, line.to_owned())).into()
 }
 
 fn send(http: &Http, user: &str, method: &str, path: &str, body: &str) -> Answer {
@@ -57,7 +79,14 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
     tracing::callsite::rebuild_interest_cache();
     let directory = directory();
     // The user name distinguishes this test's audit lines from those of other tests.
-    let (node, http) = start(directory.path(), "auditor");
+    let [broker, source] = ["auditor", "source"].map(|user| Administered::start(directory.path(), user));
+    let http = Http::at(broker.node.http().unwrap());
+    broker.mirror(&source, "*");
+    let _producer = broker.open_transaction("pending", "writer");
+    let [undeleted, purged] = [1, 2].map(|partitions| {
+        broker.client.create_topic(CreateTopicRequest::new("old", partitions)).unwrap();
+        broker.client.delete_topic("old").unwrap().to_string()
+    });
     let offsets = r#"offsets of group "g" set: "t"/0 to"#;
     let requests = [
         ("post", "/v1/topics", r#"{"name":"t","partitions":1}"#, r#"topic "t" created"#.to_owned()),
@@ -91,9 +120,12 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
         ("post", "/v1/topics/{topic}/queues/{group}/acknowledge", r#"{"accept":[RECEIPT]}"#, String::new()),
         ("delete", "/v1/topics/{topic}", "", r#"topic "t" deleted"#.to_owned()),
     ];
+    let requests = [requests.to_vec(), administration(&undeleted, &purged)].concat();
     let mut receipt = String::new();
     for (method, route, body, expected) in &requests {
-        let path = route.replace("{topic}", "t").replace("{group}", "g");
+        let path = route.replace("{topic}", "t").replace("{group}", "g").replace("{user}", "u");
+        let path = path.replace("{transactional_id}", "writer").replace("{mirror}", "old");
+        let path = path.replace("{id}", if *method == "post" { &undeleted } else { &purged });
         let response =
             send(&http, "auditor", &method.to_uppercase(), &path, &body.replace("RECEIPT", &receipt));
         assert!(response.status < 300, "{method} {route}: {response:?}");
@@ -111,14 +143,16 @@ fn every_route_that_changes_something_writes_an_audit_line_for_its_caller() {
     });
     let changing: BTreeSet<_> = routes.filter(|(method, _)| *method != "get").collect();
     assert_eq!(changing, requests.iter().map(|&(method, route, ..)| (method, route)).collect());
-    node.stop().unwrap();
+    broker.node.stop().unwrap();
+    source.node.stop().unwrap();
 }
 
 #[test]
 fn a_refused_request_leaves_no_idempotency_key_and_only_super_users_read_the_keys() {
     const KEYS: &str = "/v1/topics/__idempotency_keys/messages?offset=start";
     let directory = directory();
-    let (node, http) = start(directory.path(), "root");
+    let Administered { node, .. } = Administered::start(directory.path(), "root");
+    let http = Http::at(node.http().unwrap());
     let create =
         |name: &str| send(&http, "root", "POST", "/v1/topics", &format!(r#"{{"name":"{name}"}}"#)).status;
     assert_eq!(["orders", "salaries", "__idempotency_keys"].map(create), [201, 201, 400]);

@@ -1,15 +1,25 @@
 //! Tests whole nodes on loopback that join, leave and lose their disks.
 
 use std::net::SocketAddr;
+use std::time::Duration;
+
+use ringmain::access::login::Demand;
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 
 use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{
-    ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
+    ClientConfig, ConsumerConfig, CreateTopicRequest, Login, PartitionIndex, ProduceRecord, ProducerConfig,
+    Security, Start,
 };
 use ringmain_tests::fixture::unpack_fixture;
+use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, PartitionMove, ReassignRequest};
+use ringmain_wire::native::settings::SettingOverride;
+use serde_json::{Value, json};
 
 use super::cluster::{create, ends, read, wait};
 use super::{client_of, directory};
@@ -52,6 +62,15 @@ impl Nodes {
 
     fn client(&self, node_index: usize) -> Client {
         client_of(self.running[node_index].as_ref().unwrap())
+    }
+
+    /// Runs a command against a node, and returns its JSON output or its error.
+    fn run(&self, node_index: usize, line: &str) -> Result<Value, String> {
+        let broker = self.running[node_index].as_ref().unwrap().native().to_string();
+        let mut command = Command::new(env!("CARGO_BIN_EXE_commands"));
+        command.arg0("ringmain").args(line.split(' ')).args(["--format", "json", "--broker", &broker]);
+        let output = command.output().unwrap();
+        serde_json::from_slice(&output.stdout).map_err(|_| String::from_utf8(output.stderr).unwrap())
     }
 
     /// Waits until `members` nodes are voters, including for the metadata, which the first node keeps to itself briefly after they join.
@@ -251,4 +270,122 @@ fn partitions_whose_only_replicas_are_lost_are_listed_by_a_node_of_several_shard
     let mut listed: Vec<u32> = loss.partitions.iter().map(|orphan| orphan.index.get()).collect();
     listed.sort_unstable();
     assert_eq!(listed, lost);
+}
+
+#[test]
+fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down() {
+    let mut nodes = Nodes::new();
+    for node_index in 0..4 {
+        nodes.start(node_index, Some(node_index as u32 + 1));
+    }
+    nodes.at_rest(0, 4);
+    wait(|| nodes.run(1, "topic create orders --replica-assignment 2:1:4,1:2:3"), Result::is_ok).unwrap();
+    wait(|| nodes.run(1, "topic create single --replica-assignment 4"), Result::is_ok).unwrap();
+    assert!(nodes.run(1, "topic create other --replica-assignment 9").unwrap_err().contains("no node 9"));
+    assert!(nodes.client(1).add_partitions("single/4", 2).is_err());
+    let producer = nodes.client(0).producer(ProducerConfig::default());
+    producer.send("single", &ProduceRecord::new("order")).unwrap().wait().unwrap();
+
+    let status = |nodes: &Nodes, node_index| nodes.run(node_index, "cluster info").unwrap()["status"].take();
+    let column = |status: &Value, name: &str| {
+        (0..4).map(|node| status["nodes"][node][name].clone()).collect::<Value>()
+    };
+    let addresses: Value = (0..4).map(|node_index| nodes.rpc(node_index).to_string()).collect();
+    for node_index in 0..4 {
+        let is_healthy = |status: &Value| {
+            let last = &status["nodes"][3];
+            ["leaderless", "under_replicated", "unreported"].iter().all(|name| status[name] == 0)
+                && column(status, "replicas") == json!([2, 2, 1, 2])
+                && last["stored_bytes"].as_u64() > Some(0)
+                && last["disk_free_bytes"].as_u64() > Some(0)
+        };
+        assert_eq!(column(&wait(|| status(&nodes, node_index), is_healthy), "address"), addresses);
+    }
+
+    nodes.stop(3);
+    let expected = json!([
+        {"topic": "single", "partition": 0, "leader": null, "replicas": [4], "in_sync": []},
+        {"topic": "orders", "partition": 0, "leader": 2, "replicas": [2, 1, 4], "in_sync": [1, 2]},
+    ]);
+    let degraded = wait(|| status(&nodes, 2), |status| status["unhealthy_partitions"] == expected);
+    assert_eq!(column(&degraded, "state"), json!(["up", "up", "up", "down"]));
+    assert_eq!(degraded["nodes"][3]["stored_bytes"], Value::Null);
+    assert!(nodes.run(2, "topic create other --replica-assignment 4").unwrap_err().contains("are down"));
+
+    let target = Some([1, 2, 4].map(NodeId).to_vec());
+    let moves = vec![PartitionMove { topic: "orders".to_owned(), index: PartitionIndex(1), nodes: target }];
+    nodes.client(0).reassign(ReassignRequest { moves, throttle: None }).unwrap();
+    wait(
+        || status(&nodes, 2)["moves"][0].clone(),
+        |moving| moving["waits_for"] == json!([4]) && moving["bytes_total"] == 0,
+    );
+}
+
+#[test]
+fn balance_separates_the_large_partitions_of_a_quiet_cluster_and_then_moves_nothing() {
+    let mut nodes = Nodes::new();
+    nodes.start(0, Some(1));
+    nodes.start(1, Some(2));
+    nodes.at_rest(0, 2);
+    for (topic, node) in [("a", 1), ("b", 1), ("c", 2), ("d", 2)] {
+        wait(|| nodes.run(0, &format!("topic create {topic} --replica-assignment {node}")), Result::is_ok)
+            .unwrap();
+    }
+    let (producer, value) = (nodes.client(0).producer(ProducerConfig::default()), "x".repeat(500_000));
+    for topic in ["a", "b"].repeat(3) {
+        producer.send(topic, &ProduceRecord::new(&value)).unwrap().wait().unwrap();
+    }
+    let balance = || {
+        let is_even = |result: &Result<Value, String>| {
+            result.as_ref().is_ok_and(|report| report["caveats"] == json!([]))
+        };
+        wait(|| nodes.run(1, "cluster balance --measure 0 --wait 30"), is_even).unwrap()
+    };
+    assert_eq!(balance()["plan"]["partitions"].as_array().unwrap().len(), 2);
+    let again = balance();
+    assert_eq!(again["plan"]["partitions"], json!([]));
+    assert!(again["nodes"][1]["before"]["stored_bytes"].as_u64() > Some(1_500_000), "{again}");
+}
+
+#[test]
+fn a_decommissioned_node_tells_its_users_so() {
+    let mut nodes = Nodes::new();
+    let [first, second] = [0, 1].map(|index| {
+        let node = nodes.setup(index, Some(index as u32 + 1)).with_logins(Demand::Optional).start().unwrap();
+        nodes.running[index].insert(node).native()
+    });
+    nodes.at_rest(1, 2);
+    change(first, &Security::default(), [user("ann", Some("pencil"))]).unwrap();
+    nodes.client(0).decommission(DecommissionRequest { node: NodeId(2), ..Default::default() }).unwrap();
+    for security in [Security::default(), Security::default().with_login(Login::new("ann", "pencil"))] {
+        let error = || {
+            let config =
+                ClientConfig { request_timeout: Duration::from_millis(500), ..ClientConfig::default() };
+            let client = Client::connect_with(&second.to_string(), config, security.clone());
+            format!("{:?}", client.and_then(|client| client.through_one_node().list_topics(false)).err())
+        };
+        wait(error, |error| error.contains("has been decommissioned"));
+    }
+}
+
+#[test]
+fn runtime_settings_reach_a_joining_node_and_can_be_changed_through_it() {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let mut nodes = Nodes::new();
+    let mut expected = Vec::new();
+    for (index, node) in [None, Some(NodeId(1))].into_iter().enumerate() {
+        nodes.start(index, Some(index as u32 + 1));
+        let address = nodes.running[index].as_ref().unwrap().native().to_string();
+        let rate = SettingOverride {
+            node,
+            key: "cluster.catch_up_rate".to_owned(),
+            value: Some("70000".to_owned()),
+        };
+        expected.push(rate.clone());
+        runtime.block_on(async {
+            let client = ringmain_client::Client::connect(&address, ClientConfig::default()).await.unwrap();
+            client.alter_broker_setting(rate).await.unwrap();
+            assert_eq!(client.broker_settings().await.unwrap().overrides, expected);
+        });
+    }
 }

@@ -80,6 +80,9 @@ fn the_group_routes_and_metrics_show_queues() {
     }
     let refused = http.send("POST", &RECEIVE.replace("mailers", "readers"), &[], b"");
     assert_eq!((refused.status, &refused.json()["code"]), (409, &json!("not_a_queue")));
+    let commit = br#"{"partition": 0, "offset": 0}"#;
+    let refused = http.send("PUT", "/v1/topics/mails/consumers/mailers/offsets", &[], commit);
+    assert!(refused.text().contains("belongs to a queue"), "{refused:?}");
     let job = &receive(&http, "")[0];
     assert_eq!(job["value"], "b");
     let partition = &http.get("/v1/groups/mailers").json()["partitions"][0];

@@ -14,6 +14,7 @@ mod generator;
 mod groups;
 mod growth;
 mod hot;
+mod http_admin;
 mod http_logins;
 mod http_queues;
 mod identity;

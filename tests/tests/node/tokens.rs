@@ -135,3 +135,18 @@ fn a_new_password_replaces_the_old_one() {
     assert!(run("user password bob --password-file new --token-file root").unwrap_err().contains("no user"));
     node.stop().unwrap();
 }
+
+#[test]
+fn during_a_trial_only_the_token_of_a_super_user_without_a_password_changes_users_over_http() {
+    let (files, signer) = (directory(), Signer::new("one"));
+    let node = start(files.path(), &signer);
+    run(&node, files.path(), "acl trial on --token-file root").unwrap();
+    let create = |user| {
+        let authorization = format!("Bearer {}", signer.token(user, &["ops"], seconds() + 600));
+        let body = br#"{"name":"admin","password":"pencil","superuser":true}"#;
+        let http = Http::at(node.http().unwrap());
+        http.send("POST", "/v1/users", &[("authorization", &authorization)], body).status
+    };
+    assert_eq!(["ann", "root", "admin"].map(create), [403, 201, 403]);
+    node.stop().unwrap();
+}

@@ -118,3 +118,21 @@ fn all_partitions_are_read_however_many_a_request_could_name() {
     assert_eq!(read["next"].as_array().map(Vec::len), Some(1_001));
     node.stop().unwrap();
 }
+
+#[test]
+fn a_search_reads_the_partition_of_a_key_and_stops_at_its_scan_limit() {
+    let directory = directory();
+    let (node, http) = start(directory.path());
+    create(&http, 5);
+    let partition = http.post(MESSAGES, &json!({ "key": "ann", "value": "tea" })).json()["partition"].take();
+    let more = ["anna", "joann", "ann"].map(|key| json!({ "key": key, "value": "", "partition": partition }));
+    assert_eq!(http.post(MESSAGES, &json!({ "messages": more })).status, 201);
+    let search = |rest: &str| http.get(&format!("{MESSAGES}?partition_of=ann&key_equals=ann&{rest}"));
+    for (from, scanned, next) in [(0, 3, 3), (3, 1, 4)] {
+        let page = search(&format!("scan_limit=3&after={partition}:{from}")).json();
+        assert_eq!(page["next"], json!([{ "partition": partition, "offset": next, "end_offset": 4 }]));
+        assert_eq!((page["messages"].as_array().unwrap().len(), &page["scanned"]), (1, &json!(scanned)));
+    }
+    assert_eq!([search("scan_limit=0").status, search("partition=0").status], [400; 2]);
+    node.stop().unwrap();
+}

@@ -129,6 +129,12 @@ fn mount_of<'a>(directory: &Path, mounts: &'a str) -> Option<&'a str> {
     mounts.lines().filter(|line| directory.starts_with(point(line))).max_by_key(|line| point(line).len())
 }
 
+/// Returns the type of the filesystem of `directory` as mount(8) shows it, if that is visible.
+pub fn filesystem_type(directory: &Path) -> Option<String> {
+    let (mount, _) = storage(directory).ok()?;
+    Capture { mount, ..Capture::default() }.filesystem().map(str::to_owned)
+}
+
 /// Returns the mount and filesystem options for `directory`; none if they are not visible.
 pub fn mount_options(directory: &Path) -> Vec<String> {
     let (mount, _) = storage(directory).unwrap_or_default();

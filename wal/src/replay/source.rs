@@ -31,7 +31,7 @@ impl ReadFailed {
 
 impl fmt::Display for ReadFailed {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "error {}", self.errno)
+        write!(out, "{}", std::io::Error::from_raw_os_error(self.errno))
     }
 }
 

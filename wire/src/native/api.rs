@@ -124,6 +124,14 @@ pub enum Api {
     QueueFetch = 57,
     /// Sends a request to the coordinator of a queue.
     QueueGroup = 58,
+    /// Lists the broker settings that can be changed at runtime.
+    DescribeSettings = 59,
+    /// Sets or resets such settings.
+    AlterSettings = 60,
+    /// What every node stores and leads, and the partitions that lack a leader or replicas.
+    ClusterStatus = 61,
+    /// Returns the operations that the client itself may perform.
+    AuthorizedOperations = 62,
 }
 
 impl Api {
@@ -188,6 +196,10 @@ impl Api {
         Self::Drain,
         Self::QueueFetch,
         Self::QueueGroup,
+        Self::DescribeSettings,
+        Self::AlterSettings,
+        Self::ClusterStatus,
+        Self::AuthorizedOperations,
     ];
 
     /// Returns the wire encoding.
@@ -262,6 +274,10 @@ impl Api {
             Self::Drain => "drain",
             Self::QueueFetch => "queue_fetch",
             Self::QueueGroup => "queue_group",
+            Self::ClusterStatus => "cluster_status",
+            Self::AuthorizedOperations => "authorized_operations",
+            Self::DescribeSettings => "describe_settings",
+            Self::AlterSettings => "alter_settings",
         }
     }
 }

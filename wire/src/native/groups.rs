@@ -338,7 +338,7 @@ codes! {
     /// The group has members.
     NotEmpty = 68, "not_empty", "the group has members; stop its consumers first";
     /// There is no such group.
-    UnknownGroup = 69, "unknown_group", "there is no such group";
+    UnknownGroup = 69, "unknown_group", "there is no such group, or the name belongs to a queue";
     /// Join again with the member ID in the response.
     MemberIdRequired = 79, "member_id_required", "join again with the member id in the response";
     /// There is no capacity for more members, groups or offsets.

@@ -19,6 +19,8 @@ pub mod mirror;
 pub mod permissions;
 pub mod queues;
 pub mod quotas;
+pub mod settings;
+pub mod status;
 pub mod storage;
 pub mod transactions;
 pub mod trash;

@@ -41,4 +41,25 @@ bodies! {
         /// How the responding node enforces ACLs: 0 not at all, 1 it reports what it would deny, 2 it denies.
         pub force: u8,
     }
+
+    /// Asks which operations the client itself may perform. Nothing is audited as denied.
+    pub struct AuthorizedOperationsRequest {
+        /// The topic to report on, which need not exist; `None` for what is allowed on at least one.
+        pub topic: Option<String>,
+        /// The group to report on, likewise.
+        pub group: Option<String>,
+    }
+    /// Response to [`AuthorizedOperationsRequest`]. Operations are named as on the command line.
+    pub struct AuthorizedOperationsResponse {
+        /// Whether ACLs apply to the client, so that lists may omit resources.
+        pub is_restricted: bool,
+        /// The operations allowed on the cluster.
+        pub cluster: Vec<String>,
+        /// The operations allowed on the topic.
+        pub topic: Vec<String>,
+        /// The operations allowed on the group.
+        pub group: Vec<String>,
+        /// The operations allowed on at least one transactional id.
+        pub transactional_id: Vec<String>,
+    }
 }

@@ -2,9 +2,10 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{TimestampMs, TopicId};
+use crate::ids::{LeaderEpoch, NodeId, PartitionId, TimestampMs, TopicId};
 use crate::native::cluster::PartitionReplicas;
 use crate::native::hot::ShardHeat;
+use crate::native::status::DiskUsage;
 
 /// Body of [`Kind::AskReplicas`](super::Kind::AskReplicas).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -52,4 +53,48 @@ pub struct Clock {
 pub struct SyncReport {
     /// Whether the sender's replicas, and all replicas of the partitions that it leads, are caught-up voters.
     pub is_in_sync: bool,
+}
+
+/// Body of [`Kind::StatusRequest`](super::Kind::StatusRequest).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct StatusRequest {
+    /// The sender's request ID.
+    pub request: u64,
+}
+
+/// Body of [`Kind::StatusResponse`](super::Kind::StatusResponse).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct StatusResponse {
+    /// The ID of the request.
+    pub request: u64,
+    /// The sender's status.
+    pub status: ShardStatus,
+}
+
+/// What one shard stores and leads.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct ShardStatus {
+    /// The shard's node.
+    pub node: NodeId,
+    /// The host at which it reaches the requesting node, which may not know that itself.
+    pub requester_host: Option<String>,
+    /// The node's file system; `None` until it has been measured.
+    pub disk: Option<DiskUsage>,
+    /// The size of the batches in all its replicas.
+    pub stored_bytes: u64,
+    /// The partitions that it leads.
+    pub led: Vec<LedPartition>,
+}
+
+/// A partition as its leader sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct LedPartition {
+    /// The partition.
+    pub id: PartitionId,
+    /// The leader's epoch.
+    pub epoch: LeaderEpoch,
+    /// The size of its batches.
+    pub bytes: u64,
+    /// The in-sync replicas, only if the partition is under-replicated.
+    pub in_sync: Option<Vec<NodeId>>,
 }

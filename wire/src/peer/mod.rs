@@ -46,7 +46,10 @@ pub use self::founding::Standing;
 pub use self::greeting::{Hello, Introduction, Reason, Refusal, Welcome};
 pub use self::growth::{Admission, Application, DecideLayout, GiveWay, MoveReport, Moves, Site};
 pub use self::identity::{Identify, Identity, Instance};
-pub use self::inquiry::{AskHeat, AskReplicas, Clock, HeatTold, Replicas, SyncReport};
+pub use self::inquiry::{
+    AskHeat, AskReplicas, Clock, HeatTold, LedPartition, Replicas, ShardStatus, StatusRequest,
+    StatusResponse, SyncReport,
+};
 pub use self::lease::{AuthMode, LeaseGrant, LeaseRequest};
 pub use self::progress::DiskProgress;
 pub use self::replication::{
@@ -64,7 +67,7 @@ use crate::ids::{NodeId, ShardId};
 use crate::native::frame::{self, Body};
 
 /// The newest protocol version that this code supports.
-pub const VERSION: u16 = 17;
+pub const VERSION: u16 = 18;
 /// The oldest protocol version that this code supports.
 pub const VERSION_MIN: u16 = 1;
 /// The first version that reads per-group setting changes in the metadata log.
@@ -103,6 +106,10 @@ pub const DRAIN_VERSION: u16 = 15;
 pub const SECURITY_VERSION: u16 = 16;
 /// The first version with share groups.
 pub const QUEUES_VERSION: u16 = 17;
+/// The first version that reports its disk and partitions, and reads manual replica assignments.
+pub const STATUS_VERSION: u16 = 18;
+/// The first version with broker settings that change at runtime.
+pub const SETTINGS_VERSION: u16 = 18;
 
 /// The lowest number of a kind. Client APIs are numbered from 0.
 const KINDS_FROM: u16 = 0x8000;
@@ -234,6 +241,10 @@ pub enum Kind {
     ShareRequest = KINDS_FROM + 52,
     /// The response to a share group request: [`queues::ShareResponse`].
     ShareResponse = KINDS_FROM + 53,
+    /// Requests what the receiver stores and leads: [`StatusRequest`].
+    StatusRequest = KINDS_FROM + 54,
+    /// Its response: [`StatusResponse`].
+    StatusResponse = KINDS_FROM + 55,
 }
 
 impl Kind {
@@ -293,6 +304,8 @@ impl Kind {
         Self::Drained,
         Self::ShareRequest,
         Self::ShareResponse,
+        Self::StatusRequest,
+        Self::StatusResponse,
     ];
 
     /// Returns the wire encoding.
@@ -332,6 +345,7 @@ impl Kind {
                 | Self::TransactionAnswered
                 | Self::ShareResponse
                 | Self::HeatTold
+                | Self::StatusResponse
         )
     }
 
@@ -352,6 +366,7 @@ impl Kind {
             Self::Tier => STORAGE_VERSION,
             Self::Drained => DRAIN_VERSION,
             Self::ShareRequest | Self::ShareResponse => QUEUES_VERSION,
+            Self::StatusRequest | Self::StatusResponse => STATUS_VERSION,
             Self::Apply
             | Self::Admitted
             | Self::Site

@@ -60,6 +60,8 @@ pub(crate) struct Consumer {
     jitter: Jitter,
     /// Whether any partition was given an end offset.
     has_range: bool,
+    /// The total size of the batches decoded so far, before decompression.
+    pub(super) batch_bytes_read: u64,
 }
 
 #[derive(Debug)]
@@ -122,6 +124,7 @@ impl Consumer {
             rotations: BTreeMap::new(),
             jitter: Jitter::new(seed),
             has_range: false,
+            batch_bytes_read: 0,
         }
     }
 
@@ -428,6 +431,7 @@ impl Consumer {
             );
             let (taken, high_watermark) = (held - chunk.batches.len(), chunk.high_watermark);
             *self.fetched_bytes.entry(chunk.shard).or_default() -= taken;
+            self.batch_bytes_read += taken as u64;
             if chunk.batches.is_empty() {
                 self.fetched.pop_front();
             }

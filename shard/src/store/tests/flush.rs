@@ -93,7 +93,7 @@ fn a_sync_of_the_log_that_fails_stops_the_store() {
     node.fail(place, FileError::Failed(5));
     let Some(StopReason::StorageFailed { message }) = &node.stopped else { panic!("it goes on") };
     assert!(message.starts_with("sync of logs/0000000001-"), "{message}");
-    assert!(message.ends_with(".log failed: operating system error 5"), "{message}");
+    assert!(message.ends_with(".log failed: Input/output error (os error 5)"), "{message}");
 }
 
 #[test]

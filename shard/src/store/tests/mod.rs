@@ -458,7 +458,7 @@ fn fail_first(is_wanted: impl Fn(&FileOperation) -> bool) -> String {
     }
     node.check_crash();
     let Some(StopReason::StorageFailed { message }) = node.stopped else { panic!("goes on") };
-    assert!(message.ends_with("failed: operating system error 5"), "{message}");
+    assert!(message.ends_with("failed: Input/output error (os error 5)"), "{message}");
     message
 }
 

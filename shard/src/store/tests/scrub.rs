@@ -122,3 +122,31 @@ fn passes_are_counted_and_where_it_is_off_there_are_none() {
         assert_eq!(counters.segments_inspected > before.segments_inspected, scrubs);
     }
 }
+
+#[test]
+fn a_new_rate_restarts_the_segment_that_is_being_read() {
+    use crate::inspection::{Inspected, Unsound};
+
+    let mut node = Node::new(flush_config(), 9);
+    fill(&mut node, 400);
+    node.rest(5);
+    let mut now = node.now();
+    let mut drive = |store: &mut Store| {
+        now.mono = now.mono + Duration::from_millis(A_PASS_MS);
+        let mut effects = Vec::new();
+        store.drive_inspections::<()>(now, &mut effects);
+        effects.pop()
+    };
+    let Some(Effect::Inspect { request }) = drive(&mut node.store) else { panic!("no scrub") };
+    set_scrub_rate(&mut node.store, request.bytes_per_second);
+    assert!(drive(&mut node.store).is_none());
+    set_scrub_rate(&mut node.store, 123);
+    assert!(matches!(drive(&mut node.store), Some(Effect::CancelInspection { .. })));
+    let cancelled = Inspected { request: request.clone(), result: Err(Unsound::Cancelled) };
+    node.store.handle_inspected(node.now(), cancelled);
+    let Some(Effect::Inspect { request: again }) = drive(&mut node.store) else { panic!("no restart") };
+    assert_eq!(
+        (again.partition, again.extent, again.bytes_per_second),
+        (request.partition, request.extent, 123)
+    );
+}

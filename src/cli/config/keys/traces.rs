@@ -9,7 +9,7 @@ pub(in crate::cli) const URL: Key = Key {
     flag: "--traces",
     unit: "URL or off",
     default: "off",
-    what: "collector that receives spans of sampled records, with OTLP over HTTP",
+    what: "collector that receives spans of sampled records, with OTLP over HTTP; if unset, the OTEL_* variables apply",
     // Validated by `serve` and `config lint`. An error here would print the URL, which may contain credentials.
     check: |_| Ok(()),
 };

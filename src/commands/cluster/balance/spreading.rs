@@ -1,222 +1,314 @@
-//! Computes a placement that balances racks and nodes with few moves.
+//! Computes a balanced placement by local search, first for replicas and then for leaders.
+//!
+//! There are three goals, and no step gives up an earlier one for a later one:
+//!
+//! 1. A partition's replicas are in different racks.
+//! 2. The nodes have equally many replicas, and leaders, of each topic.
+//! 3. The nodes have equal totals of partitions, stored bytes and load. The measure is the sum of the squares of these totals, so many
+//!    empty partitions do not make up for a large one.
+//!
+//! Every step is a strict improvement, so the search ends, and it finds no step in its own result.
 
-use std::collections::BTreeMap;
+use core::array;
+use core::cmp::Reverse;
+use core::ops::Range;
+use std::collections::{BTreeMap, VecDeque};
 
-use ringmain_metadata::layout::spread::{NodeRack, sharing};
+use ringmain_metadata::layout::spread::NodeRack;
 use ringmain_wire::ids::NodeId;
 
-/// The base weight of a partition. The same total again is divided among all partitions by their load.
-const WEIGHT: u64 = 1_000;
+/// With fewer bytes than this per node, stored bytes count proportionally less.
+pub(super) const BYTES_MIN: u64 = 1 << 20;
+/// With fewer measured records than this per node, load counts proportionally less.
+pub(super) const LOAD_MIN: u64 = 100;
 
-/// A partition's placement and load.
+/// A count, stored bytes and load, each scaled so that the average node has [`AVERAGE`].
+type Weight = [i128; 3];
+const AVERAGE: i128 = 1 << 32;
+/// Differences in bytes or load below this start no search.
+const START_TOLERANCE: i128 = AVERAGE / 10;
+/// A search continues down to this difference, so that slightly different measurements do not start another.
+const END_TOLERANCE: i128 = AVERAGE / 50;
+
+/// A partition's placement, size and load.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Partition {
+    /// Identifies its topic. The partitions of a topic are adjacent.
+    pub(super) topic: usize,
     /// The preferred leader comes first.
     pub(super) nodes: Vec<NodeId>,
-    /// The load, in any unit.
+    /// The size of one replica.
+    pub(super) bytes: u64,
+    /// The records that it received while it was measured.
     pub(super) load: u64,
 }
 
-/// Returns the partitions spread over `nodes`: replicas over racks, then over nodes, then leaders among their replicas. A partition with a
-/// replica on any other node is unchanged, because its move would wait for a node that is down.
-pub(super) fn spread(nodes: &[NodeRack<'_>], partitions: Vec<Partition>) -> Vec<Partition> {
-    let all: u128 = partitions.iter().map(|partition| u128::from(partition.load)).sum();
-    let divided = u128::from(WEIGHT) * partitions.len() as u128;
-    let weight = |partition: &Partition| {
-        WEIGHT + (divided * u128::from(partition.load)).checked_div(all).unwrap_or(0) as u64
-    };
-    let is_usable = |node: &NodeId| nodes.iter().any(|(other, _)| other == node);
-    let movable =
-        (0..partitions.len()).filter(|&index| partitions[index].nodes.iter().all(is_usable)).collect();
-    let mut cluster =
-        Cluster { nodes, weights: partitions.iter().map(weight).collect(), movable, partitions };
-    cluster.spread_over_racks();
-    cluster.even_out(Role::Copy);
-    cluster.even_out(Role::Lead);
-    cluster.partitions
+/// Returns the partitions spread over `nodes`. A partition with a replica on any other node is unchanged, because its move would wait for
+/// a node that is down.
+pub(super) fn spread(nodes: &[NodeRack<'_>], mut partitions: Vec<Partition>) -> Vec<Partition> {
+    let position = |id: &NodeId| nodes.iter().position(|(node, _)| node == id).unwrap_or(nodes.len());
+    let mut placement: Vec<Vec<usize>> =
+        partitions.iter().map(|partition| partition.nodes.iter().map(position).collect()).collect();
+    let mut topics: Vec<Range<usize>> = Vec::new();
+    for topic in partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let start = topics.last().map_or(0, |last| last.end);
+        topics.push(start..start + topic.len());
+    }
+    for role in [Role::Replica, Role::Leader] {
+        let mut search = Search::new(role, nodes, &partitions, &mut placement);
+        while search.pass(&topics) {
+            search.tolerance = END_TOLERANCE;
+        }
+    }
+    for (partition, placed) in partitions.iter_mut().zip(placement) {
+        if !placed.is_empty() && !placed.contains(&nodes.len()) {
+            let mut after: Vec<NodeId> = placed.into_iter().map(|node| nodes[node].0).collect();
+            // Followers keep their order, so that steps which cancel out leave no move.
+            after[1..]
+                .sort_by_key(|node| partition.nodes.iter().position(|old| old == node).unwrap_or(usize::MAX));
+            partition.nodes = after;
+        }
+    }
+    partitions
 }
 
 /// A node's role for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    Copy,
-    Lead,
+    Replica,
+    Leader,
 }
 
 impl Role {
-    fn nodes_in_role(self, partition: &Partition) -> &[NodeId] {
-        if self == Self::Copy { &partition.nodes } else { &partition.nodes[..partition.nodes.len().min(1)] }
+    /// Returns those of a partition's nodes that have this role.
+    fn of<T>(self, nodes: &[T]) -> &[T] {
+        if self == Self::Replica { nodes } else { &nodes[..nodes.len().min(1)] }
     }
 }
 
-struct Cluster<'a> {
-    nodes: &'a [NodeRack<'a>],
-    partitions: Vec<Partition>,
-    weights: Vec<u64>,
-    /// The indexes of the partitions that may be changed.
-    movable: Vec<usize>,
+/// The search for one role. Nodes are numbered by position; the number after the last stands for all unusable ones.
+struct Search<'a> {
+    role: Role,
+    /// For each usable node, the first node of its rack.
+    racks: Vec<usize>,
+    /// The nodes of each partition.
+    placement: &'a mut [Vec<usize>],
+    /// The weight of each partition.
+    weights: Vec<Weight>,
+    /// The total weight on each node.
+    totals: Vec<Weight>,
+    /// How many partitions of the current topic each node has.
+    counts: Vec<i64>,
+    tolerance: i128,
+    has_changed: bool,
 }
 
-impl Cluster<'_> {
-    /// Returns each node's total weight in this role.
-    fn node_weights(&self, role: Role) -> BTreeMap<NodeId, u64> {
-        let mut node_weights: BTreeMap<NodeId, u64> = self.nodes.iter().map(|&(node, _)| (node, 0)).collect();
-        for (partition, weight) in self.partitions.iter().zip(&self.weights) {
-            for node in role.nodes_in_role(partition) {
-                node_weights.entry(*node).and_modify(|sum| *sum += weight);
-            }
+fn difference(a: Weight, b: Weight) -> Weight {
+    array::from_fn(|part| a[part] - b[part])
+}
+
+fn sum(a: Weight, b: Weight) -> Weight {
+    array::from_fn(|part| a[part] + b[part])
+}
+
+impl<'a> Search<'a> {
+    fn new(
+        role: Role,
+        nodes: &[NodeRack<'_>],
+        partitions: &[Partition],
+        placement: &'a mut [Vec<usize>],
+    ) -> Self {
+        // Leading a partition takes no disk space.
+        let raw = |partition: &Partition| {
+            [1, if role == Role::Replica { partition.bytes } else { 0 }, partition.load].map(i128::from)
+        };
+        let all = partitions
+            .iter()
+            .flat_map(|partition| role.of(&partition.nodes).iter().map(|_| raw(partition)))
+            .fold([0; 3], sum);
+        let count = nodes.len().max(1) as i128;
+        let least = [1, count * i128::from(BYTES_MIN), count * i128::from(LOAD_MIN)];
+        let scale =
+            |raw: Weight| array::from_fn(|part| raw[part] * count * AVERAGE / all[part].max(least[part]));
+        let weights: Vec<Weight> = partitions.iter().map(raw).map(scale).collect();
+        let mut totals = vec![[0; 3]; nodes.len() + 1];
+        for (placed, &weight) in placement.iter().zip(&weights) {
+            role.of(placed).iter().for_each(|&node| totals[node] = sum(totals[node], weight));
         }
-        node_weights
+        let rack = |node: usize| {
+            nodes.iter().position(|&(_, rack)| rack.is_some() && rack == nodes[node].1).unwrap_or(node)
+        };
+        let (racks, counts) = ((0..nodes.len()).map(rack).collect(), vec![0; nodes.len() + 1]);
+        Self {
+            role,
+            racks,
+            placement,
+            weights,
+            totals,
+            counts,
+            tolerance: START_TOLERANCE,
+            has_changed: false,
+        }
     }
 
-    /// Returns how many other replicas of a partition would fail together with one on `node`, if it replaced the one on `from`.
-    fn shared_failure_count(&self, partition: &Partition, from: NodeId, node: NodeId) -> usize {
-        let racked = |node: &NodeId| self.nodes.iter().copied().find(|(other, _)| other == node);
-        let Some(node) = racked(&node).filter(|(_, rack)| rack.is_some()) else { return 0 };
-        sharing(
-            node,
-            &partition.nodes.iter().filter(|other| **other != from).filter_map(racked).collect::<Vec<_>>(),
+    /// Tries each kind of step on all topics, and stops after the first kind that changes something. Returns whether one did.
+    fn pass(&mut self, topics: &[Range<usize>]) -> bool {
+        [Self::move_surplus, Self::move_any, Self::pass_leaders_along, Self::exchange].into_iter().any(
+            |step| {
+                for topic in topics {
+                    self.counts.fill(0);
+                    for &node in self.placement[topic.clone()].iter().flat_map(|nodes| self.role.of(nodes)) {
+                        self.counts[node] += 1;
+                    }
+                    let movable: Vec<usize> = topic
+                        .clone()
+                        .filter(|&index| !self.placement[index].contains(&self.racks.len()))
+                        .collect();
+                    step(self, &movable);
+                }
+                core::mem::take(&mut self.has_changed)
+            },
         )
     }
 
-    /// Moves replicas that share a rack to a rack with fewer of them.
-    fn spread_over_racks(&mut self) {
-        let mut node_weights = self.node_weights(Role::Copy);
-        for index in self.movable.clone() {
-            for from in self.partitions[index].nodes.clone().into_iter().rev() {
-                let partition = &self.partitions[index];
-                let free = node_weights.iter().filter(|(node, _)| !partition.nodes.contains(node));
-                let best = free
-                    .map(|(&node, &sum)| (self.shared_failure_count(partition, from, node), sum, node))
-                    .min();
-                if let Some((_, _, to)) = best.filter(|(shared_failure_count, ..)| {
-                    *shared_failure_count < self.shared_failure_count(partition, from, from)
-                }) {
-                    self.shift(Role::Copy, index, (from, to), &mut node_weights);
-                }
-            }
+    /// Returns how many fewer replicas share a rack after a move, or `None` if the move is impossible or makes that worse.
+    fn rack_gain(&self, index: usize, from: usize, to: usize) -> Option<usize> {
+        let nodes = &self.placement[index];
+        if self.role == Role::Leader {
+            return (nodes[0] == from && nodes[1..].contains(&to)).then_some(0);
         }
-    }
-
-    /// Shifts weight from heavily to lightly loaded nodes while that narrows the gap between them.
-    fn even_out(&mut self, role: Role) {
-        let mut node_weights = self.node_weights(role);
-        // Start with the heaviest partitions, so that fewer moves are needed.
-        let mut order = self.movable.clone();
-        order.sort_by_key(|&index| core::cmp::Reverse(self.weights[index]));
-        let mut has_shifted = true;
-        while core::mem::take(&mut has_shifted) {
-            for &index in &order {
-                if let Some(shift_pair) = self.best_move(role, index, &node_weights) {
-                    self.shift(role, index, shift_pair, &mut node_weights);
-                    has_shifted = true;
-                }
-            }
+        if !nodes.contains(&from) || nodes.contains(&to) {
+            return None;
         }
-    }
-
-    /// Returns the best source and target node for a partition. Ignores gains that the next measurement may reverse.
-    fn best_move(
-        &self,
-        role: Role,
-        index: usize,
-        node_weights: &BTreeMap<NodeId, u64>,
-    ) -> Option<(NodeId, NodeId)> {
-        let (partition, weight) = (&self.partitions[index], self.weights[index]);
-        let pairs = role
-            .nodes_in_role(partition)
-            .iter()
-            .flat_map(|&from| node_weights.keys().map(move |&to| (from, to)));
-        let gaps = pairs.filter_map(|(from, to)| {
-            Some((node_weights.get(&from)?.checked_sub(node_weights[&to])?, (from, to)))
-        });
-        let is_possible = |&(_, (from, to)): &(u64, (NodeId, NodeId))| match role {
-            Role::Copy => {
-                !partition.nodes.contains(&to)
-                    && self.shared_failure_count(partition, from, to)
-                        <= self.shared_failure_count(partition, from, from)
-            }
-            Role::Lead => partition.nodes.contains(&to),
+        let sharing = |node: usize| {
+            nodes.iter().filter(|&&other| other != from && self.racks[other] == self.racks[node]).count()
         };
-        gaps.filter(|(gap, _)| *gap >= weight + WEIGHT / 2)
-            .filter(is_possible)
-            .max()
-            .map(|(_, shift_pair)| shift_pair)
+        sharing(from).checked_sub(sharing(to))
     }
 
-    fn shift(
-        &mut self,
-        role: Role,
-        index: usize,
-        (from, to): (NodeId, NodeId),
-        node_weights: &mut BTreeMap<NodeId, u64>,
-    ) {
-        for node in &mut self.partitions[index].nodes {
+    /// Returns half the decrease in the sum of squares if `weight` moves, less the part that is within the tolerance.
+    fn weight_gain(&self, weight: Weight, from: usize, to: usize) -> i128 {
+        let gap = difference(self.totals[from], self.totals[to]);
+        let gain: i128 = weight.iter().zip(gap).map(|(weight, gap)| weight * (gap - weight)).sum();
+        gain - self.tolerance * (weight[1].abs() + weight[2].abs())
+    }
+
+    /// Moves only from nodes above the topic's average to nodes below it, so that no node gives up what it must get back later.
+    fn move_surplus(&mut self, partitions: &[usize]) {
+        let usable = &self.counts[..self.racks.len()];
+        let (total, nodes) = usable.iter().fold((0, 0), |(total, nodes), count| (total + count, nodes + 1));
+        self.move_singly(partitions, |from, to| from * nodes > total && to * nodes < total);
+    }
+
+    fn move_any(&mut self, partitions: &[usize]) {
+        self.move_singly(partitions, |_, _| true);
+    }
+
+    /// Makes the best move of each partition, if it is an improvement. `allows` gets the counts of its source and destination.
+    fn move_singly(&mut self, partitions: &[usize], allows: impl Fn(i64, i64) -> bool) {
+        for &index in partitions {
+            let sources = self.role.of(&self.placement[index]).iter();
+            let pairs = sources.flat_map(|&from| (0..self.racks.len()).map(move |to| (from, to)));
+            let pairs = pairs.filter(|&(from, to)| allows(self.counts[from], self.counts[to]));
+            let gains = pairs.filter_map(|(from, to)| {
+                let (racks, topic) =
+                    (self.rack_gain(index, from, to)?, self.counts[from] - self.counts[to] - 1);
+                Some(((racks, topic, self.weight_gain(self.weights[index], from, to)), from, to))
+            });
+            if let Some((_, from, to)) = gains.max().filter(|&(gain, ..)| gain > (0, 0, 0)) {
+                self.shift(index, from, to);
+            }
+        }
+    }
+
+    /// Evens out a topic's leaders between nodes that have no partition in common, by a breadth-first search for a chain of transfers.
+    fn pass_leaders_along(&mut self, partitions: &[usize]) {
+        if self.role != Role::Leader {
+            return;
+        }
+        let led = self.by_node(partitions);
+        for &start in led.keys() {
+            let (mut reached_by, mut queue) = (BTreeMap::new(), VecDeque::from([start]));
+            while let Some(mut node) = queue.pop_front() {
+                if self.counts[node] + 1 < self.counts[start] {
+                    while let Some(&(index, from)) = reached_by.get(&node) {
+                        self.shift(index, from, node);
+                        node = from;
+                    }
+                    break;
+                }
+                for &index in
+                    led.get(&node).into_iter().flatten().filter(|&&index| self.placement[index][0] == node)
+                {
+                    for &next in self.placement[index].iter().filter(|&&next| next != start) {
+                        reached_by.entry(next).or_insert_with(|| {
+                            queue.push_back(next);
+                            (index, node)
+                        });
+                    }
+                }
+            }
+        }
+    }
+
+    /// Exchanges heavy partitions for light ones of the same topic, which changes no count.
+    fn exchange(&mut self, partitions: &[usize]) {
+        let size = |weight: Weight| weight[1] + weight[2];
+        let mut held = self.by_node(partitions);
+        held.values_mut().for_each(|list| list.sort_by_key(|&index| Reverse(size(self.weights[index]))));
+        for ((&from, heavy), (&to, light)) in held.iter().flat_map(|a| held.iter().map(move |b| (a, b))) {
+            if difference(self.totals[from], self.totals[to])[1..].iter().all(|&gap| gap <= self.tolerance) {
+                continue;
+            }
+            let mut light: Vec<usize> =
+                light.iter().copied().filter(|&index| self.rack_gain(index, to, from).is_some()).collect();
+            for &index in heavy {
+                // The ideal partner makes the two nodes equal.
+                let ideal =
+                    size(self.weights[index]) - size(difference(self.totals[from], self.totals[to])) / 2;
+                let near = light.partition_point(|&other| size(self.weights[other]) > ideal);
+                let gain = |position: usize| {
+                    self.weight_gain(difference(self.weights[index], self.weights[light[position]]), from, to)
+                };
+                let best = (near.saturating_sub(1)..light.len().min(near + 1))
+                    .map(|position| (gain(position), position))
+                    .max();
+                if let Some((1.., position)) = best
+                    && self.rack_gain(index, from, to).is_some()
+                {
+                    self.shift(index, from, to);
+                    self.shift(light.remove(position), to, from);
+                }
+            }
+        }
+    }
+
+    fn by_node(&self, partitions: &[usize]) -> BTreeMap<usize, Vec<usize>> {
+        let mut held: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        for &index in partitions {
+            self.role
+                .of(&self.placement[index])
+                .iter()
+                .for_each(|&node| held.entry(node).or_default().push(index));
+        }
+        held
+    }
+
+    fn shift(&mut self, index: usize, from: usize, to: usize) {
+        for node in &mut self.placement[index] {
             if *node == from {
                 *node = to;
-            } else if *node == to && role == Role::Lead {
+            } else if *node == to {
                 *node = from;
             }
         }
-        node_weights.entry(from).and_modify(|sum| *sum -= self.weights[index]);
-        node_weights.entry(to).and_modify(|sum| *sum += self.weights[index]);
+        self.totals[from] = difference(self.totals[from], self.weights[index]);
+        self.totals[to] = sum(self.totals[to], self.weights[index]);
+        self.counts[from] -= 1;
+        self.counts[to] += 1;
+        self.has_changed = true;
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn on(nodes: &[u32], load: u64) -> Partition {
-        Partition { nodes: nodes.iter().copied().map(NodeId).collect(), load }
-    }
-
-    fn racks(racks: &[&'static str]) -> Vec<NodeRack<'static>> {
-        (1..).map(NodeId).zip(racks.iter().map(|rack| Some(*rack).filter(|rack| !rack.is_empty()))).collect()
-    }
-
-    fn counts(partitions: &[Partition], role: Role, nodes: u32) -> Vec<usize> {
-        let count = |node| {
-            partitions
-                .iter()
-                .filter(|partition| role.nodes_in_role(partition).contains(&NodeId(node)))
-                .count()
-        };
-        (1..=nodes).map(count).collect()
-    }
-
-    #[test]
-    fn a_new_node_gets_its_part_and_what_is_even_stays() {
-        let nodes = racks(&["", "", "", ""]);
-        let after = spread(&nodes, vec![on(&[1, 2, 3], 0); 12]);
-        assert_eq!((counts(&after, Role::Copy, 4), counts(&after, Role::Lead, 4)), (vec![9; 4], vec![3; 4]));
-        assert_eq!(spread(&nodes, after.clone()), after);
-    }
-
-    #[test]
-    fn partitions_with_a_replica_on_a_node_that_is_down_stay_and_count() {
-        let before = [vec![on(&[1, 4], 0); 2], vec![on(&[1, 2], 0); 2]].concat();
-        let after = spread(&racks(&["", "", ""]), before.clone());
-        assert_eq!(after[..2], before[..2]);
-        assert_eq!(counts(&after, Role::Copy, 4), [2; 4]);
-    }
-
-    #[test]
-    fn partitions_with_all_the_load_do_not_stay_on_one_node() {
-        let before = [vec![on(&[1], 500); 2], vec![on(&[2], 0); 2]].concat();
-        let after = spread(&racks(&["", ""]), before);
-        assert_ne!(after[0].nodes, after[1].nodes);
-        assert_eq!(counts(&after, Role::Copy, 2), [2, 2]);
-    }
-
-    #[test]
-    fn copies_leave_a_rack_that_has_two_and_never_join_one() {
-        let after = spread(&racks(&["a", "a", "b", "b", "c", "c"]), vec![on(&[1, 2, 3], 0); 6]);
-        for Partition { nodes, .. } in &after {
-            let mut racks: Vec<u32> = nodes.iter().map(|node| node.get().div_ceil(2)).collect();
-            racks.sort_unstable();
-            assert_eq!(racks, [1, 2, 3]);
-        }
-        assert_eq!(counts(&after, Role::Copy, 6), [3; 6]);
-    }
-}
+mod tests;

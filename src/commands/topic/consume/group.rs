@@ -12,95 +12,77 @@ use ringmain_wire::plural::{agreeing, counted};
 use tokio::time::timeout;
 
 use super::ConsumeArguments;
-use super::printer::{Printer, RecordFormat};
+use super::printer::Printer;
+use super::shutdown::Shutdown;
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::{Failure, note};
 use crate::output::stdout_closed;
-use crate::session::{Interrupts, RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, reporting_silence, with_client};
+use crate::session::{RESPONSE_TIMEOUT, TIMEOUT_DEFAULT, reporting_silence};
 use crate::topic::unknown::explain;
 
 /// The interval between checks whether the end offsets have been reached.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The time after which a missing assignment is reported. A group normally assigns partitions within seconds.
 const ASSIGNMENT_WARN_AFTER: Duration = Duration::from_secs(10);
-/// How long an interrupted command waits for the printed records to be committed.
-pub(super) const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Prints the records of the assigned partitions until the requested end or an interrupt.
-pub(super) fn run(
+pub(super) async fn run(
+    client: &Client,
     arguments: &ConsumeArguments,
     group: &str,
-    form: RecordFormat,
+    mut printer: Printer,
+    mut shutdown: Shutdown,
     format: Format,
 ) -> Result<(), Failure> {
-    with_client(&arguments.broker, async |client| {
-        Interrupts::exit_after_grace()?;
-        let mut interrupts = Interrupts::listen()?;
-        let mut printer = Printer::new(form)?;
-        let ends = match arguments.until_end() {
-            true => Some(ends(&client, &arguments.topic).await?),
-            false => None,
-        };
-        let is_assigned = Arc::new(AtomicBool::new(false));
-        let assigned_flag = Arc::clone(&is_assigned);
-        let config = GroupConfig::default().client_name("ringmain-cli").start(arguments.from.0).on_rebalance(
-            move |rebalance| {
-                assigned_flag.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
-                let count = rebalance.partitions().len();
-                let words = match rebalance.kind() {
-                    RebalanceKind::Assigned => {
-                        format!("this consumer has {} now", counted(count, "partition"))
-                    }
-                    _ => {
-                        let go = agreeing(count, "goes", "go");
-                        format!("{} {go} back to the group", counted(count, "partition"))
-                    }
-                };
-                note(format, "rebalance", &words);
-            },
-        );
-        let member = client.subscribe(group, &[&arguments.topic], config).await;
-        let mut member = match member {
-            Ok(member) => member,
-            Err(error) => return Err(explain(&client, &arguments.topic, error).await),
-        };
-        let given = arguments.broker.timeout;
-        let reading = GroupConsumption {
-            group,
-            format,
-            is_assigned,
-            ends,
-            remaining: arguments.count.unwrap_or(u64::MAX),
-            topic: &arguments.topic,
-            record_timeout: given.or(arguments.until_end().then_some(TIMEOUT_DEFAULT)),
-        };
-        let mut left_within = given.unwrap_or(TIMEOUT_DEFAULT);
-        let ended = tokio::select! {
-            biased;
-            () = interrupts.next() => {
-                left_within = left_within.min(INTERRUPT_TIMEOUT);
-                Ok(())
-            }
-            ended = reporting_silence(&client, format, reading.print_all(&mut member, &mut printer)) => ended,
-        };
-        // Records that were not printed are not committed, so other members receive them again.
-        let ended = ended.and(printer.flush());
-        if matches!(ended, Err(Failure::Reported(_))) && is_queue(&client, group).await {
-            return Err(Failure::failed("not_a_consumer_group", format!("group {group:?} is a queue"))
-                .hint("use --queue instead of --group"));
-        }
-        let is_done = ended.is_ok();
-        let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
-        let untaken =
-            || ClientError::TimedOut { waited_for: "the group to commit what was printed".to_owned() };
-        let left = tokio::select! {
-            biased;
-            left = timeout(left_within, leave) => left.unwrap_or_else(|_| Err(untaken())),
-            () = interrupts.next() => Err(untaken()),
-        };
-        ended.and(left.map_err(Failure::from))
-    })
+    let ends = match arguments.until_end() {
+        true => Some(ends(client, &arguments.topic).await?),
+        false => None,
+    };
+    let is_assigned = Arc::new(AtomicBool::new(false));
+    let assigned_flag = Arc::clone(&is_assigned);
+    let config = GroupConfig::default().client_name("ringmain-cli").start(arguments.from.0).on_rebalance(
+        move |rebalance| {
+            assigned_flag.store(rebalance.kind() == RebalanceKind::Assigned, Ordering::Release);
+            let count = rebalance.partitions().len();
+            let words = match rebalance.kind() {
+                RebalanceKind::Assigned => {
+                    format!("this consumer has {} now", counted(count, "partition"))
+                }
+                _ => {
+                    let go = agreeing(count, "goes", "go");
+                    format!("{} {go} back to the group", counted(count, "partition"))
+                }
+            };
+            note(format, "rebalance", &words);
+        },
+    );
+    let member = client.subscribe(group, &[&arguments.topic], config).await;
+    let mut member = match member {
+        Ok(member) => member,
+        Err(error) => return Err(explain(client, &arguments.topic, error).await),
+    };
+    let given = arguments.broker.timeout;
+    let reading = GroupConsumption {
+        group,
+        format,
+        is_assigned,
+        ends,
+        remaining: arguments.count.unwrap_or(u64::MAX),
+        topic: &arguments.topic,
+        record_timeout: given.or(arguments.until_end().then_some(TIMEOUT_DEFAULT)),
+    };
+    let ended =
+        shutdown.read(reporting_silence(client, format, reading.print_all(&mut member, &mut printer))).await;
+    // Records that were not printed are not committed, so other members receive them again.
+    let ended = ended.and(printer.flush());
+    if matches!(ended, Err(Failure::Reported(_))) && is_queue(client, group).await {
+        return Err(Failure::failed("not_a_consumer_group", format!("group {group:?} is a queue"))
+            .hint("use --queue instead of --group"));
+    }
+    let is_done = ended.is_ok();
+    let leave = async { if is_done { member.leave().await } else { member.abandon().await } };
+    ended.and(shutdown.leave(leave, "the group to commit what was printed").await)
 }
 
 async fn is_queue(client: &Client, group: &str) -> bool {

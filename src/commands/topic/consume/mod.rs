@@ -7,6 +7,7 @@ mod lookup;
 mod position;
 mod printer;
 mod queue;
+mod shutdown;
 mod template;
 
 use std::collections::BTreeMap;
@@ -27,6 +28,7 @@ use ringmain_wire::plural::counted;
 
 use self::position::{To, before_end};
 use self::printer::{Printer, RecordFormat};
+use self::shutdown::Shutdown;
 use super::unknown::explain;
 use crate::clock::instant;
 use crate::common::Format;
@@ -52,16 +54,32 @@ pub(super) fn run(arguments: &ConsumeArguments, format: Format) -> Result<(), Fa
         (None, Format::Json) => RecordFormat::Json,
         (None, Format::Text) => RecordFormat::Value,
     };
-    if let Some(queue) = &arguments.queue {
-        return queue::run(arguments, queue, form, format);
-    }
-    if let Some(group) = &arguments.group {
-        return group::run(arguments, group, form, format);
-    }
     with_client(&arguments.broker, async |client| {
         Interrupts::exit_after_grace()?;
         let mut interrupts = Interrupts::listen()?;
         let mut printer = Printer::new(form)?;
+        if let Some(queue) = &arguments.queue {
+            return queue::run(
+                &client,
+                arguments,
+                queue,
+                printer,
+                Shutdown::new(interrupts, arguments),
+                format,
+            )
+            .await;
+        }
+        if let Some(group) = &arguments.group {
+            return group::run(
+                &client,
+                arguments,
+                group,
+                printer,
+                Shutdown::new(interrupts, arguments),
+                format,
+            )
+            .await;
+        }
         let read = async {
             let mut reading = Consumption::begin(&client, arguments, format).await?;
             reading.print_all(&mut printer).await

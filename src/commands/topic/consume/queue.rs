@@ -5,13 +5,14 @@ use ringmain_client::{Client, ClientError, QueueConfig, QueueWorker};
 use tokio::time::timeout;
 
 use super::ConsumeArguments;
-use super::group::{INTERRUPT_TIMEOUT, POLL_INTERVAL};
-use super::printer::{Printer, RecordFormat};
+use super::group::POLL_INTERVAL;
+use super::printer::Printer;
+use super::shutdown::Shutdown;
 use crate::clock::instant;
 use crate::common::Format;
 use crate::failure::Failure;
 use crate::output::stdout_closed;
-use crate::session::{Interrupts, TIMEOUT_DEFAULT, reporting_silence, with_client};
+use crate::session::{TIMEOUT_DEFAULT, reporting_silence};
 use crate::topic::unknown::explain;
 
 /// The most jobs that are locked before they are printed.
@@ -29,37 +30,29 @@ pub(super) enum Ack {
 }
 
 /// Prints jobs until the requested end or an interrupt.
-pub(super) fn run(
+pub(super) async fn run(
+    client: &Client,
     arguments: &ConsumeArguments,
     queue: &str,
-    form: RecordFormat,
+    mut printer: Printer,
+    mut shutdown: Shutdown,
     format: Format,
 ) -> Result<(), Failure> {
-    with_client(&arguments.broker, async |client| {
-        Interrupts::exit_after_grace()?;
-        let mut interrupts = Interrupts::listen()?;
-        let mut printer = Printer::new(form)?;
-        let prefetch = arguments.count.unwrap_or(PREFETCH_MAX).clamp(1, PREFETCH_MAX);
-        let config = QueueConfig::default().client_name("ringmain-cli").prefetch(prefetch as u32);
-        let worker = match client.queue_worker(queue, &[&arguments.topic], config).await {
-            Ok(worker) => worker,
-            Err(error) => return Err(explain(&client, &arguments.topic, error).await),
-        };
-        let mut close_within = arguments.broker.timeout.unwrap_or(TIMEOUT_DEFAULT);
-        let ended = tokio::select! {
+    let prefetch = arguments.count.unwrap_or(PREFETCH_MAX).clamp(1, PREFETCH_MAX);
+    let config = QueueConfig::default().client_name("ringmain-cli").prefetch(prefetch as u32);
+    let worker = match client.queue_worker(queue, &[&arguments.topic], config).await {
+        Ok(worker) => worker,
+        Err(error) => return Err(explain(client, &arguments.topic, error).await),
+    };
+    let reading = async {
+        tokio::select! {
             biased;
-            () = interrupts.next() => {
-                close_within = close_within.min(INTERRUPT_TIMEOUT);
-                Ok(())
-            }
             () = stdout_closed() => Err(Failure::StdoutClosed),
-            ended = reporting_silence(&client, format, print_all(&client, arguments, queue, &worker, &mut printer)) => ended,
-        };
-        let closed = timeout(close_within, worker.close()).await.unwrap_or_else(|_| {
-            Err(ClientError::TimedOut { waited_for: "the queue to confirm the acknowledgements".to_owned() })
-        });
-        ended.and(closed.map_err(Failure::from))
-    })
+            ended = print_all(client, arguments, queue, &worker, &mut printer) => ended,
+        }
+    };
+    let ended = shutdown.read(reporting_silence(client, format, reading)).await;
+    ended.and(shutdown.leave(worker.close(), "the queue to confirm the acknowledgements").await)
 }
 
 async fn print_all(

@@ -1,9 +1,8 @@
 //! Parses handwritten JSON records, one per line.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
+use ringmain_admin::record_input::{Content, UnknownFields, present};
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::BYTE_ORDER_MARK;
@@ -17,30 +16,11 @@ struct Document<'a> {
     #[serde(borrow, default)]
     key: Option<&'a RawValue>,
     #[serde(borrow, default)]
-    headers: Vec<Header<'a>>,
+    headers: Option<&'a RawValue>,
     #[serde(default)]
     partition: Option<u32>,
     #[serde(default)]
     timestamp_ms: Option<i64>,
-}
-
-#[derive(Deserialize)]
-struct Header<'a> {
-    #[serde(borrow)]
-    name: &'a RawValue,
-    #[serde(borrow, default)]
-    value: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Base64 {
-    base64: String,
-}
-
-/// Distinguishes an explicit null from a missing field.
-fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
-    <&RawValue>::deserialize(deserializer).map(Some)
 }
 
 impl ImportedRecord {
@@ -60,37 +40,15 @@ impl ImportedRecord {
         }
         let Document { value, key, headers, partition, timestamp_ms } =
             serde_json::from_slice(line).map_err(|error| error.to_string())?;
-        let value = value.ok_or("it has no \"value\"; null stands for none")?;
-        let header = |Header { name, value }: Header<'_>| {
-            let name = bytes(name)?.ok_or("a header has a name")?;
-            Ok((name, value.map(bytes).transpose()?.flatten()))
-        };
+        let Content { key, value, headers } =
+            Content::parse(key, value, headers, UnknownFields::Ignore).map_err(|error| error.message)?;
         Ok(Some(Self {
             partition: partition.map(PartitionIndex),
             timestamp: timestamp_ms.map(TimestampMs),
-            key: key.map(bytes).transpose()?.flatten(),
-            value: bytes(value)?,
-            headers: headers.into_iter().map(header).collect::<Result<_, String>>()?,
+            key,
+            value,
+            headers,
         }))
-    }
-}
-
-/// Converts a field to bytes: a string is unescaped, base64 is decoded, null becomes `None`, and any other JSON is kept verbatim.
-fn bytes(field: &RawValue) -> Result<Option<Vec<u8>>, String> {
-    let written = field.get();
-    if written == "null" {
-        return Ok(None);
-    }
-    if written.starts_with('"') {
-        let text: String = serde_json::from_str(written).map_err(|error| error.to_string())?;
-        return Ok(Some(text.into_bytes()));
-    }
-    match serde_json::from_str(written) {
-        Ok(Base64 { base64 }) => STANDARD
-            .decode(base64)
-            .map(Some)
-            .map_err(|error| format!("what should be base64 is not: {error}")),
-        Err(_) => Ok(Some(written.as_bytes().to_vec())),
     }
 }
 
@@ -131,6 +89,16 @@ mod tests {
         };
         assert_eq!(record, Ok(Some(expected)));
         assert_eq!([read(""), read(" \r")], [Ok(None), Ok(None)]);
+    }
+
+    #[test]
+    fn headers_take_the_same_forms_as_over_http() {
+        let headers =
+            |json: &str| read(&format!(r#"{{"value":1,"headers":{json}}}"#)).unwrap().unwrap().headers;
+        let expected = [(b"a".to_vec(), Some(vec![0xff])), (b"b".to_vec(), None)];
+        assert_eq!(headers(r#"{"a":{"base64":"/w=="},"b":null}"#), expected);
+        assert_eq!(headers(r#"[{"name":"a","value":{"base64":"/w=="}},{"name":"b","later":1}]"#), expected);
+        assert!(headers("null").is_empty());
     }
 
     #[test]

@@ -4,8 +4,9 @@
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::controller::unknown_topic;
-use ringmain_metadata::controller::{Command, Refusal};
+use ringmain_metadata::controller::{Command, Refusal, overrides};
 use ringmain_metadata::group_settings::group_of_key;
+use ringmain_metadata::runtime_settings::Update;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::reason::Reason;
 
@@ -25,6 +26,16 @@ pub(crate) fn refuse_command(
     if StorageChange::of_command(command).is_some() {
         // Only the broker's own code builds these. A client could otherwise smuggle one in as a topic's settings.
         return Some(unknown_topic("/storage"));
+    }
+    if let Some(updates) = overrides::updates(command) {
+        // The controller cannot check this: the catalog of a standalone node lists no members.
+        let state = authorizer.state;
+        let mut nodes = updates.iter().filter_map(Update::overridden_node);
+        let unknown = nodes.find(|&node| node != state.identity.node && !state.catalog.is_member(node))?;
+        let message = format!("the cluster has no node {unknown}; see `cluster info`");
+        return state
+            .refuse_if_metadata_stale()
+            .or(Some(Refusal { reason: Reason::InvalidRequest, message }));
     }
     match command {
         Command::Create(create) if create.name == KEYS_TOPIC && !from.is_node_itself => Some(Refusal {

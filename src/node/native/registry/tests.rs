@@ -14,6 +14,7 @@ use ringmain_wire::native::messages::{
 use ringmain_wire::native::permissions::AlterAclsRequest;
 use ringmain_wire::native::queues::{QueueAction, QueueGroupRequest};
 use ringmain_wire::native::quotas::{QuotaEntry, QuotaLimit, QuotaSubject};
+use ringmain_wire::native::settings::SettingOverride;
 use ringmain_wire::native::storage::StorageRequest;
 use ringmain_wire::native::transactions::{
     AbortTransactionRequest, CommitInTransactionRequest, InitTransactionsRequest, ListTransactionsRequest,
@@ -143,6 +144,9 @@ impl Audited {
             }],
         };
         self.expect(Api::AlterQuota, &quota, r#"quotas of user "bob": producer_byte_rate=1000000"#);
+        let level =
+            SettingOverride { node: None, key: "log.level".to_owned(), value: Some("warn".to_owned()) };
+        self.expect(Api::AlterSettings, &level, "broker settings: log.level=warn for the cluster");
     }
 
     /// The service never runs here, so the request is still open when the shard stops.

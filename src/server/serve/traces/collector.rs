@@ -1,27 +1,27 @@
 //! Sends requests to a trace collector over one persistent connection.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{CONTENT_TYPE, HOST, RETRY_AFTER, USER_AGENT};
-use hyper::{Request, StatusCode};
+use hyper::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, HOST, HeaderValue, USER_AGENT};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use ringmain_traces::otlp;
+use ringmain_wire::batch::Codec;
+use rustix::time::{ClockId, clock_gettime};
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
+use tokio::time::timeout_at;
 use tokio_rustls::TlsConnector;
 
-use super::TraceSettings;
+use super::{TraceSettings, retry};
 
-/// The timeout for a request and its response, including connecting.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The cap on the delay that a collector can request.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
+const ADDRESS_ADVICE: &str = "; check that the URL is the one for OTLP over HTTP, usually on port 4318";
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -33,6 +33,10 @@ pub(super) struct Failure {
 }
 
 impl Failure {
+    fn permanent(description: String) -> Self {
+        Self { description, retry_after: None }
+    }
+
     fn transient(error: impl ToString) -> Self {
         Self { description: error.to_string(), retry_after: Some(Duration::ZERO) }
     }
@@ -62,24 +66,42 @@ impl Collector {
         self.settings.origin()
     }
 
-    /// Sends spans and returns how many of them were rejected.
-    pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
-        let silent = || Failure::transient(format!("no answer within {} s", REQUEST_TIMEOUT.as_secs()));
-        let (connection, response) = tokio::time::timeout(REQUEST_TIMEOUT, self.exchange(body))
-            .await
-            .unwrap_or_else(|_| Err(silent()))?;
-        // The spans were accepted, even if reading the rest of the response fails.
-        let Ok(Ok(response)) =
-            tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(response, RESPONSE_BYTES_MAX)).await
-        else {
-            return Ok(0);
-        };
-        self.connection = Some(connection);
-        Ok(otlp::rejected(&response))
+    /// Applies the configured compression to a request body.
+    pub(super) fn compress(&self, body: Vec<u8>) -> Bytes {
+        if !self.settings.uses_gzip {
+            return body.into();
+        }
+        let mut compressed = Vec::new();
+        Codec::Gzip.compress(&body, &mut compressed);
+        compressed.into()
     }
 
-    /// Sends the request and waits for a success status.
-    async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Body), Failure> {
+    /// Sends a body from [`compress`](Self::compress) and returns how many of its spans were rejected.
+    pub(super) async fn send(&mut self, body: Bytes) -> Result<u64, Failure> {
+        let timeout = self.settings.timeout;
+        let deadline = tokio::time::Instant::now() + timeout;
+        let silent = |_| Failure::transient(format!("no response within {timeout:?}"));
+        let (connection, response) = timeout_at(deadline, self.exchange(body)).await.map_err(silent)??;
+        let (head, body) = response.into_parts();
+        // OTLP requires 200, but some backends respond with 202 or 204, which OpenTelemetry's own exporters accept.
+        if !head.status.is_success() {
+            let now = UNIX_EPOCH + Duration::try_from(clock_gettime(ClockId::Realtime)).unwrap_or_default();
+            return Err(status_failure(head.status, retry::requested_delay(&head.headers, now)));
+        }
+        // The collector may have accepted the spans, so a retry could duplicate them.
+        let Ok(Ok(body)) = timeout_at(deadline, to_bytes(body, RESPONSE_BYTES_MAX)).await else {
+            return Err(Failure::permanent(format!(
+                "its response is incomplete or too long{ADDRESS_ADVICE}"
+            )));
+        };
+        self.connection = Some(connection);
+        let content_type = head.headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or_default());
+        otlp::rejected(content_type, &body)
+            .ok_or_else(|| Failure::permanent(format!("its response is not OTLP{ADDRESS_ADVICE}")))
+    }
+
+    /// Sends the request and waits for the head of the response.
+    async fn exchange(&mut self, body: Bytes) -> Result<(Connection, Response<Body>), Failure> {
         let mut connection = match self.connection.take().filter(|kept| !kept.requests.is_closed()) {
             Some(kept) => kept,
             None => self.connect().await?,
@@ -87,19 +109,18 @@ impl Collector {
         let mut request = Request::post(self.settings.path.as_str())
             .header(HOST, self.settings.authority.as_str())
             .header(USER_AGENT, concat!("ringmain/", env!("CARGO_PKG_VERSION")))
-            .header(CONTENT_TYPE, "application/json")
+            .header(CONTENT_TYPE, self.settings.encoding.content_type())
             .body(Body::from(body))
             .expect("path and host are parts of a URL");
         request.headers_mut().extend(self.settings.headers.clone());
-        connection.requests.ready().await.map_err(Failure::transient)?;
-        let (head, response) =
-            connection.requests.send_request(request).await.map_err(Failure::transient)?.into_parts();
-        if !head.status.is_success() {
-            let requested_delay =
-                head.headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-            return Err(status_failure(head.status, Duration::from_secs(requested_delay.unwrap_or(0))));
+        // A compressed response could not be checked.
+        request.headers_mut().remove(ACCEPT_ENCODING);
+        if self.settings.uses_gzip {
+            request.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        Ok((connection, Body::new(response)))
+        connection.requests.ready().await.map_err(Failure::transient)?;
+        let response = connection.requests.send_request(request).await.map_err(Failure::transient)?;
+        Ok((connection, response.map(Body::new)))
     }
 
     async fn connect(&self) -> Result<Connection, Failure> {
@@ -124,16 +145,29 @@ impl Collector {
     }
 }
 
-/// Builds the failure for an error status. OTLP defines four statuses as retryable.
+/// Builds the failure for a status other than 2xx. OTLP defines four statuses as retryable.
 fn status_failure(status: StatusCode, requested_delay: Duration) -> Failure {
     let advice = match status.as_u16() {
-        401 | 403 => "; --traces-headers-file gives it a login",
-        404 | 405 | 415 => "; --traces takes the address for OTLP over HTTP, mostly port 4318",
+        401 | 403 => "; set credentials with --traces-headers-file or OTEL_EXPORTER_OTLP_HEADERS",
+        415 => "; OTEL_EXPORTER_OTLP_PROTOCOL selects http/json or http/protobuf",
+        300..=399 | 404 | 405 => ADDRESS_ADVICE,
         _ => "",
     };
     let is_retryable = matches!(status.as_u16(), 429 | 502 | 503 | 504);
     Failure {
         description: format!("it answers {status}{advice}"),
-        retry_after: is_retryable.then(|| requested_delay.min(RETRY_AFTER_MAX)),
+        retry_after: is_retryable.then_some(requested_delay),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_statuses_that_otlp_lists_are_retried() {
+        let failure = |status| status_failure(StatusCode::from_u16(status).unwrap(), Duration::ZERO);
+        let retried: Vec<_> = (300..600).filter(|&status| failure(status).retry_after.is_some()).collect();
+        assert_eq!(retried, [429, 502, 503, 504]);
     }
 }

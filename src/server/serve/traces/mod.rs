@@ -1,7 +1,9 @@
 //! The thread that drains the span queue of all shards and sends the spans to a collector.
 
 mod collector;
+mod retry;
 mod settings;
+mod variables;
 
 use std::io;
 use std::sync::Arc;
@@ -9,7 +11,6 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
-use bytes::Bytes;
 use ringmain_wire::ids::NodeId;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::watch;
@@ -18,6 +19,8 @@ use tracing::{info, warn};
 
 use self::collector::{Collector, Failure};
 pub use self::settings::TraceSettings;
+pub use self::variables::TraceVariables;
+use super::generate_entropy;
 use ringmain_traces::otlp::Encoder;
 use ringmain_traces::{ExportCounts, Span, SpanSink};
 
@@ -27,8 +30,6 @@ const EXPORT_INTERVAL: Duration = Duration::from_millis(500);
 const QUEUED_SECONDS: usize = 4;
 /// Maximum number of spans in one request.
 const SPANS_MAX: usize = 512;
-/// The delays before each retry. After the last retry, the spans are dropped.
-const RETRY_DELAYS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 /// How long a stopping node keeps sending.
 const SHUTDOWN_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// Minimum interval between warnings about a flapping collector.
@@ -67,7 +68,13 @@ impl Exporter {
         let (stopping, mut is_stopping) = watch::channel(false);
         let export = ExportWorker {
             queue: taken,
-            encoder: Encoder::new(&uuid::Uuid::from_bytes(cluster).to_string(), node, seed),
+            encoder: Encoder::new(
+                &uuid::Uuid::from_bytes(cluster).to_string(),
+                node,
+                seed,
+                settings.encoding,
+                &settings.resource,
+            ),
             collector: Collector::new(settings.clone()),
             counts: Arc::clone(&outlet.counts),
             stopping: is_stopping.clone(),
@@ -129,15 +136,16 @@ impl ExportWorker {
 
     async fn export(&mut self, spans: &[Span]) {
         let (body, count) =
-            (Bytes::from(self.encoder.encode(spans, clock_origin_nanos())), spans.len() as u64);
+            (self.collector.compress(self.encoder.encode(spans, clock_origin_nanos())), spans.len() as u64);
         let mut outcome = self.collector.send(body.clone()).await;
-        for wait in RETRY_DELAYS {
+        for backoff in retry::BACKOFFS {
             let Err(Failure { retry_after: Some(requested), .. }) = outcome else { break };
-            if !self.pause(wait.max(requested)).await {
+            if !self.pause(retry::delay(backoff, requested, generate_entropy().1)).await {
                 break;
             }
             outcome = self.collector.send(body.clone()).await;
         }
+        let requested = outcome.as_ref().err().and_then(|failure| failure.retry_after);
         let (failed, problem) = match outcome {
             Ok(0) => (0, None),
             Ok(rejected) => (rejected.min(count), Some(format!("it has rejected {rejected} of {count}"))),
@@ -145,6 +153,10 @@ impl ExportWorker {
         };
         self.counts.add(count - failed, failed);
         self.log_outcome(problem);
+        // The delay that the last response requested applies to the next spans too.
+        if let Some(requested) = requested {
+            self.pause(retry::delay(retry::BACKOFFS[0], requested, generate_entropy().1)).await;
+        }
     }
 
     /// Logs one line when spans begin to be lost, and one on recovery.

@@ -1,21 +1,25 @@
 //! The address and credentials of the collector that a broker sends spans to.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;
 use std::io::Read;
 use std::net::IpAddr;
 use std::path::Path;
+use std::time::Duration;
 
 use hyper::Uri;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use hyper::http::uri::Authority;
 use ringmain_client::Tls;
+use ringmain_traces::otlp::Encoding;
 
 /// The default path, used if the URL has none.
-const PATH: &str = "/v1/traces";
+pub(super) const PATH: &str = "/v1/traces";
+const TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 const HEADERS_BYTES_MAX: u64 = 16 * 1024;
 /// Headers that the broker sets itself, because they define a request's type and framing.
-const RESERVED_HEADERS: [&str; 5] =
+pub(super) const RESERVED_HEADERS: [&str; 5] =
     ["content-type", "content-length", "content-encoding", "transfer-encoding", "connection"];
 
 /// A collector that accepts OTLP over HTTP. Errors and `Debug` omit everything that may hold credentials.
@@ -27,6 +31,12 @@ pub struct TraceSettings {
     pub(super) tls: Option<Tls>,
     pub(super) headers: HeaderMap,
     pub(super) spans_per_second: u32,
+    pub(super) encoding: Encoding,
+    pub(super) uses_gzip: bool,
+    /// The timeout for a request and its response, including connecting.
+    pub(super) timeout: Duration,
+    /// Resource attributes that add to or replace the broker's own.
+    pub(super) resource: BTreeMap<String, String>,
 }
 
 impl TraceSettings {
@@ -51,7 +61,17 @@ impl TraceSettings {
             (true, None) => Some(Tls::trusting_host()),
         };
         let tls = tls.transpose().map_err(|error| error.to_string())?;
-        Ok(Self { authority, path, tls, headers: HeaderMap::new(), spans_per_second: Self::RATE_DEFAULT })
+        Ok(Self {
+            authority,
+            path,
+            tls,
+            headers: HeaderMap::new(),
+            spans_per_second: Self::RATE_DEFAULT,
+            encoding: Encoding::Json,
+            uses_gzip: false,
+            timeout: TIMEOUT_DEFAULT,
+            resource: BTreeMap::new(),
+        })
     }
 
     /// Splits a URL into whether it uses TLS, its host and port, and the path for spans.

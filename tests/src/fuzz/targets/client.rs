@@ -269,13 +269,17 @@ fn valid_broker_response(request: &FrameHeader, codec: Codec) -> Option<Vec<u8>>
         | Api::DescribeCluster
         | Api::DescribeReplicas
         | Api::Drivers
+        | Api::ClusterStatus
         | Api::AlterUser
         | Api::ListUsers
         | Api::Login
         | Api::AlterAcls
         | Api::ListAcls
         | Api::AlterQuota
+        | Api::AuthorizedOperations
         | Api::ListQuotas
+        | Api::DescribeSettings
+        | Api::AlterSettings
         | Api::Layout
         | Api::Reassign
         | Api::Decommission

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use ringmain_client::Codec;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 
@@ -22,6 +23,7 @@ pub(super) struct Request {
     /// The request line and headers, in lowercase.
     pub(super) head: String,
     pub(super) spans: Vec<Value>,
+    pub(super) resource: Value,
     answer: Sender<String>,
 }
 
@@ -80,10 +82,14 @@ fn serve(stream: impl Read + Write, requests: &Sender<Request>) -> io::Result<()
         let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")).unwrap();
         let mut body = vec![0; length.parse().unwrap()];
         stream.read_exact(&mut body)?;
+        if head.contains("content-encoding: gzip") {
+            Codec::Gzip.decompress(&std::mem::take(&mut body), 1 << 24, &mut body).unwrap();
+        }
         let body: Value = serde_json::from_slice(&body).unwrap();
         let spans = body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap().clone();
+        let resource = body["resourceSpans"][0]["resource"].clone();
         let (answer, answered) = channel();
-        drop(requests.send(Request { head, spans, answer }));
+        drop(requests.send(Request { head, spans, resource, answer }));
         // Dropping a request closes its connection.
         let Ok(answer) = answered.recv() else { return Ok(()) };
         stream.get_mut().write_all(answer.as_bytes())?;

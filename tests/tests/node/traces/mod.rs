@@ -10,6 +10,7 @@ use std::sync::Arc;
 use ringmain::serve::{Beside, ServeOptions, Setup, TraceSettings};
 use ringmain_client::blocking::Client;
 use ringmain_client::{Codec, PartitionIndex, ProduceRecord, ProducerConfig};
+use ringmain_server::serve::TraceVariables;
 use ringmain_tests::http_client::Http;
 use ringmain_wire::trace_context::TraceParent;
 use serde_json::{Value, json};
@@ -123,6 +124,34 @@ fn a_collector_that_fails_costs_nothing_but_spans() {
     drop(client);
     node.stop().unwrap();
     drop(unanswered);
+}
+
+#[test]
+fn variables_configure_the_export_and_a_web_page_does_not_confirm_it() {
+    let (directory, collector) = (directory(), Collector::start(None));
+    let endpoint = format!("http://{}/base", collector.address);
+    let environment = [
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.as_str()),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "authorization=Basic%20a+b==, tenant = 7"),
+        ("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"),
+        ("OTEL_SERVICE_NAME", "events"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "service.name=other,team=a%2C%22b"),
+    ];
+    let mut variables =
+        TraceVariables::new(environment.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    let (node, client) = start(directory.path(), variables.settings(None).unwrap().unwrap());
+    for (status, body) in [(200, "<html>Welcome</html>"), (204, ""), (202, "{}"), (200, "{}")] {
+        produce(&client, "orders", 0, 1, Codec::None);
+        let request = collector.next();
+        for part in ["post /base/v1/traces ", "authorization: basic a+b==\r", "tenant: 7\r", "encoding: gzip"]
+        {
+            assert!(request.head.contains(part), "{}", request.head);
+        }
+        assert_eq!(attribute(&request.resource, "service.name"), "events");
+        assert_eq!(attribute(&request.resource, "team"), "a,\"b");
+        request.answer(status, body);
+    }
+    wait(|| counted(&node), |counted| *counted == [3, 1]);
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Tests the console in a real browser with real data. Run by `cargo ci --full`; it needs Chromium.
 
 mod browser;
+mod cluster;
+mod pages;
+mod search;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -19,16 +22,16 @@ use serde_json::json;
 
 /// Every page, and what it has to show.
 const PAGES: &[(&str, &str)] = &[
-    ("#/", "Healthy: 2 shards serve."),
+    ("#/", "The cluster is healthy"),
     ("#/topics", "orders"),
     ("#/topics/orders", "order_17"),
-    ("#/topics/orders/partitions", "Next offset"),
+    ("#/topics/orders/partitions", "In-sync replicas"),
     ("#/topics/orders/groups", "billing"),
     ("#/topics/orders/settings", "retention.ms"),
     ("#/groups", "billing"),
     ("#/groups/billing", "has had no consumer"),
     ("#/groups/packers", "Pending dead letters"),
-    ("#/nodes", "batches appended"),
+    ("#/nodes", "Disk used"),
     ("#/nowhere", "There is no such page."),
 ];
 
@@ -60,25 +63,12 @@ fn the_console_works_at_three_widths_light_and_dark() {
     let queue = json!({ "to": "start", "topic": "orders", "queue": true });
     assert_eq!(http.post("/v1/groups/packers/seek", &queue).status, 200);
 
-    let axe = interop::axe();
-    if let Err(error) = &axe {
-        skip("the accessibility of the console", &error.to_string());
-    }
     for (width, scheme) in [(390, "light"), (390, "dark"), (800, "light"), (1280, "dark")] {
         browser.look_like(width, scheme);
         for (page, text) in PAGES {
             browser.open(&format!("{address}{page}"));
-            browser.wait_for(&format!("document.body.innerText.includes({})", json!(text)));
-            let too_wide = browser.evaluate("document.documentElement.scrollWidth > innerWidth");
-            assert_eq!(too_wide, json!(false), "{page} at {width}");
-            let nameless = browser.evaluate(
-                "[...document.querySelectorAll('input, select, textarea')].filter((field) => !field.labels.length).length \
-                 + [...document.querySelectorAll('a, button')].filter((element) => !element.textContent.trim()).length",
-            );
-            assert_eq!(nameless, json!(0), "{page} has fields or buttons without a name");
-            if let Ok(axe) = &axe {
-                assert_eq!(browser.obstacles(axe), json!([]), "{page} at {width}, {scheme}");
-            }
+            browser.wait_for_text(text);
+            browser.check_page(&format!("{scheme}{page}"));
         }
         let is_dark =
             browser.evaluate("getComputedStyle(document.body).backgroundColor.match(/\\d+/)[0] < 100");
@@ -101,14 +91,13 @@ fn the_console_works_at_three_widths_light_and_dark() {
     // Produce a similar record through a dialog with a form.
     browser.evaluate("[...document.querySelectorAll('tr.open button')].at(-1).click()");
     browser.evaluate("{ const form = document.querySelector('dialog form'); form.elements.value.value = 'from the console'; form.requestSubmit(); }");
-    browser.wait_for("document.getElementById('notices').innerText.includes('Stored in partition')");
+    browser.wait_for("document.getElementById('notices').innerText.includes('Produced to partition')");
     let found = http.get("/v1/topics/orders/messages?value=from%20the%20console").json();
     assert_eq!(found["messages"].as_array().map(Vec::len), Some(1));
 
     // Tailing also shows the records that arrived while the page was hidden.
     browser.open(&format!("{address}#/topics/orders"));
-    browser.wait_for("document.querySelector('label.inline input') !== null");
-    browser.evaluate("document.querySelector('label.inline input').click()");
+    browser.submit_form("main form", &[("from", "live")]);
     browser.wait_for("document.body.innerText.includes('Waiting for records.')");
     let hide = |is_hidden: bool| {
         format!(
@@ -128,7 +117,7 @@ fn the_console_works_at_three_widths_light_and_dark() {
     assert_eq!(http.post("/v1/topics/many/messages", &json!({ "messages": messages })).status, 201);
     browser.open(&format!("{address}#/topics/many"));
     browser.wait_for("document.querySelectorAll('button.plain').length === 200");
-    browser.evaluate("[...document.querySelectorAll('button')].find((button) => button.textContent === 'More records').click()");
+    browser.click("Load more");
     browser.wait_for("document.querySelectorAll('button.plain').length === 250");
     assert_eq!(
         browser.evaluate("[...document.querySelectorAll('button.plain')].at(-1).textContent"),
@@ -138,24 +127,34 @@ fn the_console_works_at_three_widths_light_and_dark() {
     // Tables sort by a column, and keep that order during live updates.
     browser.open(&format!("{address}#/topics"));
     browser.wait_for("document.querySelector('tbody tr')?.children[4].textContent === '250'");
-    browser.evaluate("document.querySelectorAll('button.sort')[3].click()");
-    browser.evaluate("document.querySelectorAll('button.sort')[3].click()");
+    browser.evaluate("document.querySelectorAll('button.sort')[4].click()");
+    browser.evaluate("document.querySelectorAll('button.sort')[4].click()");
     let first = "document.querySelector('tbody tr').children[0].textContent";
     assert_eq!(browser.evaluate(first), json!("orders"), "it has the fewest");
 
-    // Deleting a topic requires typing its name.
-    browser.open(&format!("{address}#/topics/orders/settings"));
-    browser.wait_for("document.querySelector('button.danger') !== null");
-    browser.evaluate("document.querySelector('button.danger').click()");
-    let delete = |name: &str| {
-        format!(
-            "{{ const form = document.querySelector('dialog form'); form.elements.name.value = '{name}'; form.requestSubmit(); }}"
-        )
+    // A node's internals are loaded on demand.
+    browser.open(&format!("{address}#/nodes"));
+    browser.wait_for_text("Latency, memory and counters");
+    browser.evaluate("document.querySelector('summary').click()");
+    browser.wait_for_text("batches appended");
+
+    // Destructive actions require typing the name.
+    let try_wrong_name = |browser: &mut Browser, action| {
+        browser.click(action);
+        browser.submit(&[("name", "order")]);
+        browser.wait_for_text("The name does not match.");
     };
-    browser.evaluate(&delete("order"));
-    browser.wait_for("document.querySelector('dialog').innerText.includes('That is not its name.')");
+    browser.open(&format!("{address}#/groups/billing"));
+    try_wrong_name(&mut browser, "Reset offsets");
+    browser.submit(&[("to", "end"), ("name", "billing")]);
+    browser.wait_for_text("Reset the offsets of 3 partitions.");
+    assert_eq!(http.get("/v1/groups/billing").json()["lag"], 0);
+    try_wrong_name(&mut browser, "Delete group");
+    assert_eq!(http.get("/v1/groups/billing").status, 200);
+    browser.open(&format!("{address}#/topics/orders/settings"));
+    try_wrong_name(&mut browser, "Delete topic");
     assert_eq!(http.get("/v1/topics/orders").status, 200);
-    browser.evaluate(&delete("orders"));
+    browser.submit(&[("name", "orders")]);
     browser.wait_for("location.hash === '#/topics'");
     assert_eq!(http.get("/v1/topics/orders").status, 404);
 
@@ -219,7 +218,7 @@ fn the_console_shows_all_nodes_of_a_cluster() {
     // The other nodes never start.
     let node = Setup::new(options).with_peers(rpc, peers).with_http(any).start().expect("the node starts");
     browser.open(&format!("http://{}/#/nodes", node.http().expect("HTTP was asked for")));
-    browser.wait_for("document.body.innerText.includes('cannot be reached')");
+    browser.wait_for("document.body.innerText.match(/\\bDown\\b/g)?.length === 2");
     assert_eq!(browser.take_complaints(), Vec::<String>::new());
     drop(browser);
     node.stop().unwrap();
@@ -241,33 +240,23 @@ fn people_log_in_at_the_console_and_out_again() {
     node.stop().unwrap();
     let node = start(Demand::Required);
     let address = format!("http://{}/", node.http().expect("HTTP was asked for"));
-    let axe = interop::axe();
-    let log_in = |password: &str| {
-        format!(
-            "{{ const {{ user, password }} = document.querySelector('form.login').elements; \
-             user.value = 'ann'; password.value = '{password}'; user.form.requestSubmit(); }}"
-        )
-    };
     for (width, scheme) in [(390, "dark"), (1280, "light")] {
         browser.look_like(width, scheme);
         browser.open(&format!("{address}#/topics"));
         browser.wait_for("document.querySelector('form.login') !== null");
-        if let Ok(axe) = &axe {
-            assert_eq!(browser.obstacles(axe), json!([]), "{width}, {scheme}");
-        }
-        browser.evaluate(&log_in("pen"));
+        browser.check_page("login");
+        browser.submit_form("form.login", &[("user", "ann"), ("password", "pen")]);
         browser.wait_for("document.body.innerText.includes('the user or the password is wrong')");
-        browser.evaluate(&log_in("pencil"));
+        browser.log_in("ann", "pencil");
         browser.wait_for("document.querySelector('main h1')?.innerText === 'Topics'");
-        browser.wait_for("document.getElementById('person').innerText.includes('ann')");
         // Event streams cannot send authentication headers.
         browser.open(&format!("{address}#/"));
-        browser.wait_for("document.body.innerText.includes('Healthy: 1 shard serves.')");
+        browser.wait_for("document.body.innerText.includes('The cluster is healthy')");
         let too_wide = browser.evaluate("document.documentElement.scrollWidth > innerWidth");
         assert_eq!(too_wide, json!(false), "at {width}");
         browser.evaluate("document.querySelector('#person button').click()");
         browser.wait_for("document.querySelector('form.login') !== null");
-        assert_eq!(browser.evaluate("document.getElementById('person').innerText"), json!(""));
+        browser.wait_for("document.getElementById('person').textContent === ''");
     }
     node.stop().unwrap();
 }

@@ -1,7 +1,10 @@
-//! Encodes spans as an OTLP/HTTP request in the JSON encoding (<https://opentelemetry.io/docs/specs/otlp/#json-protobuf-encoding>), and
-//! parses the response.
+//! Encodes spans as an OTLP/HTTP request (<https://opentelemetry.io/docs/specs/otlp/>), and parses the response.
+
+mod protobuf;
 
 use core::fmt::Display;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
@@ -19,43 +22,73 @@ const ERROR: u8 = 2;
 /// Span flags in addition to the W3C ones: it is known whether the parent is remote, and it is.
 const REMOTE_PARENT: u32 = 0x300;
 
+/// The name and version of the instrumentation scope, and by default of the service.
+const NAME: &str = "ringmain";
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The encoding of a request or response body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// The protocol `http/json`.
+    Json,
+    /// The protocol `http/protobuf`.
+    Protobuf,
+}
+
+impl Encoding {
+    /// Returns the value of the `Content-Type` header.
+    pub const fn content_type(self) -> &'static str {
+        match self {
+            Self::Json => "application/json",
+            Self::Protobuf => "application/x-protobuf",
+        }
+    }
+}
+
 /// Encodes the spans of one node.
 #[derive(Debug)]
 pub struct Encoder {
-    resource: Value,
+    encoding: Encoding,
+    resource: Vec<Attribute>,
     /// The state of the SplitMix64 generator for span IDs.
     ids: u64,
 }
 
 impl Encoder {
-    /// Creates an encoder. `seed` must differ between nodes and between runs.
-    pub fn new(cluster: &str, node: NodeId, seed: u64) -> Self {
-        let attributes = [
-            text("service.name", "ringmain"),
-            text("service.version", env!("CARGO_PKG_VERSION")),
+    /// Creates an encoder. `seed` must differ between nodes and between runs. `attributes` add to or replace those of the resource.
+    pub fn new(
+        cluster: &str,
+        node: NodeId,
+        seed: u64,
+        encoding: Encoding,
+        attributes: &BTreeMap<String, String>,
+    ) -> Self {
+        let mut resource = vec![
+            text("service.name", NAME),
+            text("service.version", VERSION),
             text("service.instance.id", format!("{cluster}/{node}")),
             number("ringmain.node", node.get().into()),
         ];
-        Self { resource: json!({ "attributes": attributes }), ids: seed }
+        resource.retain(|default| !attributes.contains_key(&*default.key));
+        resource.extend(attributes.iter().map(|(key, value)| text(key.clone(), value)));
+        Self { encoding, resource, ids: seed }
     }
 
     /// Returns the body of an export request. `zero_nanos` is the Unix time at which the spans' clock was 0.
     pub fn encode(&mut self, spans: &[Span], zero_nanos: u64) -> Vec<u8> {
-        let mut body = Vec::with_capacity(spans.len() * 1024);
-        let scope = json!({ "name": "ringmain", "version": env!("CARGO_PKG_VERSION") });
-        let resource = &self.resource;
-        let head = format!(
-            r#"{{"resourceSpans":[{{"resource":{resource},"scopeSpans":[{{"scope":{scope},"spans":["#
-        );
-        body.extend_from_slice(head.as_bytes());
-        for (index, span) in spans.iter().enumerate() {
-            if index > 0 {
-                body.push(b',');
-            }
-            serde_json::to_writer(&mut body, &OtlpSpan::of(span, self.next_span_id(), zero_nanos))
-                .expect("writing to memory does not fail");
+        let spans: Vec<_> =
+            spans.iter().map(|span| OtlpSpan::of(span, self.next_span_id(), zero_nanos)).collect();
+        if self.encoding == Encoding::Protobuf {
+            return protobuf::request(&self.resource, &spans);
         }
-        body.extend_from_slice(b"]}]}]}");
+        let mut body = Vec::with_capacity(spans.len() * 1024);
+        let scope = json!({ "name": NAME, "version": VERSION });
+        let resource = json!({ "attributes": self.resource });
+        let head =
+            format!(r#"{{"resourceSpans":[{{"resource":{resource},"scopeSpans":[{{"scope":{scope},"spans":"#);
+        body.extend_from_slice(head.as_bytes());
+        serde_json::to_writer(&mut body, &spans).expect("writing to memory does not fail");
+        body.extend_from_slice(b"}]}]}");
         body
     }
 
@@ -67,19 +100,36 @@ impl Encoder {
     }
 }
 
-/// Returns the number of spans that a collector rejected, from the body of a successful response.
-pub fn rejected(response: &[u8]) -> u64 {
-    let response: Value = serde_json::from_slice(response).unwrap_or_default();
-    let rejected = &response["partialSuccess"]["rejectedSpans"];
-    rejected.as_u64().or_else(|| rejected.as_str()?.parse().ok()).unwrap_or(0)
+/// Returns the number of spans that a collector rejected, or `None` if the body is not an `ExportTraceServiceResponse`.
+pub fn rejected(content_type: Option<&str>, body: &[u8]) -> Option<u64> {
+    let essence = content_type.and_then(|text| text.split(';').next()).map(str::trim);
+    let is = |encoding: Encoding| essence.map(|text| text.eq_ignore_ascii_case(encoding.content_type()));
+    // Some backends send no body if they accept all spans.
+    if body.is_empty() && !essence.is_some_and(|text| text.eq_ignore_ascii_case("text/html")) {
+        return Some(0);
+    }
+    if is(Encoding::Protobuf) == Some(true) {
+        return protobuf::rejected(body);
+    }
+    if is(Encoding::Json) == Some(false) {
+        return None;
+    }
+    // OTLP requires that unknown fields are ignored.
+    let response = serde_json::from_slice(body).ok().filter(Value::is_object)?;
+    let partial = &response["partialSuccess"];
+    match &partial["rejectedSpans"] {
+        Value::Null => (partial.is_null() || partial.is_object()).then_some(0),
+        Value::String(count) => count.parse().ok(),
+        count => count.as_u64(),
+    }
 }
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct OtlpSpan {
-    trace_id: String,
-    span_id: String,
-    parent_span_id: String,
+    trace_id: Id<16>,
+    span_id: Id<8>,
+    parent_span_id: Id<8>,
     flags: u32,
     name: &'static str,
     kind: u8,
@@ -104,13 +154,13 @@ struct Status {
     message: Quoted<Reason>,
 }
 
-#[derive(Serialize)]
+#[derive(Debug, Serialize)]
 struct Attribute {
-    key: &'static str,
+    key: Cow<'static, str>,
     value: Any,
 }
 
-#[derive(Serialize)]
+#[derive(Debug, Serialize)]
 enum Any {
     #[serde(rename = "stringValue")]
     Text(String),
@@ -121,6 +171,7 @@ enum Any {
 }
 
 /// A value serialized as a string, as OTLP requires for 64-bit numbers.
+#[derive(Debug)]
 struct Quoted<T>(T);
 
 impl<T: Display> Serialize for Quoted<T> {
@@ -129,12 +180,22 @@ impl<T: Display> Serialize for Quoted<T> {
     }
 }
 
-fn text(key: &'static str, value: impl Display) -> Attribute {
-    Attribute { key, value: Any::Text(value.to_string()) }
+/// A trace or span ID, which is hexadecimal in JSON.
+struct Id<const BYTES: usize>([u8; BYTES]);
+
+impl<const BYTES: usize> Serialize for Id<BYTES> {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        let id = self.0.iter().fold(0_u128, |id, &byte| id << 8 | u128::from(byte));
+        out.collect_str(&format_args!("{id:0digits$x}", digits = 2 * BYTES))
+    }
 }
 
-const fn number(key: &'static str, value: i64) -> Attribute {
-    Attribute { key, value: Any::Number(Quoted(value)) }
+fn text(key: impl Into<Cow<'static, str>>, value: impl Display) -> Attribute {
+    Attribute { key: key.into(), value: Any::Text(value.to_string()) }
+}
+
+fn number(key: &'static str, value: i64) -> Attribute {
+    Attribute { key: key.into(), value: Any::Number(Quoted(value)) }
 }
 
 impl OtlpSpan {
@@ -160,7 +221,7 @@ impl OtlpSpan {
                     ("ringmain.transactional", batch.is_transactional),
                 ];
                 let set = flags.into_iter().filter(|(_, is_set)| *is_set);
-                attributes.extend(set.map(|(key, _)| Attribute { key, value: Any::Flag(true) }));
+                attributes.extend(set.map(|(key, _)| Attribute { key: key.into(), value: Any::Flag(true) }));
                 attributes.extend(batch.failure.map(|reason| text("error.type", format_args!("{reason:?}"))));
                 let events = [
                     ("received", Some(span.start)),
@@ -174,9 +235,9 @@ impl OtlpSpan {
             }
         };
         Self {
-            trace_id: format!("{:032x}", span.parent.trace),
-            span_id: format!("{id:016x}"),
-            parent_span_id: format!("{:016x}", span.parent.span),
+            trace_id: Id(span.parent.trace.to_be_bytes()),
+            span_id: Id(id.to_be_bytes()),
+            parent_span_id: Id(span.parent.span.to_be_bytes()),
             flags: REMOTE_PARENT | u32::from(span.parent.flags),
             name,
             kind: INTERNAL,

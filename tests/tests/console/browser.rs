@@ -3,14 +3,24 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use ringmain_tests::interop;
+use ringmain_tests::skip::skip;
 use serde_json::{Value, json};
 
 /// Time limit for a page to show the expected content.
 const SHOWN_WITHIN: Duration = Duration::from_secs(20);
 /// Interval between two checks.
 const POLLED_EVERY: Duration = Duration::from_millis(50);
+
+/// The script of axe-core, if it can be installed.
+static AXE: LazyLock<Option<String>> = LazyLock::new(|| {
+    interop::axe().map_err(|error| skip("the accessibility of the console", &error.to_string())).ok()
+});
 
 /// A browser with one page.
 #[derive(Debug)]
@@ -83,7 +93,7 @@ impl Browser {
     }
 
     /// Returns the accessibility violations that axe-core rates as serious or worse.
-    pub(crate) fn obstacles(&mut self, axe: &str) -> Value {
+    fn obstacles(&mut self, axe: &str) -> Value {
         self.evaluate(&format!("{axe};0"));
         let found = self.evaluate(
             "axe.run().then(({ passes, violations }) => ({ looked_at: passes.length, found: violations \
@@ -112,6 +122,77 @@ impl Browser {
                 );
             }
             std::thread::park_timeout(POLLED_EVERY);
+        }
+    }
+
+    /// Waits until the page shows a text.
+    pub(crate) fn wait_for_text(&mut self, text: &str) {
+        self.wait_for(&format!("document.body.innerText.includes({})", json!(text)));
+    }
+
+    /// Waits for a button with exactly this text, and clicks the first one.
+    pub(crate) fn click(&mut self, text: &str) {
+        self.wait_for(&format!(
+            "[...document.querySelectorAll('button')].some((it) => it.textContent === {} && !it.click())",
+            json!(text)
+        ));
+    }
+
+    /// Fills in the named fields of the open dialog, and submits it.
+    pub(crate) fn submit(&mut self, fields: &[(&str, &str)]) {
+        self.submit_form("dialog[open] form", fields);
+    }
+
+    /// Waits for a form, fills in the named fields in order, and submits it.
+    pub(crate) fn submit_form(&mut self, selector: &str, fields: &[(&str, &str)]) {
+        self.wait_for(&format!("document.querySelector('{selector} [type=submit]:enabled') !== null"));
+        self.evaluate(&format!(
+            "{{ const form = document.querySelector('{selector}'); \
+                for (const [name, value] of {}) {{ \
+                  const field = form.elements[name]; field.value = value; \
+                  for (const type of ['input', 'change']) field.dispatchEvent?.(new Event(type, {{ bubbles: true }})); \
+                }} \
+                form.requestSubmit(); }}",
+            json!(fields)
+        ));
+    }
+
+    /// Logs in at the login form. Forgets the complaints about the 401 responses that led to it.
+    pub(crate) fn log_in(&mut self, user: &str, password: &str) {
+        self.submit_form("form.login", &[("user", user), ("password", password)]);
+        self.wait_for(&format!(
+            "!document.querySelector('.login') && document.querySelector('#person span')?.textContent === {}",
+            json!(user)
+        ));
+        self.complaints.retain(|complaint| !complaint.contains("status of 401"));
+    }
+
+    /// Accepts the certificates that a test has issued itself.
+    pub(crate) fn accept_test_certificates(&mut self) {
+        self.command("Security.setIgnoreCertificateErrors", json!({ "ignore": true }));
+    }
+
+    /// Checks the page's width and accessibility, and that no text has become markup. Saves a screenshot in the directory
+    /// `RINGMAIN_SCREENSHOTS`, if that is set.
+    pub(crate) fn check_page(&mut self, name: &str) {
+        let width = self.evaluate("document.documentElement.clientWidth");
+        if let Some(directory) = std::env::var_os("RINGMAIN_SCREENSHOTS") {
+            let shot = self.command("Page.captureScreenshot", json!({}));
+            let image = STANDARD.decode(shot["data"].as_str().expect("an image")).expect("base64");
+            let file = format!("{}-{width}.png", name.replace('#', "").replace('/', "-"));
+            std::fs::write(Path::new(&directory).join(file), image).expect("the directory exists");
+        }
+        for fault in [
+            "document.documentElement.scrollWidth > document.documentElement.clientWidth",
+            "[...document.querySelectorAll('input, select, textarea')].some((field) => !field.labels.length)",
+            "[...document.querySelectorAll('a, button')].some((element) => !element.textContent.trim())",
+            "document.querySelector('img:not(.brand img)') !== null",
+            "/\\bundefined\\b|\\bNaN\\b|\\[object /.test(document.body.innerText)",
+        ] {
+            assert_eq!(self.evaluate(fault), json!(false), "{name} at {width}: {fault}");
+        }
+        if let Some(axe) = &*AXE {
+            assert_eq!(self.obstacles(axe), json!([]), "{name} at {width}");
         }
     }
 

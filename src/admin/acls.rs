@@ -1,0 +1,90 @@
+//! Lists, validates and removes ACLs.
+
+use ringmain_access::permissions::{ANY, Acl, Operation, ROLE, USER};
+use ringmain_client::{Client, ClientError};
+use ringmain_wire::native::permissions::{AclEntry, AclsResponse, AlterAclsRequest};
+
+use crate::error::AdminError;
+
+/// Lists the ACLs, except those that store the members of roles.
+///
+/// # Errors
+/// Returns the broker's error.
+pub async fn list(client: &Client) -> Result<AclsResponse, ClientError> {
+    let mut response = client.list_acls().await?;
+    response.acls.retain(|entry| !is_membership(entry));
+    Ok(response)
+}
+
+/// Returns the ACLs that name `user`, including those that make it a member of a role.
+pub fn of_user(acls: &[AclEntry], user: &str) -> Vec<AclEntry> {
+    let names_user = |acl: &&AclEntry| {
+        acl.principal.strip_prefix(USER) == Some(user) || acl.name == user && is_membership(acl)
+    };
+    acls.iter().filter(names_user).cloned().collect()
+}
+
+fn is_membership(entry: &AclEntry) -> bool {
+    Acl::parse(entry.clone()).is_ok_and(|acl| acl.membership().is_some())
+}
+
+/// Parses the name of an operation.
+///
+/// # Errors
+/// Returns the names that exist.
+pub fn parse_operation(text: &str) -> Result<Operation, String> {
+    Operation::of_name(text).ok_or_else(|| {
+        let known: Vec<&str> = Operation::ALL.iter().map(|operation| operation.name()).collect();
+        format!("expected {}", known.join(", "))
+    })
+}
+
+/// How an interface spells the remedies that [`check_new`] suggests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Syntax {
+    /// The flags of `ringmain acl`.
+    Flags,
+    /// The fields of a document.
+    Fields,
+}
+
+/// Checks an ACL that is to be added.
+///
+/// # Errors
+/// Returns why it is invalid or could never have an effect.
+pub fn check_new(entry: &AclEntry, syntax: Syntax) -> Result<(), String> {
+    let Acl { principal, kind, name, is_prefix, operation, .. } = Acl::parse(entry.clone())?;
+    if !principal.starts_with(USER) && !principal.starts_with(ROLE) {
+        return Err(format!("{principal:?} matches nobody: write {USER}NAME or {ROLE}NAME"));
+    }
+    if principal.strip_prefix(ROLE) == Some(ANY) {
+        let everybody = if syntax == Syntax::Flags { "--user '*'" } else { "User:*" };
+        return Err(format!("a role is named in full; {everybody} stands for everybody"));
+    }
+    if !kind.has(operation) {
+        return Err(format!("nobody can {operation} a {kind}; see the manual for what there is"));
+    }
+    let Some(prefix) = name.strip_suffix('*').filter(|prefix| !prefix.is_empty() && !is_prefix) else {
+        return Ok(());
+    };
+    let remedy = match syntax {
+        Syntax::Flags => format!("--{kind} {prefix} --prefix"),
+        Syntax::Fields => format!("{prefix:?} as a prefix"),
+    };
+    Err(format!("{name:?} is one name and no pattern: for all that begin so, use {remedy}"))
+}
+
+/// Removes those of `acls` that exist, and returns them.
+///
+/// # Errors
+/// Returns an error if none exists, or the broker's error.
+pub async fn remove(client: &Client, mut acls: Vec<AclEntry>) -> Result<Vec<AclEntry>, AdminError> {
+    let known = client.list_acls().await?.acls;
+    acls.retain(|entry| known.contains(entry));
+    if acls.is_empty() {
+        let message = "there is no such permission or ban".to_owned();
+        return Err(AdminError::NotFound { code: "unknown_acl", message, hint: "see `ringmain acl list`" });
+    }
+    client.alter_acls(AlterAclsRequest { remove: acls.clone(), ..AlterAclsRequest::default() }).await?;
+    Ok(acls)
+}

@@ -1,0 +1,70 @@
+//! JSON documents for backups.
+
+use ringmain_client::{BackupReport, TimestampMs};
+
+use super::answers;
+use crate::time::format_exact_time;
+
+answers! {
+    /// Backups, oldest first.
+    struct BackupsDocument {
+        backups: Vec<BackupDocument>,
+    }
+
+    /// The instant that a backup shows.
+    struct BackupDocument {
+        /// In RFC 3339, as `--at` takes it.
+        at: String,
+        /// In milliseconds since 1970.
+        at_ms: i64,
+    }
+
+    /// The contents of a backup, or of the part that was restored.
+    struct BackupReportDocument {
+        /// The instant that the backup shows, in RFC 3339.
+        at: String,
+        /// That instant in milliseconds since 1970.
+        at_ms: i64,
+        /// Includes those of internal topics and the metadata log.
+        partitions: u64,
+        offsets: u64,
+        /// Only from `backup verify`.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        bytes: Option<u64>,
+        /// For how long the backup held up writes.
+        pause_us: u64,
+        /// Known limits of the backup, such as partitions that were unavailable.
+        warnings: Vec<String>,
+        /// Records that are missing or corrupt.
+        problems: Vec<String>,
+    }
+}
+
+impl BackupsDocument {
+    /// Lists the backups of these times.
+    pub fn new(times: &[TimestampMs]) -> Self {
+        Self {
+            backups: times
+                .iter()
+                .map(|&at| BackupDocument { at: format_exact_time(at), at_ms: at.get() })
+                .collect(),
+        }
+    }
+}
+
+impl BackupReportDocument {
+    /// Describes a backup, without its size.
+    pub fn new(report: BackupReport) -> Self {
+        let BackupReport { at, partitions, offsets, pause_us, warnings, problems, .. } = report;
+        Self {
+            at: format_exact_time(at),
+            at_ms: at.get(),
+            partitions,
+            offsets,
+            bytes: None,
+            pause_us,
+            warnings,
+            problems,
+        }
+    }
+}

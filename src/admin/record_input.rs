@@ -1,0 +1,146 @@
+//! Parses the key, value and headers of a record that a user has written in JSON.
+
+use std::collections::BTreeMap;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
+
+type Headers = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+
+/// The bytes of a record.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Content {
+    /// `None` if the key is null or missing.
+    pub key: Option<Vec<u8>>,
+    /// `None` if the value is null.
+    pub value: Option<Vec<u8>>,
+    /// Names and values.
+    pub headers: Headers,
+}
+
+/// How to treat unknown fields in a list of headers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UnknownFields {
+    /// They are probably misspelled.
+    Reject,
+    /// They may come from the export of a later version.
+    Ignore,
+}
+
+/// Why a record cannot be parsed.
+#[derive(Debug)]
+pub struct InputError {
+    /// The field and what is wrong with it.
+    pub message: String,
+    /// Whether the structure is wrong, rather than a value in it.
+    pub is_malformed: bool,
+}
+
+impl InputError {
+    fn invalid(message: impl Into<String>) -> Self {
+        Self { message: message.into(), is_malformed: false }
+    }
+
+    fn malformed(message: impl ToString) -> Self {
+        Self { message: message.to_string(), is_malformed: true }
+    }
+
+    fn at(self, field: &str) -> Self {
+        Self { message: format!("{field}: {}", self.message), ..self }
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(expecting = "an object with a name and a value")]
+struct Header<'a> {
+    #[serde(borrow)]
+    name: &'a RawValue,
+    #[serde(borrow, default)]
+    value: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Base64 {
+    base64: String,
+}
+
+/// Distinguishes an explicit null from a missing field, for `#[serde(default, deserialize_with)]`.
+///
+/// # Errors
+/// Returns an error if the field is not valid JSON.
+pub fn present<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<&'de RawValue>, D::Error> {
+    <&RawValue>::deserialize(deserializer).map(Some)
+}
+
+impl Content {
+    /// Parses a record's fields. `value` must have been read with [`present`].
+    ///
+    /// # Errors
+    /// Returns the first field that is invalid.
+    pub fn parse(
+        key: Option<&RawValue>,
+        value: Option<&RawValue>,
+        headers: Option<&RawValue>,
+        unknown: UnknownFields,
+    ) -> Result<Self, InputError> {
+        let missing = "a record has a \"value\"; null deletes its key where a topic is compacted";
+        let value = value.ok_or_else(|| InputError::invalid(missing))?;
+        Ok(Self {
+            key: key.map_or(Ok(None), bytes_of).map_err(|error| error.at("key"))?,
+            value: bytes_of(value).map_err(|error| error.at("value"))?,
+            headers: headers
+                .map_or(Ok(Vec::new()), |headers| headers_of(headers, unknown))
+                .map_err(|error| error.at("headers"))?,
+        })
+    }
+}
+
+fn parse<'a, T: Deserialize<'a>>(raw: &'a RawValue) -> Result<T, InputError> {
+    serde_json::from_str(raw.get()).map_err(InputError::malformed)
+}
+
+/// Returns the bytes that a JSON value represents: its text, its decoded base64, or the JSON itself.
+fn bytes_of(raw: &RawValue) -> Result<Option<Vec<u8>>, InputError> {
+    let text = raw.get();
+    if text.starts_with(['n', '"']) {
+        return Ok(parse::<Option<String>>(raw)?.map(String::into_bytes));
+    }
+    // Serde would also read the struct from an array of one string.
+    if text.starts_with('{')
+        && let Ok(Base64 { base64 }) = serde_json::from_str(text)
+    {
+        let invalid = |error| InputError::invalid(format!("this is not valid base64: {error}"));
+        return STANDARD.decode(base64).map(Some).map_err(invalid);
+    }
+    Ok(Some(text.as_bytes().to_vec()))
+}
+
+/// Parses headers: a list of names and values, as consumers get it, or an object.
+fn headers_of(raw: &RawValue, unknown: UnknownFields) -> Result<Headers, InputError> {
+    let fields = parse::<BTreeMap<String, &RawValue>>;
+    if raw.get().starts_with('{') {
+        return fields(raw)?
+            .into_iter()
+            .map(|(name, value)| Ok((name.into_bytes(), bytes_of(value)?)))
+            .collect();
+    }
+    if !raw.get().starts_with('[') {
+        return Err(InputError::malformed("expected an object, or a list of names and values"));
+    }
+    let read = |header| {
+        let Header { name, value } = parse(header)?;
+        if unknown == UnknownFields::Reject
+            && let Some(field) = fields(header)?.into_keys().find(|field| field != "name" && field != "value")
+        {
+            return Err(InputError::malformed(format!(
+                "unknown field `{field}`, expected `name` or `value`"
+            )));
+        }
+        let name = bytes_of(name)?.ok_or_else(|| InputError::invalid("a header has a name"))?;
+        Ok((name, value.map_or(Ok(None), bytes_of)?))
+    };
+    parse::<Vec<&RawValue>>(raw)?.into_iter().map(read).collect()
+}

@@ -1,0 +1,129 @@
+//! `ringmain apply` and `ringmain export`: a cluster's topics, settings, ACLs and quotas as one file.
+//!
+//! Both the file and the cluster are read into a `State`. `plan` compares the two without IO, and `execute` sends the changes.
+
+mod execute;
+mod manifest;
+mod plan;
+mod report;
+mod state;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+
+use self::manifest::Manifest;
+use self::plan::{Plan, Removals};
+use self::state::{Section, State};
+use crate::common::{BrokerArguments, Format};
+use crate::failure::{EXIT_FAILED, Failure};
+use crate::output::{write_document, write_text};
+use crate::session::with_client;
+use crate::text_file::text_of;
+
+const EXIT_DRIFT: u8 = 10;
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+/// The arguments of `ringmain apply`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain apply cluster.toml --dry-run
+  ringmain apply cluster.toml
+  ringmain apply cluster.toml --reset-settings --delete acls,quotas
+
+The exit code is 10 if the cluster still differs from the file when the command ends.")]
+pub struct ApplyArguments {
+    /// A TOML or JSON file as `ringmain export` writes it; - reads stdin.
+    file: PathBuf,
+    /// Print the differences, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Delete whatever these sections of the file do not list.
+    #[arg(long, value_name = "SECTION,…", value_delimiter = ',')]
+    delete: Vec<Section>,
+    /// Reset the settings that the file leaves out of its topics, groups and quotas.
+    #[arg(long)]
+    reset_settings: bool,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// The arguments of `ringmain export`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  ringmain export > cluster.toml
+  ringmain export --only topics,groups")]
+pub struct ExportArguments {
+    /// The sections to export [default: all].
+    #[arg(long, value_name = "SECTION,…", value_delimiter = ',')]
+    only: Vec<Section>,
+    #[command(flatten)]
+    broker: BrokerArguments,
+}
+
+/// Runs `ringmain apply`.
+pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> {
+    let ApplyArguments { file, dry_run, delete, reset_settings, broker } = arguments;
+    let invalid = |problem| {
+        Failure::from_message(EXIT_FAILED, "config_invalid", &format!("{}: {problem}", file.display()))
+    };
+    let manifest = Manifest::parse(&read(file)?).map_err(invalid)?;
+    let declared = manifest.sections();
+    let desired = manifest.into_state().map_err(invalid)?;
+    let removals = Removals { sections: delete, declared: &declared, settings: *reset_settings };
+    with_client(broker, async |client| {
+        let actual = State::read(&client, &[&declared[..], delete].concat()).await?;
+        let mut plan = Plan::new(&desired, &actual, &removals);
+        execute::validate(&client, &mut plan, *dry_run).await?;
+        let mut applied = 0;
+        let outcome = if *dry_run {
+            Ok(())
+        } else if plan.conflicts.is_empty() {
+            execute::run(&client, &plan.changes, &mut applied).await
+        } else {
+            Err(Failure::failed("conflict", "the file cannot be applied, and nothing was changed"))
+        };
+        // A closed stdout must not hide a failure or a difference from the exit code.
+        let printed = report::print(&plan, (!dry_run).then_some(applied), format);
+        outcome?;
+        if applied < plan.changes.len() || !plan.conflicts.is_empty() || !plan.extra_settings.is_empty() {
+            let message = format!("the cluster differs from {}", file.display());
+            return Err(Failure::with_exit(EXIT_DRIFT, "drift", message));
+        }
+        printed
+    })
+}
+
+/// Runs `ringmain export`.
+pub fn export(arguments: &ExportArguments, format: Format) -> Result<(), Failure> {
+    let sections = if arguments.only.is_empty() { Section::value_variants() } else { &arguments.only };
+    let state = with_client(&arguments.broker, async |client| State::read(&client, sections).await)?;
+    let manifest =
+        Manifest::of(&state).map_err(|problem| Failure::from_message(EXIT_FAILED, "export", &problem))?;
+    match format {
+        Format::Json => write_document(&manifest),
+        Format::Text => write_text(&manifest.to_toml()),
+    }
+}
+
+fn read(path: &Path) -> Result<String, Failure> {
+    let unreadable =
+        |error: io::Error| Failure::failed("input", format!("cannot read {}: {error}", path.display()));
+    let input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path).map_err(unreadable)?)
+    };
+    let mut bytes = Vec::new();
+    if input.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(unreadable)? as u64 > FILE_BYTES_MAX {
+        return Err(unreadable(io::Error::other(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20))));
+    }
+    text_of(path, bytes)
+}
+
+#[cfg(test)]
+mod tests;

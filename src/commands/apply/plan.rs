@@ -1,0 +1,187 @@
+//! Compares a file with a cluster, and orders the changes that make them equal. No IO.
+
+use core::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use ringmain_access::permissions::Acl;
+use ringmain_access::quotas::Entity;
+use ringmain_admin::acls::{Syntax, check_new};
+use ringmain_metadata::config::{ENCRYPTION, SettingsInForce};
+use serde::Serialize;
+
+use super::state::{Section, Settings, State, Topic, is_operational};
+
+/// What the user has allowed to be removed.
+pub(super) struct Removals<'a> {
+    /// The sections of `--delete`.
+    pub(super) sections: &'a [Section],
+    /// The sections that the file has.
+    pub(super) declared: &'a [Section],
+    /// `--reset-settings`.
+    pub(super) settings: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// In the order of execution.
+    pub(super) changes: Vec<Change>,
+    /// Differences that no change can remove. Nothing is applied while there is one.
+    pub(super) conflicts: Vec<String>,
+    /// Settings that the file leaves out of its entries, and that are kept.
+    pub(super) extra_settings: Vec<String>,
+    /// How many entries of each section exist only in the cluster, and are kept.
+    pub(super) unlisted: BTreeMap<Section, usize>,
+}
+
+#[derive(Debug)]
+pub(super) enum Change {
+    CreateTopic(String, Topic),
+    AddPartitions { topic: String, from: u32, to: u32 },
+    Configure(Owner, Vec<Edit>),
+    DeleteTopic(String),
+    AddAcl(Acl),
+    RemoveAcl(Acl),
+}
+
+/// Something that has settings.
+#[derive(Debug)]
+pub(super) enum Owner {
+    Topic(String),
+    Group(String),
+    Quota(Entity),
+}
+
+/// A change of one setting; `None` is its default.
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Edit {
+    pub(super) key: String,
+    pub(super) from: Option<String>,
+    pub(super) to: Option<String>,
+}
+
+impl Plan {
+    /// Topics precede the groups that send dead letters to them. ACLs come last, because they may take the caller's own rights away.
+    pub(super) fn new(desired: &State, actual: &State, removals: &Removals<'_>) -> Self {
+        let mut plan = Self::default();
+        for (name, topic) in &desired.topics {
+            match actual.topics.get(name) {
+                Some(existing) => plan.compare_topic(name, topic, existing, removals),
+                None => plan.changes.push(Change::CreateTopic(name.clone(), topic.clone())),
+            }
+        }
+        plan.compare_owners(Owner::Group, &desired.groups, &actual.groups, removals);
+        plan.compare_owners(Owner::Quota, &desired.quotas, &actual.quotas, removals);
+        for name in actual.topics.keys().filter(|name| !desired.topics.contains_key(*name)) {
+            plan.remove(Change::DeleteTopic(name.clone()), removals);
+        }
+        // If the ACLs need several requests, what restricts is added first and removed last: deny ACLs, then roles, which may have some.
+        let rank = |acl: &&Acl| (acl.is_allowed, acl.membership().is_none());
+        let mut added: Vec<&Acl> = desired.acls.difference(&actual.acls).collect();
+        added.sort_by_key(rank);
+        for acl in added {
+            // Existing ACLs are not checked, because Kafka's tools can create some that match no request.
+            let problem = check_new(&acl.entry(), Syntax::Fields).err();
+            plan.conflicts.extend(problem.map(|problem| format!("{acl}: {problem}")));
+            plan.changes.push(Change::AddAcl(acl.clone()));
+        }
+        let mut removed: Vec<&Acl> = actual.acls.difference(&desired.acls).collect();
+        removed.sort_by_key(|acl| Reverse(rank(acl)));
+        for acl in removed {
+            plan.remove(Change::RemoveAcl(acl.clone()), removals);
+        }
+        // An empty or wrong file must not empty the cluster.
+        for section in removals.sections.iter().filter(|section| !removals.declared.contains(section)) {
+            if plan.changes.iter().any(|change| change.section() == *section) {
+                plan.conflicts.push(format!(
+                    "the file has no {section}; to delete them all, begin it with `{section} = []`"
+                ));
+            }
+        }
+        plan
+    }
+
+    fn compare_topic(&mut self, name: &str, desired: &Topic, actual: &Topic, removals: &Removals<'_>) {
+        let mut conflict = |problem: String| self.conflicts.push(format!("topic {name:?} {problem}"));
+        match actual.partitions.zip(desired.partitions) {
+            Some((from, to)) if from < to => {
+                self.changes.push(Change::AddPartitions { topic: name.to_owned(), from, to });
+            }
+            Some((from, to)) if from > to => {
+                conflict(format!("has {from} partitions, which cannot be reduced to {to}"));
+            }
+            _ => {}
+        }
+        if let Some((from, to)) = actual.replication_factor.zip(desired.replication_factor)
+            && from != to
+        {
+            conflict(format!(
+                "has replication factor {from}, not {to}; `ringmain cluster reassign` changes it"
+            ));
+        }
+        let is_encrypted = SettingsInForce::of(&actual.config).is_encrypted;
+        if is_encrypted != SettingsInForce::of(&desired.config).is_encrypted {
+            let value = if is_encrypted { "on" } else { "off" };
+            conflict(format!("was created with {ENCRYPTION} = {value:?}, which cannot be changed"));
+        }
+        let mut edits = edits(&actual.config, &desired.config);
+        edits.retain(|edit| edit.key != ENCRYPTION && (edit.to.is_some() || !is_operational(&edit.key)));
+        self.configure(Owner::Topic(name.to_owned()), edits, removals);
+    }
+
+    /// Compares groups or quotas, which consist of nothing but their settings.
+    fn compare_owners<K: Clone + Ord>(
+        &mut self,
+        owner: fn(K) -> Owner,
+        desired: &BTreeMap<K, Settings>,
+        actual: &BTreeMap<K, Settings>,
+        removals: &Removals<'_>,
+    ) {
+        let none = Settings::new();
+        for (key, settings) in desired {
+            self.configure(owner(key.clone()), edits(actual.get(key).unwrap_or(&none), settings), removals);
+        }
+        for (key, settings) in actual.iter().filter(|(key, _)| !desired.contains_key(key)) {
+            self.remove(Change::Configure(owner(key.clone()), edits(settings, &none)), removals);
+        }
+    }
+
+    fn configure(&mut self, owner: Owner, mut edits: Vec<Edit>, removals: &Removals<'_>) {
+        // Resetting `retention.ms` or `cleanup.policy` can delete records, so no setting is reset unasked.
+        for Edit { key, from, .. } in edits.extract_if(.., |edit| edit.to.is_none() && !removals.settings) {
+            self.extra_settings
+                .push(format!("{owner} has {key} = {}", from.unwrap_or_default().escape_debug()));
+        }
+        if !edits.is_empty() {
+            self.changes.push(Change::Configure(owner, edits));
+        }
+    }
+
+    fn remove(&mut self, change: Change, removals: &Removals<'_>) {
+        if removals.sections.contains(&change.section()) {
+            self.changes.push(change);
+        } else {
+            *self.unlisted.entry(change.section()).or_default() += 1;
+        }
+    }
+}
+
+impl Change {
+    pub(super) fn section(&self) -> Section {
+        match self {
+            Self::CreateTopic(..)
+            | Self::AddPartitions { .. }
+            | Self::DeleteTopic(_)
+            | Self::Configure(Owner::Topic(_), _) => Section::Topics,
+            Self::Configure(Owner::Group(_), _) => Section::Groups,
+            Self::Configure(Owner::Quota(_), _) => Section::Quotas,
+            Self::AddAcl(acl) | Self::RemoveAcl(acl) => Section::of_acl(acl),
+        }
+    }
+}
+
+pub(super) fn edits(from: &Settings, to: &Settings) -> Vec<Edit> {
+    let keys = to.keys().chain(from.keys().filter(|key| !to.contains_key(*key)));
+    let edit =
+        |key: &String| Edit { key: key.clone(), from: from.get(key).cloned(), to: to.get(key).cloned() };
+    keys.map(edit).filter(|edit| edit.from != edit.to).collect()
+}

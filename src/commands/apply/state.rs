@@ -1,0 +1,108 @@
+//! The part of a cluster's metadata that a file can describe, and how it is read from a cluster.
+
+use core::fmt;
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::ValueEnum;
+use ringmain_access::permissions::Acl;
+use ringmain_access::quotas::{AlterQuota, Entity};
+use ringmain_admin::queues::all_settings;
+use ringmain_client::Client;
+use ringmain_metadata::config::READ_ONLY;
+use ringmain_wire::native::errors::ErrorCode;
+use serde::Serialize;
+
+use crate::failure::Failure;
+
+/// Values by their Kafka keys, in the form in which the broker stores them.
+pub(super) type Settings = BTreeMap<String, String>;
+
+/// A top-level list of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, ValueEnum)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Section {
+    Topics,
+    Groups,
+    Quotas,
+    Roles,
+    Acls,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct State {
+    pub(super) topics: BTreeMap<String, Topic>,
+    pub(super) groups: BTreeMap<String, Settings>,
+    pub(super) quotas: BTreeMap<Entity, Settings>,
+    /// Includes the members of roles, which the broker stores as ACLs.
+    pub(super) acls: BTreeSet<Acl>,
+}
+
+/// A number that the file leaves out is `None`, and matches any topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Topic {
+    pub(super) partitions: Option<u32>,
+    pub(super) replication_factor: Option<u16>,
+    pub(super) config: Settings,
+}
+
+/// Whether a failover or a reassignment sets this topic setting. It is not exported, and changes only if the file names it.
+pub(super) fn is_operational(key: &str) -> bool {
+    key == READ_ONLY || key.ends_with(".replication.throttled.replicas")
+}
+
+impl Section {
+    pub(super) fn of_acl(acl: &Acl) -> Self {
+        if acl.membership().is_some() { Self::Roles } else { Self::Acls }
+    }
+}
+
+impl fmt::Display for Section {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.to_possible_value().expect("no variant is skipped").get_name())
+    }
+}
+
+impl State {
+    /// Reads only `sections`, so that the caller needs no rights for the others.
+    pub(super) async fn read(client: &Client, sections: &[Section]) -> Result<Self, Failure> {
+        let unknown = |problem: String| {
+            Failure::failed("unsupported", format!("cannot read an entry of the cluster: {problem}"))
+                .hint("use the ringmain command of the cluster's release")
+        };
+        let mut state = Self::default();
+        if sections.contains(&Section::Topics) {
+            for summary in client.list_topics(false).await? {
+                let described = match client.describe_topic(&summary.name).await {
+                    // It was deleted after the listing.
+                    Err(error) if error.code() == ErrorCode::UnknownTopicOrPartition => continue,
+                    described => described?,
+                };
+                let topic = Topic {
+                    partitions: Some(summary.partitions),
+                    replication_factor: Some(summary.replication_factor),
+                    config: described.configs.into_iter().map(|entry| (entry.key, entry.value)).collect(),
+                };
+                state.topics.insert(summary.name, topic);
+            }
+        }
+        if sections.contains(&Section::Groups) {
+            state.groups = all_settings(client).await?;
+        }
+        if sections.contains(&Section::Quotas) {
+            for entry in client.list_quotas().await?.quotas {
+                let quota = AlterQuota::parse(&entry).map_err(unknown)?;
+                state.quotas.insert(quota.owner(), quota_settings(&quota));
+            }
+        }
+        if sections.contains(&Section::Acls) || sections.contains(&Section::Roles) {
+            let acls = client.list_acls().await?.acls.into_iter().map(Acl::parse);
+            state.acls = acls.collect::<Result<_, _>>().map_err(unknown)?;
+            state.acls.retain(|acl| sections.contains(&Section::of_acl(acl)));
+        }
+        Ok(state)
+    }
+}
+
+pub(super) fn quota_settings(quota: &AlterQuota) -> Settings {
+    quota.values().filter_map(|(key, rate)| Some((key.to_owned(), rate?.get().to_string()))).collect()
+}

@@ -1,0 +1,129 @@
+//! What a plan does to each node, and what it leaves uneven.
+
+use ringmain_metadata::layout::spread::NodeRack;
+use ringmain_wire::ids::NodeId;
+use ringmain_wire::plural::size;
+use serde::Serialize;
+
+use super::spreading::{BYTES_MIN, LOAD_MIN, Partition};
+use crate::output::Table;
+
+/// Nodes count as even while they differ by at most this percentage of the largest figure.
+const UNEVEN_PERCENT: u64 = 15;
+
+/// Fields may only be added: programs read them.
+#[derive(Serialize)]
+pub(super) struct Report {
+    nodes: Vec<Node>,
+    /// Why the cluster may not be called balanced after the moves, one sentence each.
+    pub(super) caveats: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Node {
+    node: u32,
+    rack: Option<String>,
+    before: Totals,
+    after: Totals,
+}
+
+#[derive(Serialize)]
+struct Totals {
+    replicas: u64,
+    /// Partitions whose preferred leader the node is.
+    leaders: u64,
+    /// Null if the size of any partition is unknown.
+    stored_bytes: Option<u64>,
+    /// Records received during the measurement.
+    records: u64,
+}
+
+impl Totals {
+    fn of(node: NodeId, partitions: &[Partition], has_sizes: bool) -> Self {
+        let here = || partitions.iter().filter(|partition| partition.nodes.contains(&node));
+        Self {
+            replicas: here().count() as u64,
+            leaders: here().filter(|partition| partition.nodes[0] == node).count() as u64,
+            stored_bytes: has_sizes.then(|| here().map(|partition| partition.bytes).sum()),
+            records: here().map(|partition| partition.load).sum(),
+        }
+    }
+}
+
+impl Report {
+    pub(super) fn new(
+        nodes: &[NodeRack<'_>],
+        before: &[Partition],
+        after: &[Partition],
+        has_sizes: bool,
+    ) -> Self {
+        let node = |&(node, rack): &NodeRack<'_>| Node {
+            node: node.get(),
+            rack: rack.map(str::to_owned),
+            before: Totals::of(node, before, has_sizes),
+            after: Totals::of(node, after, has_sizes),
+        };
+        let nodes: Vec<Node> = nodes.iter().map(node).collect();
+        let uneven = |name: &str, figure: fn(&Totals) -> u64, negligible: u64, show: fn(u64) -> String| {
+            let figures = || nodes.iter().map(|node| (figure(&node.after), node.node));
+            let ((least, low), (most, high)) = figures().min().zip(figures().max())?;
+            (most - least > negligible.max(most.saturating_mul(UNEVEN_PERCENT) / 100)).then(|| {
+                format!("{name} stay uneven: {} on node {high}, {} on node {low}", show(most), show(least))
+            })
+        };
+        let number = |count: u64| count.to_string();
+        let no_sizes = "stored bytes are not counted: a partition has no leader, or its leader is slow or runs an older release";
+        let caveats = [
+            uneven("replicas", |totals| totals.replicas, 1, number),
+            uneven("leaders", |totals| totals.leaders, 1, number),
+            uneven("stored bytes", |totals| totals.stored_bytes.unwrap_or(0), BYTES_MIN, size),
+            uneven("incoming records", |totals| totals.records, LOAD_MIN, number),
+            (!has_sizes).then(|| no_sizes.to_owned()),
+        ];
+        Self { nodes, caveats: caveats.into_iter().flatten().collect() }
+    }
+
+    /// Renders each node's figures before and after the moves, and the caveats.
+    pub(super) fn text(&self) -> String {
+        let mut table = Table::new(&[">NODE", "RACK", ">REPLICAS", ">LEADERS", ">STORED", ">OF THE LOAD"]);
+        let all: u64 = self.nodes.iter().map(|node| node.before.records).sum();
+        let figures = |totals: &Totals| {
+            [
+                totals.replicas.to_string(),
+                totals.leaders.to_string(),
+                totals.stored_bytes.map_or_else(|| "unknown".to_owned(), size),
+                (100 * totals.records)
+                    .checked_div(all)
+                    .map_or_else(|| "-".to_owned(), |percent| format!("{percent} %")),
+            ]
+        };
+        for Node { node, rack, before, after } in &self.nodes {
+            let cells = figures(before).into_iter().zip(figures(after));
+            let cells = cells
+                .map(|(before, after)| if before == after { after } else { format!("{before} -> {after}") });
+            table.row(
+                [node.to_string(), rack.as_deref().unwrap_or("-").to_owned()]
+                    .into_iter()
+                    .chain(cells)
+                    .collect(),
+            );
+        }
+        self.caveats.iter().fold(table.render(), |text, caveat| text + caveat + "\n")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uneven_and_unknown_sizes_are_reported() {
+        let caveats = |bytes, has_sizes| {
+            let partitions = [Partition { topic: 0, nodes: vec![NodeId(1)], bytes, load: 0 }];
+            Report::new(&[(NodeId(1), None), (NodeId(2), None)], &partitions, &partitions, has_sizes).caveats
+        };
+        assert!(caveats(1_000, true).is_empty());
+        assert_eq!(caveats(5 << 20, true), ["stored bytes stay uneven: 5.0 MiB on node 1, 0 B on node 2"]);
+        assert!(caveats(0, false)[0].starts_with("stored bytes are not counted"));
+    }
+}
