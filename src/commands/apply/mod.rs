@@ -76,7 +76,9 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
     let desired = manifest.into_state().map_err(invalid)?;
     let removals = Removals { sections: delete, declared: &declared, settings: *reset_settings };
     with_client(broker, async |client| {
-        let actual = State::read(&client, &[&declared[..], delete].concat()).await?;
+        let sections = [&declared[..], delete].concat();
+        let actual = State::read(&client, &sections).await?;
+        actual.check_complete(&client, &desired, format).await?;
         let mut plan = Plan::new(&desired, &actual, &removals);
         execute::validate(&client, &mut plan, *dry_run).await?;
         let mut applied = 0;
@@ -91,8 +93,11 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
         let printed = report::print(&plan, (!dry_run).then_some(applied), format);
         outcome?;
         if applied < plan.changes.len() || !plan.conflicts.is_empty() || !plan.extra_settings.is_empty() {
-            let message = format!("the cluster differs from {}", file.display());
-            return Err(Failure::with_exit(EXIT_DRIFT, "drift", message));
+            return Err(Failure::with_exit(
+                EXIT_DRIFT,
+                "drift",
+                "the cluster differs from the file".to_owned(),
+            ));
         }
         printed
     })
@@ -101,7 +106,12 @@ pub fn apply(arguments: &ApplyArguments, format: Format) -> Result<(), Failure> 
 /// Runs `ringmain export`.
 pub fn export(arguments: &ExportArguments, format: Format) -> Result<(), Failure> {
     let sections = if arguments.only.is_empty() { Section::value_variants() } else { &arguments.only };
-    let state = with_client(&arguments.broker, async |client| State::read(&client, sections).await)?;
+    let state = with_client(&arguments.broker, async |client| {
+        let state = State::read(&client, sections)
+            .await
+            .map_err(|failure| failure.hint("--only exports fewer sections"))?;
+        state.check_complete(&client, &state, format).await.map(|()| state)
+    })?;
     let manifest =
         Manifest::of(&state).map_err(|problem| Failure::from_message(EXIT_FAILED, "export", &problem))?;
     match format {

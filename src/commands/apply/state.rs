@@ -4,15 +4,17 @@ use core::fmt;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::ValueEnum;
-use ringmain_access::permissions::Acl;
+use ringmain_access::permissions::{Acl, Operation};
 use ringmain_access::quotas::{AlterQuota, Entity};
 use ringmain_admin::queues::all_settings;
 use ringmain_client::Client;
 use ringmain_metadata::config::READ_ONLY;
 use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::permissions::AuthorizedOperationsRequest;
 use serde::Serialize;
 
-use crate::failure::Failure;
+use crate::common::Format;
+use crate::failure::{Failure, note};
 
 /// Values by their Kafka keys, in the form in which the broker stores them.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -86,7 +88,15 @@ impl State {
             }
         }
         if sections.contains(&Section::Groups) {
-            state.groups = all_settings(client).await?;
+            state.groups = match all_settings(client).await {
+                Err(error) if error.is_not_permitted() => {
+                    return Err(Failure::failed(
+                        "not_permitted",
+                        "reading the settings of groups requires describe-configs on them".to_owned(),
+                    ));
+                }
+                groups => groups?,
+            };
         }
         if sections.contains(&Section::Quotas) {
             for entry in client.list_quotas().await?.quotas {
@@ -100,6 +110,39 @@ impl State {
             state.acls.retain(|acl| sections.contains(&Section::of_acl(acl)));
         }
         Ok(state)
+    }
+
+    /// Fails if settings only look absent, because the broker omits those that the caller may not see. Checks the topics of `wanted`.
+    pub(super) async fn check_complete(
+        &self,
+        client: &Client,
+        wanted: &Self,
+        format: Format,
+    ) -> Result<(), Failure> {
+        for name in self.topics.keys().filter(|name| wanted.topics.contains_key(*name)) {
+            let request = AuthorizedOperationsRequest { topic: Some(name.clone()), group: None };
+            let allowed = match client.authorized_operations(request).await {
+                Err(error) if error.code() == ErrorCode::Unsupported => {
+                    note(
+                        format,
+                        "unchecked",
+                        "this broker is too old to say whether ACLs hide settings from you",
+                    );
+                    break;
+                }
+                allowed => allowed?,
+            };
+            if !allowed.is_restricted {
+                break;
+            }
+            if !allowed.topic.contains(&Operation::DescribeConfigs.to_string()) {
+                return Err(Failure::failed(
+                    "not_permitted",
+                    format!("reading the settings of topic {name:?} requires describe-configs on it"),
+                ));
+            }
+        }
+        Ok(())
     }
 }
 

@@ -113,6 +113,9 @@ pub(super) fn run(arguments: &BalanceArguments, format: Format) -> Result<(), Fa
         let layout = arguments.moves.layout(&client, format, is_idle).await?;
         match format {
             Format::Json => write_document(&Document { plan, report, layout: LayoutDocument::new(&layout) })?,
+            Format::Text if !moves.is_empty() && is_idle(&layout) => {
+                write_text("all replicas are in place; new preferred leaders take over in about 10 s\n")?;
+            }
             Format::Text if !moves.is_empty() => write_text(&moves::status(&layout))?,
             Format::Text if report.caveats.is_empty() => write_text("the cluster is balanced\n")?,
             Format::Text => write_text("no move was found that improves the balance\n")?,

@@ -8,7 +8,7 @@ use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 use serde::Serialize;
 
 use crate::common::{BrokerArguments, Format};
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{Table, write_document, write_text};
 use crate::session::with_client;
 use crate::size::parse_byte_rate;
@@ -93,6 +93,13 @@ pub(super) fn run(verb: &ConfigVerb, format: Format) -> Result<(), Failure> {
         client.alter_broker_setting(request).await?;
         Ok(client.broker_settings().await?)
     })?;
+    if let Some(node) = node.filter(|&node| node != response.node.get()) {
+        note(
+            format,
+            "other_node",
+            &format!("node {node} is changed; the value shown is that of node {}", response.node),
+        );
+    }
     print(&response, Some(*setting), format)
 }
 

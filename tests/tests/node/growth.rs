@@ -1,13 +1,12 @@
 //! Tests whole nodes on loopback that join, leave and lose their disks.
 
 use std::net::SocketAddr;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::time::Duration;
 
 use ringmain::access::login::Demand;
-
-use std::os::unix::process::CommandExt;
-use std::process::Command;
-
+use ringmain::kafka::KafkaSettings;
 use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{
@@ -17,12 +16,16 @@ use ringmain_client::{
 use ringmain_tests::fixture::unpack_fixture;
 use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::NodeId;
+use ringmain_wire::kafka::create_partitions::{
+    CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic,
+};
+use ringmain_wire::kafka::{ErrorCode, Response};
 use ringmain_wire::native::layout::{DecommissionRequest, LayoutResponse, PartitionMove, ReassignRequest};
 use ringmain_wire::native::settings::SettingOverride;
 use serde_json::{Value, json};
 
 use super::cluster::{create, ends, read, wait};
-use super::{client_of, directory};
+use super::{client_of, directory, kafka_request};
 
 /// Up to four nodes, of which the first starts alone.
 struct Nodes {
@@ -318,6 +321,65 @@ fn every_node_describes_assigned_partitions_their_moves_and_a_node_that_is_down(
     wait(
         || status(&nodes, 2)["moves"][0].clone(),
         |moving| moving["waits_for"] == json!([4]) && moving["bytes_total"] == 0,
+    );
+}
+
+#[test]
+fn partitions_added_through_kafka_keep_their_assignment_after_a_restart() {
+    let mut nodes = Nodes::new();
+    nodes.start(0, Some(1));
+    let setup = nodes.setup(1, Some(2)).with_kafka(([127, 0, 0, 1], 0).into(), KafkaSettings::default());
+    nodes.running[1] = Some(setup.start().unwrap());
+    nodes.at_rest(1, 2);
+    wait(|| nodes.run(1, "topic create orders --replica-assignment 2"), Result::is_ok).unwrap();
+    let add = |brokers: &[&[i32]]| {
+        let assignments = brokers.iter().map(|ids| CreatePartitionsAssignment { broker_ids: ids.to_vec() });
+        let topics = vec![CreatePartitionsTopic {
+            name: "orders",
+            count: 4,
+            assignments: Some(assignments.collect()),
+        }];
+        let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, validate_only: false };
+        let response = kafka_request(nodes.running[1].as_ref().unwrap(), 3, &request);
+        CreatePartitionsResponse::decode(&response, 3).unwrap().1.results[0].error_code
+    };
+    assert_eq!(add(&[&[2], &[2]]), ErrorCode::InvalidReplicaAssignment);
+    assert_eq!(add(&[&[2], &[2], &[9]]), ErrorCode::InvalidReplicaAssignment);
+    assert_eq!(add(&[&[2], &[2], &[1, 2]]), ErrorCode::InvalidReplicaAssignment);
+    assert_eq!(add(&[&[2], &[2], &[1]]), ErrorCode::None);
+
+    nodes.stop(1);
+    nodes.start(1, Some(2));
+    for node_index in 0..2 {
+        let layout = wait(|| nodes.client(node_index).layout(true), Result::is_ok).unwrap();
+        let orders = layout.topics.iter().find(|topic| topic.name == "orders").unwrap();
+        assert_eq!(orders.partitions, [2, 2, 2, 1].map(|node| vec![NodeId(node)]));
+    }
+}
+
+#[test]
+fn unhealthy_partitions_are_all_counted_but_listed_only_for_visible_topics() {
+    let mut nodes = Nodes::new();
+    let [first, _] = [0, 1].map(|index| {
+        let node = nodes.setup(index, Some(index as u32 + 1)).with_logins(Demand::Optional).start().unwrap();
+        nodes.running[index].insert(node).native()
+    });
+    nodes.at_rest(0, 2);
+    change(first, &Security::default(), [user("ann", Some("pencil"))]).unwrap();
+    for line in [
+        "topic create visible --replica-assignment 2",
+        "topic create hidden --replica-assignment 2",
+        "acl allow --user ANONYMOUS --operation describe --cluster",
+        "acl allow --user ANONYMOUS --operation describe --topic visible",
+        "acl trial off",
+    ] {
+        wait(|| nodes.run(0, line), Result::is_ok).unwrap();
+    }
+    nodes.stop(1);
+    let status = || nodes.run(0, "cluster info").unwrap()["status"].take();
+    assert_eq!(
+        wait(status, |status| status["leaderless"] == 2)["unhealthy_partitions"],
+        json!([{"topic": "visible", "partition": 0, "leader": null, "replicas": [2], "in_sync": []}])
     );
 }
 
