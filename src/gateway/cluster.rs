@@ -1,6 +1,7 @@
 //! Routes that report the cluster's status, and the responding node's contents, counters, current rates and health.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -44,7 +45,10 @@ answers! {
     /// The record count and rate of a topic.
     struct TopicRateDocument {
         name: String,
+        /// Without those of unavailable partitions.
         records: i64,
+        /// Whether some partition is unavailable.
+        partial: bool,
         records_per_second: f64,
     }
 }
@@ -56,8 +60,10 @@ struct Sample {
     bytes: u64,
     connections: u64,
     latency: StageLatency,
-    /// The stored records and assigned offsets by topic, or `None` if there are too many partitions.
-    topics: Option<BTreeMap<String, (i64, i64)>>,
+    /// The partitions of each topic, or `None` if there are too many.
+    topics: Option<BTreeMap<String, Vec<PartitionId>>>,
+    /// The stored offsets of each available partition.
+    offsets: BTreeMap<PartitionId, Range<i64>>,
 }
 
 /// `GET /v1/cluster`.
@@ -153,28 +159,27 @@ impl Sample {
         let total =
             |name| counters().filter(|counter| counter.name == name).map(|counter| counter.value).sum();
         let partitions: usize = metadata.iter().map(|topic| topic.partitions.len()).sum();
-        let topics = if partitions > PARTITIONS_MAX {
-            None
-        } else {
-            let ends = client.ends(&metadata).await?;
-            let counted = metadata.into_iter().map(|topic| {
-                let ids =
-                    topic.partitions.iter().map(|partition| PartitionId::new(topic.id, partition.index));
-                let ends = ids.filter_map(|id| ends.get(&id));
-                let sum = ends.fold((0, 0), |(stored, given), ends| {
-                    (stored + ends.stored_end.get() - ends.start.get(), given + ends.stored_end.get())
-                });
-                (topic.name, sum)
-            });
-            Some(counted.collect())
-        };
+        let is_sampled = partitions <= PARTITIONS_MAX;
+        let ends = if is_sampled { client.ends(&metadata).await? } else { BTreeMap::new() };
+        let topics = metadata.into_iter().map(|topic| {
+            let ids = topic
+                .partitions
+                .iter()
+                .map(|partition| PartitionId::new(topic.id, partition.index))
+                .collect();
+            (topic.name, ids)
+        });
         let latency = stages.of_all_shards().into_iter().find(|stage| stage.stage == "total");
         Ok(Self {
             at: traffic::now(),
             bytes: total("batch_bytes_appended_total"),
             connections: total("connections"),
             latency: latency.unwrap_or_default(),
-            topics,
+            topics: is_sampled.then(|| topics.collect()),
+            offsets: ends
+                .into_iter()
+                .map(|(id, ends)| (id, ends.start.get()..ends.stored_end.get()))
+                .collect(),
         })
     }
 
@@ -182,13 +187,17 @@ impl Sample {
         let seconds = (self.at - before.at).as_secs_f64().max(1e-3);
         let latency = self.latency.since(&before.latency);
         let microseconds = |part| latency.percentile_ns(part, 100).map(|nanos| nanos as f64 / 1e3);
-        let none = BTreeMap::new();
-        let known = before.topics.as_ref().unwrap_or(&none);
-        let topics = self.topics.iter().flatten().map(|(name, &(records, given))| {
-            let earlier = known.get(name).map_or(0, |&(_, given)| given);
-            // A topic that was deleted and recreated starts from zero.
-            let more = if given < earlier { given } else { given - earlier };
-            TopicRateDocument { name: name.clone(), records, records_per_second: more as f64 / seconds }
+        // A partition that is missing from either sample has no rate.
+        let appended = |id| Some((self.offsets.get(id)?.end - before.offsets.get(id)?.end).max(0));
+        let topics = self.topics.iter().flatten().map(|(name, ids)| TopicRateDocument {
+            name: name.clone(),
+            records: ids
+                .iter()
+                .filter_map(|id| self.offsets.get(id))
+                .map(|stored| stored.end - stored.start)
+                .sum(),
+            partial: ids.iter().any(|id| !self.offsets.contains_key(id)),
+            records_per_second: ids.iter().filter_map(appended).sum::<i64>() as f64 / seconds,
         });
         let topics: Vec<_> = topics.collect();
         RatesDocument {
@@ -209,28 +218,35 @@ impl Sample {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_wire::ids::{PartitionIndex, TopicId};
+
     use super::*;
 
     #[test]
-    fn rates_are_differences_by_time() {
-        let look = |at, bytes, topics: &[(&str, i64, i64)]| Sample {
-            at,
-            bytes,
+    fn rates_count_only_partitions_that_are_in_both_samples() {
+        let began = traffic::now();
+        let ids = [0, 1].map(|index| PartitionId::new(TopicId([1; 16]), PartitionIndex(index)));
+        let sample = |seconds: u64, ends: &[i64]| Sample {
+            at: began + Duration::from_secs(seconds),
+            bytes: 1_000 * seconds,
             connections: 3,
             latency: StageLatency::default(),
-            topics: Some(
-                topics.iter().map(|&(name, stored, given)| (name.to_owned(), (stored, given))).collect(),
-            ),
+            topics: Some([("orders".to_owned(), ids.to_vec())].into()),
+            offsets: ids.into_iter().zip(ends.iter().map(|&end| 10..end)).collect(),
         };
-        let began = traffic::now();
-        let before = look(began, 1_000, &[("again", 90, 90), ("orders", 10, 30)]);
-        let now = look(began + Duration::from_secs(2), 3_000, &[("again", 4, 4), ("orders", 5, 40)]);
-        let rates = now.since(&before);
-        assert_eq!((rates.bytes_per_second, rates.records_per_second), (1_000.0, Some(7.0)));
-        let topics = rates.topics.iter().map(|topic| (topic.records, topic.records_per_second));
-        assert_eq!(topics.collect::<Vec<_>>(), [(4, 2.0), (5, 5.0)]);
-        assert_eq!(rates.produce_p50_us, None);
-        let nothing = look(began, 0, &[]).since(&look(began, 0, &[]));
+        let (first, degraded, recovered) = (sample(0, &[30, 90]), sample(2, &[40]), sample(4, &[50, 98]));
+        for (rates, expected) in [
+            (degraded.since(&first), (30, true, Some(5.0))),
+            (recovered.since(&degraded), (128, false, Some(5.0))),
+            (recovered.since(&first), (128, false, Some(7.0))),
+        ] {
+            assert_eq!(
+                (rates.topics[0].records, rates.topics[0].partial, rates.records_per_second),
+                expected
+            );
+            assert_eq!((rates.bytes_per_second, rates.produce_p50_us), (1_000.0, None));
+        }
+        let nothing = Sample { topics: Some(BTreeMap::new()), ..degraded }.since(&first);
         assert!(nothing.records_per_second.is_some_and(f64::is_sign_positive));
     }
 }

@@ -174,6 +174,9 @@ export const actions = (...buttons) => h("div", { class: "actions" }, buttons);
 
 export const heading = (title, ...buttons) => h("div", { class: "heading" }, h("h1", {}, title), actions(buttons));
 
+/** A topic's number of records, which is a lower bound while a partition is unavailable. */
+export const recordCount = (topic) => topic?.partial ? `≥ ${number(topic.records)}` : number(topic?.records);
+
 /** A status label; `tone` is "good", "warn" or "bad". */
 export const badge = (text, tone = undefined) => h("span", { class: `badge ${tone || ""}` }, text);
 

@@ -1,7 +1,7 @@
 // The cluster's health, nodes and current traffic.
 
 import { moveTable, nodeTable, unhealthyTable } from "./cluster.js";
-import { ask, bytes, counted, empty, h, heading, micros, none, number, path, poll, rate, table, tiles, update, watch } from "./lib.js";
+import { ask, bytes, counted, empty, h, heading, micros, none, number, path, poll, rate, recordCount, table, tiles, update, watch } from "./lib.js";
 
 /** Time span of a chart, in seconds. */
 const SHOWN = 60;
@@ -78,7 +78,7 @@ function traffic(content, signal, { node, nodes }) {
     const topics = [...rates.topics].sort((one, other) => other.records_per_second - one.records_per_second || other.records - one.records);
     if (rates.records_per_second === null) return update(busiest, empty("There are too many partitions to show rates per topic."));
     update(busiest, topics.length === 0 ? none("topics") : table("Busiest topics", ["Topic", ">Records/s", ">Records"], topics.slice(0, ROWS).map((topic) => [
-      h("a", { href: path`#/topics/${topic.name}` }, topic.name), rate(topic.records_per_second), number(topic.records),
+      h("a", { href: path`#/topics/${topic.name}` }, topic.name), rate(topic.records_per_second), recordCount(topic),
     ])));
   }, (text) => { failure.textContent = text; });
 }

@@ -85,8 +85,9 @@ async function groups(body, signal, { name }) {
   const looked = known.slice(0, GROUPS_LOOKED_AT);
   const rows = [];
   for (const { group, state } of looked) {
-    // The group may have been deleted.
-    const told = await ask(path`/v1/groups/${group}`, "GET", undefined, signal).catch(() => ({ partitions: [] }));
+    // The group may have been deleted, or be hidden from this user.
+    const told = await ask(path`/v1/groups/${group}`, "GET", undefined, signal)
+      .catch((error) => [403, 404].includes(error.status) || signal.aborted ? { partitions: [] } : Promise.reject(error));
     if (signal.aborted) return;
     const read = told.partitions.filter((partition) => partition.topic === name);
     const lag = read.reduce((sum, partition) => sum + (partition.lag ?? 0), 0);

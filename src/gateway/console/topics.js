@@ -1,6 +1,6 @@
 // The topic list, and topic creation.
 
-import { ask, button, bytes, dialog, field, h, heading, may, none, notice, number, path, poll, rate, settings, table, update, watch } from "./lib.js";
+import { ask, button, bytes, dialog, field, h, heading, may, none, notice, number, path, poll, rate, recordCount, settings, table, update, watch } from "./lib.js";
 
 export async function topics(content, signal) {
   const list = h("div");
@@ -16,7 +16,7 @@ export async function topics(content, signal) {
     const rows = found.slice(0, 500).map((topic) => [
       h("th", { scope: "row", class: "name" }, h("a", { href: path`#/topics/${topic.name}` }, topic.name)),
       number(topic.partitions), number(topic.replication_factor),
-      bytes(topic.bytes_on_disk), ...(hasRates ? [number(rates.get(topic.name)?.records), rate(rates.get(topic.name)?.records_per_second)] : []),
+      bytes(topic.bytes_on_disk), ...(hasRates ? [recordCount(rates.get(topic.name)), rate(rates.get(topic.name)?.records_per_second)] : []),
     ]);
     const shown = rows.length < found.length ? `${rows.length} of ${found.length}` : `${found.length}`;
     update(list, known.length === 0
