@@ -89,8 +89,8 @@ export async function group(content, signal, name) {
     });
 
   const explain = async () => {
-    const told = await ask(`${address}/explanation`, "GET", undefined, signal);
-    update(findings, told.findings.map(({ trouble, what, advice }) =>
+    const described = await ask(`${address}/explanation`, "GET", undefined, signal);
+    update(findings, described.findings.map(({ trouble, what, advice }) =>
       h("p", { class: trouble ? "banner warn" : "banner" }, what, advice && h("span", { class: "quiet" }, ` – ${advice}`))));
   };
   const show = (found) => {

@@ -86,10 +86,10 @@ async function groups(body, signal, { name }) {
   const rows = [];
   for (const { group, state } of looked) {
     // The group may have been deleted, or be hidden from this user.
-    const told = await ask(path`/v1/groups/${group}`, "GET", undefined, signal)
+    const described = await ask(path`/v1/groups/${group}`, "GET", undefined, signal)
       .catch((error) => [403, 404].includes(error.status) || signal.aborted ? { partitions: [] } : Promise.reject(error));
     if (signal.aborted) return;
-    const read = told.partitions.filter((partition) => partition.topic === name);
+    const read = described.partitions.filter((partition) => partition.topic === name);
     const lag = read.reduce((sum, partition) => sum + (partition.lag ?? 0), 0);
     if (read.length) rows.push([h("a", { href: path`#/groups/${group}` }, group), state, number(read.length), number(lag)]);
   }
