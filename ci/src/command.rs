@@ -41,7 +41,7 @@ pub(crate) enum Ending {
     OutOfTime(Duration),
 }
 
-/// The result of the demo.
+/// The result of running a command.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// How the command ended.

@@ -18,7 +18,7 @@ pub struct Http {
     tls: Option<Arc<ClientConfig>>,
 }
 
-/// A response to a client.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Answer {
     /// The status code.

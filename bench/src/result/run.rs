@@ -75,7 +75,7 @@ pub struct Run {
 /// The build of the load generator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Generator {
-    /// The version of the kind.
+    /// The load generator's version.
     pub version: String,
     /// The commit that it was built from, if known.
     pub commit: Option<String>,

@@ -42,7 +42,7 @@ impl Topic {
 #[derive(Debug)]
 pub(crate) struct Cluster {
     pub(super) addresses: Addresses,
-    /// Returns the node that the client is connected to.
+    /// The node that the client is connected to.
     home: NodeId,
     /// The home node's shard endpoints, using the host that was dialled when the ports were received.
     shards: BTreeMap<ShardId, Endpoint>,

@@ -49,7 +49,7 @@ pub enum TlsProblem {
     NotSpoken,
     /// The other side closed the connection without responding: it does not speak TLS, or it was stopping.
     HungUp,
-    /// Any other computation.
+    /// Any other TLS error.
     Other {
         /// The TLS error message.
         reason: String,

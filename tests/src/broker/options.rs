@@ -28,7 +28,7 @@ const SMALL_LOG_BYTES: u64 = 64 << 20;
 /// How a broker is started.
 #[derive(Clone, Debug, PartialEq, Eq, Args)]
 pub struct BrokerOptions {
-    /// Returns the data directory.
+    /// The data directory.
     #[arg(long)]
     pub data_dir: PathBuf,
     /// The native listener's address. Each shard also listens on a free port of its own.

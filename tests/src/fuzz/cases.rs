@@ -24,7 +24,7 @@ impl Cases {
         Ok(Self { target, corpus, seed, mutations })
     }
 
-    /// Returns the number of users.
+    /// Returns the number of cases: the corpus entries plus the mutations.
     pub fn count(&self) -> u64 {
         self.corpus.len() as u64 + self.mutations
     }

@@ -32,7 +32,7 @@ pub struct Vote {
 /// The additional [state](super::PartitionState) of a replicated partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicationState {
-    /// Returns the most recent vote.
+    /// The replica's most recent vote.
     pub vote: Vote,
     /// The leader epoch of the record before the log start.
     pub log_start_epoch: LeaderEpoch,

@@ -54,7 +54,7 @@ pub struct ProduceArguments {
     /// Which replicas must have the record on stable storage: none, the leader, or a majority.
     #[arg(long, value_enum, default_value_t = AcksArgument::All)]
     acks: AcksArgument,
-    /// Returns the compression codec.
+    /// The compression codec for record batches.
     #[arg(short = 'z', long = "compression", value_name = "CODEC", value_enum, default_value_t = CodecArgument::None)]
     codec: CodecArgument,
     /// Input format: one value per line, or one JSON record per line as `topic consume --format json` prints them; only "value" is required

@@ -12,7 +12,7 @@ pub(super) struct RecordRules {
     pub(super) key: Option<Vec<u8>>,
     /// The partition of every record.
     pub(super) partition: Option<PartitionIndex>,
-    /// Returns the headers that every record gets.
+    /// The headers of every record.
     pub(super) headers: Vec<Header>,
     /// Whether an empty value is null.
     pub(super) empty_is_null: bool,
