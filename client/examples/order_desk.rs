@@ -1,4 +1,4 @@
-//! A service that takes orders for `worker`. It responds to a line `CUSTOMER ORDER` on port 7100 once the order is on stable storage. First
+//! A service that takes orders for `worker`. It responds to a line `CUSTOMER ORDER` on port 7080 once the order is on stable storage. First
 //! run `ringmain serve` and `ringmain topic create orders --partitions 12`. The only argument is the list of brokers.
 
 use std::error::Error;
@@ -62,5 +62,5 @@ async fn take(producer: &Producer, customer: &str, order: &str) -> Result<Delive
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), Box<dyn Error>> {
     let brokers = std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:7092".to_owned());
-    run(&brokers, TcpListener::bind("127.0.0.1:7100").await?, tokio::signal::ctrl_c()).await
+    run(&brokers, TcpListener::bind("127.0.0.1:7080").await?, tokio::signal::ctrl_c()).await
 }
