@@ -73,8 +73,6 @@ mod error;
 mod fake_broker;
 mod progress;
 pub mod protocol;
-#[doc(hidden)]
-pub mod scram;
 mod security;
 
 // Inlined, because otherwise the documentation's front page lists these without their summaries.
@@ -134,5 +132,7 @@ pub use ringmain_wire::native::queues::{
 pub use ringmain_wire::native::transactions::{
     Incarnation, TransactionDescription, TransactionErrorCode, TransactionTopic,
 };
+#[doc(hidden)]
+pub use ringmain_wire::scram;
 #[doc(no_inline)]
 pub use rustls::ClientConfig as RustlsConfig;

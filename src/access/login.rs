@@ -4,7 +4,7 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::Arc;
 
-use ringmain_client::scram::{Mechanism, Nonces};
+use ringmain_wire::scram::{Mechanism, Nonces};
 
 use super::certificates::UserRules;
 use super::gateway_auth::ImpersonationAuth;
@@ -278,7 +278,7 @@ impl Login {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_client::scram::AwaitsChallenge;
+    use ringmain_wire::scram::AwaitsChallenge;
 
     use super::*;
     use crate::users::{Secret, User};

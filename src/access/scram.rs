@@ -7,7 +7,7 @@ use core::fmt;
 use core::num::NonZeroU32;
 
 use ring::hmac;
-use ringmain_client::scram::{
+use ringmain_wire::scram::{
     ITERATIONS_MIN, Mechanism, SaltedPassword, attribute, decode, encode, mask, stored_key, unescape,
 };
 

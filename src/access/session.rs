@@ -97,7 +97,7 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_client::scram::Mechanism;
+    use ringmain_wire::scram::Mechanism;
 
     use super::*;
 

@@ -3,10 +3,10 @@
 use core::fmt;
 use std::collections::BTreeMap;
 
-use ringmain_client::scram::Mechanism;
 use ringmain_wire::native::users::{
     AlterUserRequest, KeptPassword, LoginChange, LoginDescription, UserDescription,
 };
+use ringmain_wire::scram::Mechanism;
 
 use super::scram::{Credentials, SALT_BYTES_MAX};
 

@@ -3,11 +3,11 @@
 use ring::rand::{SecureRandom, SystemRandom};
 use ringmain_access::scram::{Credentials, ITERATIONS_DEFAULT, SALT_SEED_BYTES, salt};
 use ringmain_access::users::AlterUser;
-use ringmain_client::scram::Mechanism;
 use ringmain_client::{Client, ClientError};
 use ringmain_metadata::permissions::CHANGED_MAX;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange, UserDescription};
+use ringmain_wire::scram::Mechanism;
 
 use crate::documents::UserDocument;
 use crate::error::AdminError;

@@ -418,7 +418,7 @@ impl From<MembersChange> for Change {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_client::scram::Mechanism;
+    use ringmain_wire::scram::Mechanism;
 
     use super::*;
 

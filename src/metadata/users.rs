@@ -3,8 +3,8 @@
 use ringmain_access::permissions::{ANONYMOUS, ANY};
 use ringmain_access::scram::Credentials;
 use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name};
-use ringmain_client::scram::Mechanism;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::scram::Mechanism;
 
 use super::catalog::{Catalog, Change};
 use super::decision::{Decided, Refusal};

@@ -3,7 +3,6 @@
 use core::fmt::Display;
 use std::collections::BTreeMap;
 
-use ringmain_client::scram::Mechanism;
 use ringmain_metadata::config::ENCRYPTION;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
@@ -12,6 +11,7 @@ use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{
     MirrorRequest, MirrorSpec, MirrorStatus, PartitionStatus, Scratch, TopicState, TopicStatus,
 };
+use ringmain_wire::scram::Mechanism;
 
 use crate::host::{Committed, Progress};
 use crate::source::{Client, Metadata, Position};

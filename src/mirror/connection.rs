@@ -5,13 +5,13 @@ use core::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::{Either, select};
-use ringmain_client::scram::{AwaitsChallenge, Mechanism};
 use ringmain_metadata::mirror::CLIENT_ID;
 use ringmain_wire::kafka::api_versions::{ApiVersion, ApiVersionsRequest, ApiVersionsResponse};
 use ringmain_wire::kafka::sasl_authenticate::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use ringmain_wire::kafka::sasl_handshake::{SaslHandshakeRequest, SaslHandshakeResponse};
 use ringmain_wire::kafka::{Api, ErrorCode, Request, Response};
 use ringmain_wire::native::mirror::{Source, SourceLogin};
+use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
 
 use crate::Result;
 use crate::host::{Host, Stream};

@@ -1,9 +1,9 @@
 //! Creates users for tests that authenticate.
 
 use ringmain::access::scram::{Credentials, ITERATIONS_DEFAULT};
-use ringmain_client::scram::Mechanism;
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use ringmain_wire::native::users::{AlterUserRequest, KeptPassword, LoginChange};
+use ringmain_wire::scram::Mechanism;
 
 /// Returns a request that creates a superuser with `password`, or removes the user if there is no password.
 ///

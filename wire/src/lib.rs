@@ -1,5 +1,5 @@
 //! Encodes and decodes the wire formats: Kafka record batches and messages, native frames, frames between nodes, and the consumer group
-//! protocol. Also has the partitioner that all clients share.
+//! protocol. Also has the partitioner that all clients share, and the SCRAM computations that clients and the broker share.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads, any other member of this workspace. Every received count and length is
 //! checked against the remaining bytes before anything is allocated.
@@ -12,5 +12,6 @@ pub mod native;
 pub mod partitioner;
 pub mod peer;
 pub mod plural;
+pub mod scram;
 pub mod trace_context;
 pub mod work;

@@ -4,7 +4,7 @@ use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read};
 
-use ringmain_client::scram::{AwaitsChallenge, Mechanism, Nonces, ScramError};
+use ringmain_wire::scram::{AwaitsChallenge, Mechanism, Nonces, ScramError};
 
 use super::{TargetError, TargetUrl};
 

@@ -15,7 +15,6 @@ const LOGIC: &[&str] = &[
     "wal/src/",
     "shard/src/",
     "client/src/core",
-    "client/src/scram",
     "src/access/",
     "src/metadata/",
     "src/coordinators/",

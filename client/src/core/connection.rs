@@ -13,7 +13,7 @@ use ringmain_wire::native::vouching::Hidden;
 use super::Purpose;
 use super::greeting::Introduction;
 use crate::error::ClientError;
-use crate::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
+use ringmain_wire::scram::{AwaitsChallenge, AwaitsOutcome, ScramError};
 
 /// Maximum response size. It exceeds the broker's request limit because a fetch response holds at least one whole batch.
 const RESPONSE_BYTES_MAX: u32 = 64 * 1024 * 1024;

@@ -7,8 +7,8 @@ use ringmain_wire::native::vouching::{Hidden, VouchRequest};
 use super::ClientCore;
 use super::connection::Connection;
 use crate::error::{ClientError, Fault};
-use crate::scram::AwaitsChallenge;
 use crate::security::{Logins, Opening};
+use ringmain_wire::scram::AwaitsChallenge;
 
 /// How often a client looks for a new token. Brokers accept a token for 30 s after its expiry time.
 const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -4,7 +4,7 @@ use core::fmt;
 use core::panic::RefUnwindSafe;
 use std::sync::Arc;
 
-use crate::scram::{AwaitsChallenge, Mechanism, Nonces};
+use ringmain_wire::scram::{AwaitsChallenge, Mechanism, Nonces};
 
 /// Credentials for brokers that require authentication: a user name and password, or tokens of an identity provider.
 #[derive(Clone)]

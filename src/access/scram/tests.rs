@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use ringmain_client::scram::{AwaitsChallenge, ScramError};
+use ringmain_wire::scram::{AwaitsChallenge, ScramError};
 
 use super::*;
 

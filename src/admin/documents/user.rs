@@ -1,8 +1,8 @@
 //! JSON documents for users.
 
 use ringmain_access::users::mechanism_of;
-use ringmain_client::scram::Mechanism;
 use ringmain_wire::native::users::UserDescription;
+use ringmain_wire::scram::Mechanism;
 
 use super::answers;
 

@@ -8,8 +8,8 @@ use axum::http::HeaderMap;
 use axum::http::header::COOKIE;
 use ringmain_access::gateway_auth::ImpersonationAuth;
 use ringmain_access::tokens::Identity;
-use ringmain_client::scram::Nonces;
 use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::scram::Nonces;
 use tokio::time::Instant;
 
 use crate::clock::now_ms;

@@ -3,7 +3,6 @@
 use core::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
-use ringmain_client::GroupErrorCode;
 use ringmain_coordinators::groups::record::{Generation, Record};
 use ringmain_coordinators::groups::{AppendNumber, Committed};
 use ringmain_metadata::catalog::Change;
@@ -21,6 +20,7 @@ use ringmain_wire::ids::{
     LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ShardId, TimestampMs, TopicId,
 };
 use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
+use ringmain_wire::native::groups::GroupErrorCode;
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset, GroupResults};
 use ringmain_wire::native::messages::HelloRequest;
 

@@ -247,13 +247,13 @@ mod tests {
     use ringmain_access::scram::Credentials;
     use ringmain_access::tokens::testing::Signer;
     use ringmain_access::users::{Secret, User};
-    use ringmain_client::scram::{AwaitsChallenge, Mechanism};
     use ringmain_metadata::catalog::Change;
     use ringmain_shard::event::{Encryption, Ends, Listener};
     use ringmain_tls::issue::{Authority, Holder};
     use ringmain_wire::ids::TimestampMs;
     use ringmain_wire::kafka::frame;
     use ringmain_wire::kafka::list_groups::ListGroupsRequest;
+    use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
     use rustls::pki_types::CertificateDer;
     use rustls::pki_types::pem::PemObject;
 

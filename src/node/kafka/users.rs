@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringmain_access::permissions::Kind;
 use ringmain_access::scram::{Credentials, ITERATIONS_MAX, SALT_BYTES_MAX};
 use ringmain_access::users::{AlterUser, User, mechanism_of, number_of};
-use ringmain_client::scram::{ITERATIONS_MIN, Mechanism, SaltedPassword};
 use ringmain_metadata::controller::{Command, Decision};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -18,6 +17,7 @@ use ringmain_wire::kafka::describe_user_scram_credentials::{
     CredentialInfo, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
     DescribeUserScramCredentialsResult,
 };
+use ringmain_wire::scram::{ITERATIONS_MIN, Mechanism, SaltedPassword};
 
 use super::errors::{Refused, code_of_decision};
 use super::respond;

@@ -103,11 +103,11 @@ mod tests {
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_client::scram::{AwaitsChallenge, Mechanism};
     use ringmain_metadata::catalog::Change;
     use ringmain_shard::event::ConnectionId;
     use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT};
     use ringmain_wire::native::messages::ListTopicsRequest;
+    use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
 
     use super::*;
     use crate::host::testing::{TestNode, request};

@@ -177,12 +177,12 @@ mod tests {
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_client::scram::Mechanism;
     use ringmain_metadata::catalog::Change;
     use ringmain_shard::event::ConnectionId;
     use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT};
     use ringmain_wire::native::messages::{CreateTopicRequest, ListTopicsRequest};
     use ringmain_wire::native::users::AlterUserRequest;
+    use ringmain_wire::scram::Mechanism;
 
     use super::*;
     use crate::host::testing::{TestNode, request};

@@ -8,9 +8,9 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use ringmain::access::scram::Credentials;
 use ringmain::access::users::kept_of;
 use ringmain_client::driver::Client;
-use ringmain_client::scram::Mechanism;
 use ringmain_client::{ClientConfig, ClientError, Login, Security, Tls};
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange};
+use ringmain_wire::scram::Mechanism;
 use tokio::runtime::{Builder, Runtime};
 
 use super::error::SiegeError;

@@ -7,12 +7,12 @@
 use ringmain::access::login::Demand;
 use ringmain::access::scram::Credentials;
 use ringmain::access::users::kept_of;
-use ringmain_client::scram::Mechanism;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::CreateTopicRequest;
 use ringmain_wire::native::permissions::{AclEntry, AlterAclsRequest};
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange};
+use ringmain_wire::scram::Mechanism;
 
 use super::plan::{Fault, Plan};
 use super::probes::{PASSWORD, Purpose, SCRAM_SHA_256};

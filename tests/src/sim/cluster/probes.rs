@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use ringmain_client::core::ConnectionId;
-use ringmain_client::scram::{AwaitsChallenge, Mechanism};
 use ringmain_shard::effect::DialToken;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::frame::{self, Api, Body, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::HelloRequest;
 use ringmain_wire::native::users::{LoginRequest, LoginResponse};
+use ringmain_wire::scram::{AwaitsChallenge, Mechanism};
 
 use super::node::CLIENT_PORT;
 use super::plan::{Fault, Plan};
