@@ -1,5 +1,6 @@
 //! How a shard divides its time between requests, and measures where the time goes. No IO.
 
+pub mod allowance;
 pub mod outbox;
 pub mod stages;
 pub mod timers;

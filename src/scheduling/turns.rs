@@ -3,9 +3,10 @@
 
 use core::time::Duration;
 
-use ringmain_coordinators::groups::Allowance;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+
+use crate::allowance::Allowance;
 
 /// The target maximum duration of an iteration that does deferrable work.
 const ITERATION_TIME_MAX: Duration = Duration::from_millis(2);

@@ -2,13 +2,13 @@
 
 use ringmain_shard::time::Now;
 
-use super::allowance::Allowance;
 use super::context::Context;
 use super::coordinator::Coordinator;
 use super::group::Group;
 use super::journal::{AppendAction, Settled};
 use super::record::{ConsumerRecord, Record};
 use super::{Answer, GroupError, Topics};
+use ringmain_scheduling::allowance::Allowance;
 
 /// The number of records applied in one chunk.
 const RECORDS_PER_CHUNK: usize = 256;

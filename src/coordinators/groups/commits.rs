@@ -5,7 +5,6 @@ use std::vec::IntoIter;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
-use super::allowance::Allowance;
 use super::coordinator::Coordinator;
 use super::group::{GROUP_BYTES, Group};
 use super::journal::{AppendAction, Entry};
@@ -15,6 +14,7 @@ use super::{
     Answer, Caller, CommitOffset, CommitOffsets, Committed, Enrolment, GROUP_BYTES_MAX, GroupError, Name,
     Request, Ticket, TopicShape, Topics,
 };
+use ringmain_scheduling::allowance::Allowance;
 
 /// The number of offsets validated in one chunk.
 pub(super) const OFFSETS_PER_CHUNK: usize = 256;

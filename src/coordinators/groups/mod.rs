@@ -11,7 +11,6 @@
 //! transactions), `journal` (appends in flight), `record` (the record format), `append_results` (what happens after an append), `work`
 //! (incremental work), `host` (a shard and its coordinators).
 
-mod allowance;
 mod append_results;
 mod commits;
 mod consumer;
@@ -40,7 +39,6 @@ mod work;
 
 use std::sync::Arc;
 
-pub use allowance::Allowance;
 pub use consumer::{ConsumerGroupDescription, ConsumerMemberDescription, TopicShare};
 pub use coordinator::Coordinator;
 pub use error::GroupError;
@@ -55,6 +53,7 @@ pub use request::{
 };
 pub use ringmain_access::internal_topics::OFFSETS_TOPIC;
 pub use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
+pub use ringmain_scheduling::allowance::Allowance;
 pub use share::ShareMetadata;
 pub use topics::{TopicChange, TopicShape, Topics};
 

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use ringmain_shard::time::Now;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 
-use super::allowance::Allowance;
 use super::coordinator::Coordinator;
 use super::group::Group;
 use super::journal::AppendAction;
 use super::record::Record;
 use super::retention::PendingChange;
 use super::{Committed, Name, TopicChange, Topics};
+use ringmain_scheduling::allowance::Allowance;
 
 /// The number of groups processed between checks of the allowance.
 const GROUPS_PER_CHUNK: usize = 64;

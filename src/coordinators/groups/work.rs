@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 
 use ringmain_shard::time::Now;
 
-use super::allowance::Allowance;
 use super::consumer::{Heard, Next};
 use super::coordinator::Coordinator;
 use super::timers::Timer;
 use super::{Name, Topics};
+use ringmain_scheduling::allowance::Allowance;
 
 /// The cost, in steps, of handling one chunk of expired timers.
 const EXPIRY_STEPS: usize = 1_000;

@@ -13,7 +13,7 @@ use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 use super::Partitions;
 use super::interests::MatchedTopics;
 use crate::groups::Name;
-use crate::groups::allowance::Allowance;
+use ringmain_scheduling::allowance::Allowance;
 
 /// The number of partitions or topics processed between checks of the allowance.
 const ITEMS_PER_CHUNK: usize = 128;

@@ -11,8 +11,8 @@ use ringmain_access::permissions::Caller;
 
 use super::MemberMetadata;
 use super::pattern::compile_accepted;
-use crate::groups::allowance::Allowance;
 use crate::groups::{Name, TopicShape, Topics};
+use ringmain_scheduling::allowance::Allowance;
 
 /// The existing topics that a subscription matches.
 pub(super) type MatchedTopics = BTreeMap<Name, TopicShape>;

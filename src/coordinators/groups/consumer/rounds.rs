@@ -11,11 +11,11 @@ use ringmain_wire::consumer_protocol::PROTOCOL_TYPE;
 use super::assignor::{Assigning, AssignorMember};
 use super::interests::InterestId;
 use super::{ConsumerGroup, Partitions, STATIC_LEAVE_EPOCH};
-use crate::groups::allowance::Allowance;
 use crate::groups::context::Context;
 use crate::groups::journal::{AppendAction, FailureCount};
 use crate::groups::topic_log::TopicLog;
 use crate::groups::{Answer, Cause, ConsumerHeard, GroupError, Joined, Name, Ticket, Topics};
+use ringmain_scheduling::allowance::Allowance;
 
 /// The cost, in steps, of responding to a heartbeat, excluding its partitions.
 const RESPONSE_STEPS: usize = 10;
