@@ -68,7 +68,7 @@ impl Service<'_> {
     ///
     /// # Errors
     /// Fails if the request is invalid, the source cannot be used, or the metadata cannot be changed.
-    pub async fn handle(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>> {
+    pub(crate) async fn handle(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>> {
         let status = match request {
             MirrorRequest::Status(name) => {
                 let names = name.map_or_else(

@@ -47,7 +47,7 @@ pub(crate) fn check(code: ErrorCode, what: &str) -> Result<()> {
     }
 }
 
-async fn within<T>(host: &dyn Host, span: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+async fn within<T>(host: &Host, span: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
     match select(pin!(work), host.sleep(span)).await {
         Either::Left((output, _)) => output,
         Either::Right(_) => Err(format!("no response within {} s", span.as_secs())),
@@ -55,10 +55,12 @@ async fn within<T>(host: &dyn Host, span: Duration, work: impl Future<Output = R
 }
 
 impl Connection {
-    pub(crate) async fn open(host: &dyn Host, source: &Source, address: &str) -> Result<Self> {
+    pub(crate) async fn open(host: &Host, source: &Source, address: &str) -> Result<Self> {
         let open = async {
-            let mut connection =
-                Self { stream: host.connect(address, source.tls.as_ref()).await?, versions: Vec::new() };
+            let mut connection = Self {
+                stream: host.connector.connect(address, source.tls.as_ref()).await?,
+                versions: Vec::new(),
+            };
             let reply = connection.exchange(host, &ApiVersionsRequest::default(), 0).await;
             let reply = reply.map_err(|error| {
                 format!("{error}; check that this is a Kafka port, and whether it needs TLS")
@@ -89,22 +91,17 @@ impl Connection {
         theirs.for_each(|theirs| theirs.max_version = theirs.max_version.min(version));
     }
 
-    pub(crate) async fn send<'a, R: Request<'a>>(&mut self, host: &dyn Host, request: &R) -> Result<Reply> {
+    pub(crate) async fn send<'a, R: Request<'a>>(&mut self, host: &Host, request: &R) -> Result<Reply> {
         self.exchange(host, request, self.version(R::API)?).await
     }
 
-    async fn exchange<'a>(
-        &mut self,
-        host: &dyn Host,
-        request: &impl Request<'a>,
-        version: i16,
-    ) -> Result<Reply> {
+    async fn exchange<'a>(&mut self, host: &Host, request: &impl Request<'a>, version: i16) -> Result<Reply> {
         // One request is in flight at a time, so the correlation id is not needed.
         let request = request.encode(0, CLIENT_ID, version).into_bytes();
         Ok(Reply { frame: within(host, REQUEST_TIMEOUT, self.stream.exchange(request)).await?, version })
     }
 
-    async fn authenticate(&mut self, host: &dyn Host, login: &SourceLogin) -> Result<()> {
+    async fn authenticate(&mut self, host: &Host, login: &SourceLogin) -> Result<()> {
         let SourceLogin { mechanism, user, password } = login;
         let reply = self.send(host, &SaslHandshakeRequest { mechanism }).await?;
         let SaslHandshakeResponse { error_code, mechanisms } = reply.decode()?;

@@ -2,65 +2,193 @@
 
 use core::cell::Ref;
 use core::time::Duration;
+use std::rc::Rc;
 
 use bytes::Bytes;
-use futures_util::future::LocalBoxFuture;
+use futures_util::future::{LocalBoxFuture, join_all};
+use ringmain_coordinators::groups::{Answer, Caller, CommitOffset, CommitOffsets, GroupError};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
+use ringmain_service::Node;
+use ringmain_service::port::{Request, Status};
+pub(crate) use ringmain_service::rpc::GroupOffsets;
+use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Now;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::mirror::{PartitionStatus, SourceTls};
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::Result;
 
-/// A node, as its mirrors use it.
-pub trait Host {
-    /// Reads the clocks.
-    fn now(&self) -> Now;
-    /// Returns an unpredictable number.
-    fn random(&self) -> u64;
-    /// Completes after `span`.
-    fn sleep(&self, span: Duration) -> LocalBoxFuture<'_, ()>;
+/// How long a node may take to report. It is short, so that a node that hangs does not delay `cluster health`.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Opens connections to the sources of mirrors.
+pub trait Connector {
     /// Connects to `HOST:PORT`.
     fn connect<'a>(
-        &'a self,
+        &self,
         address: &'a str,
         tls: Option<&'a SourceTls>,
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>>>;
+}
+
+/// A connection to a broker of the source.
+pub trait Stream {
+    /// Sends a request frame, and returns the response without its size.
+    fn exchange(&mut self, request: Bytes) -> LocalBoxFuture<'_, Result<Bytes>>;
+}
+
+/// Prepares the deletion of a partition's records below an offset, and returns whether the local ones may be deleted.
+pub type PrepareDeletion = Box<dyn Fn(PartitionId, Offset) -> LocalBoxFuture<'static, bool>>;
+
+/// A node, as its mirrors use it.
+pub struct Host {
+    /// The catalog, the shards and the other nodes.
+    pub node: Rc<Node>,
+    /// Reaches the sources.
+    pub connector: Rc<dyn Connector>,
+    /// Lets a tier upload or delete its part of the records first.
+    pub prepare_deletion: PrepareDeletion,
+}
+
+impl Host {
+    pub(crate) fn now(&self) -> Now {
+        self.node.runtime.now()
+    }
+
+    pub(crate) fn random(&self) -> u64 {
+        self.node.runtime.random()
+    }
+
+    pub(crate) fn sleep(&self, span: Duration) -> LocalBoxFuture<'static, ()> {
+        self.node.runtime.sleep(span)
+    }
+
     /// Returns the node's metadata. It must not be held while waiting.
-    fn catalog(&self) -> Ref<'_, Catalog>;
-    /// Completes if the metadata has changed since the last call.
-    fn catalog_changed(&self) -> LocalBoxFuture<'_, ()>;
-    /// Returns whether this node is the controller.
-    fn is_controller(&self) -> LocalBoxFuture<'_, bool>;
+    pub(crate) fn catalog(&self) -> Ref<'_, Catalog> {
+        self.node.catalog()
+    }
+
+    pub(crate) async fn is_controller(&self) -> bool {
+        self.node.role().await.is_controller()
+    }
+
     /// Has the controller decide on a command. On success, the [`catalog`](Self::catalog) has its effect.
-    fn submit(&self, command: Command) -> LocalBoxFuture<'_, Result<()>>;
+    pub(crate) async fn submit(&self, command: Command) -> Result<()> {
+        self.node.submit(command).await.map(drop).map_err(|refusal| refusal.message)
+    }
+
     /// Returns the logs of those of `partitions` that this node leads, after all earlier appends.
-    fn logs<'a>(&'a self, partitions: &'a [PartitionId]) -> LocalBoxFuture<'a, Vec<Log>>;
+    pub(crate) async fn logs(&self, partitions: &[PartitionId]) -> Vec<Log> {
+        let log = |Status { partition, epoch, log_start, high_watermark, end, .. }| {
+            let start = self.catalog().storage().start(partition, log_start);
+            Log { partition, epoch, start, local_start: log_start, high_watermark, end }
+        };
+        self.node.statuses(partitions).await.into_iter().map(log).collect()
+    }
+
     /// Reads committed batches from the one that holds `offset`. There are none if the log has changed meanwhile.
-    fn read(&self, log: Log, offset: Offset) -> LocalBoxFuture<'_, core::result::Result<Vec<Bytes>, Reason>>;
-    /// Appends batches that begin at the partition's end, as far as there is capacity. Returns the bytes taken.
-    fn append(
+    pub(crate) async fn read(
         &self,
-        id: PartitionId,
+        Log { partition, epoch, .. }: Log,
+        offset: Offset,
+    ) -> core::result::Result<Vec<Bytes>, Reason> {
+        let shard = self.node.owner(partition);
+        let mut pieces =
+            self.node.call(shard, |reply| Request::Read { partition, epoch, offset, reply }).await?.pieces;
+        // They are compared with the source's batches, which arrive in plaintext.
+        self.node.call(shard, Request::Keyring).await.decrypt_pieces(&mut pieces)?;
+        Ok(pieces)
+    }
+
+    /// Appends batches that begin at the partition's end, as far as there is capacity. Returns the bytes taken.
+    pub(crate) async fn append(
+        &self,
+        partition: PartitionId,
         batches: Bytes,
-    ) -> LocalBoxFuture<'_, core::result::Result<usize, Reason>>;
+    ) -> core::result::Result<usize, Reason> {
+        self.node
+            .call(self.node.owner(partition), |reply| Request::Append { partition, batches, reply })
+            .await
+    }
+
     /// Returns whether a partition's shard has needed a master key that this node lacks.
-    fn has_missed_key(&self, id: PartitionId) -> LocalBoxFuture<'_, bool>;
+    pub(crate) async fn has_missed_key(&self, id: PartitionId) -> bool {
+        self.node.call(self.node.owner(id), Request::Keyring).await.has_missed_key()
+    }
+
     /// Tries to delete a partition's records below `offset`.
-    fn delete_before(&self, id: PartitionId, offset: Offset) -> LocalBoxFuture<'_, ()>;
+    pub(crate) async fn delete_before(&self, id: PartitionId, offset: Offset) {
+        let is_prepared = (self.prepare_deletion)(id, offset).await;
+        let status = self.node.statuses(&[id]).await.pop();
+        if is_prepared && status.is_some_and(|status| status.log_start < offset) {
+            self.node.send(self.node.owner(id), Request::MoveLogStart(id, offset));
+        }
+    }
+
     /// Has each group's coordinator commit offsets. Groups that have no result can be tried again.
-    fn commit(&self, groups: Vec<GroupOffsets>) -> LocalBoxFuture<'_, Vec<(String, Committed)>>;
-    /// Returns the [`progress`](crate::Service::progress) of all nodes that respond.
-    fn gather_progress(&self) -> LocalBoxFuture<'_, Vec<Progress>>;
+    pub(crate) async fn commit(&self, groups: Vec<GroupOffsets>) -> Vec<(String, Committed)> {
+        let nodes = rpc::call_all::<Vec<_>>(&self.node, &Rpc::Commit(groups), rpc::TIMEOUT).await;
+        nodes.into_values().flatten().collect()
+    }
+
+    /// Commits the offsets of those of `groups` that this node coordinates.
+    pub(crate) async fn commit_here(&self, groups: Vec<GroupOffsets>) -> Vec<(String, Committed)> {
+        let commit = async |GroupOffsets { group, offsets }| {
+            let offset = |(id, offset, metadata): (PartitionId, Offset, String)| {
+                let catalog = self.catalog();
+                // After a promotion, local consumers may have advanced.
+                let topic = catalog.mirrors().unpromoted(id.topic).and(catalog.by_id(id.topic))?.name.clone();
+                Some(CommitOffset {
+                    topic,
+                    partition: id.index,
+                    offset,
+                    leader_epoch: LeaderEpoch(-1),
+                    metadata,
+                })
+            };
+            let offsets = offsets.into_iter().map(offset).collect::<Option<_>>()?;
+            let from = Caller { group: group.clone(), generation: -1, ..Caller::default() };
+            let commit = CommitOffsets { from, retention: None, offsets };
+            let Answer::Commit(results) =
+                self.node.call(ShardId(0), |reply| Request::Commit(commit, reply)).await
+            else {
+                return None;
+            };
+            let result = match results.and_then(|results| results.into_iter().collect()) {
+                Ok(()) => Committed::Done,
+                Err(
+                    GroupError::NotCoordinator
+                    | GroupError::Loading
+                    | GroupError::Unavailable
+                    | GroupError::UnknownPartition,
+                ) => return None,
+                Err(GroupError::UnknownMember | GroupError::StaleGeneration | GroupError::Rebalancing) => {
+                    Committed::InUse
+                }
+                Err(error) => Committed::Refused(format!("{error:?}")),
+            };
+            Some((group, result))
+        };
+        join_all(groups.into_iter().map(commit)).await.into_iter().flatten().collect()
+    }
+
+    /// Returns the progress of all nodes that respond.
+    pub(crate) async fn gather_progress(&self) -> Vec<Progress> {
+        let nodes = rpc::call_all::<Vec<Progress>>(&self.node, &Rpc::MirrorProgress, PROGRESS_TIMEOUT).await;
+        nodes.into_values().flatten().collect()
+    }
+
     /// Publishes the node's counters. There are none without a mirror.
-    fn publish(&self, counters: Option<[u64; COUNTERS.len()]>);
+    pub(crate) fn publish(&self, values: Option<[u64; COUNTERS.len()]>) {
+        self.node.publish(COUNTERS.into_iter().zip(values.into_iter().flatten()).collect());
+    }
 }
 
 /// The names of a node's counters.
-pub const COUNTERS: [&str; 6] = [
+const COUNTERS: [&str; 6] = [
     "mirror_lag_records",
     "mirror_lag_seconds",
     "mirror_stopped_partitions",
@@ -69,28 +197,21 @@ pub const COUNTERS: [&str; 6] = [
     "mirror_copied_bytes",
 ];
 
-/// A connection to a broker of the source.
-pub trait Stream {
-    /// Sends a request frame, and returns the response without its size.
-    fn exchange(&mut self, request: Bytes) -> LocalBoxFuture<'_, Result<Bytes>>;
-}
-
 /// A partition on its leader.
 #[derive(Clone, Copy, Debug)]
-#[expect(missing_docs, reason = "the usual terms")]
-pub struct Log {
-    pub partition: PartitionId,
-    pub epoch: LeaderEpoch,
+pub(crate) struct Log {
+    pub(crate) partition: PartitionId,
+    pub(crate) epoch: LeaderEpoch,
     /// The first offset that clients can read, and the first on disk.
-    pub start: Offset,
-    pub local_start: Offset,
-    pub high_watermark: Offset,
-    pub end: Offset,
+    pub(crate) start: Offset,
+    pub(crate) local_start: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) end: Offset,
 }
 
 /// A leader's report on a mirrored partition. Part of the inter-node protocol, like the types below.
 #[derive(Clone, Debug, Archive, Serialize, Deserialize)]
-pub struct Progress {
+pub(crate) struct Progress {
     pub(crate) partition: PartitionId,
     pub(crate) epoch: LeaderEpoch,
     /// The leader knows of the promotion, and all that it has appended is committed.
@@ -100,18 +221,9 @@ pub struct Progress {
     pub(crate) status: PartitionStatus,
 }
 
-/// The offsets of a group.
-#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub struct GroupOffsets {
-    /// The group's local name.
-    pub group: String,
-    /// Each offset with its metadata.
-    pub offsets: Vec<(PartitionId, Offset, String)>,
-}
-
 /// A coordinator's response to a commit.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
-pub enum Committed {
+pub(crate) enum Committed {
     /// The offsets are stored.
     Done,
     /// The group has members in this cluster.

@@ -8,12 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use futures_util::StreamExt;
-use futures_util::future::select;
+use futures_util::future::{LocalBoxFuture, select};
 use futures_util::stream::FuturesUnordered;
+use ringmain_metadata::controller::Refusal;
 use ringmain_metadata::mirror::Mirror;
+use ringmain_service::rpc::{self, Rpc};
+use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::PartitionId;
-use ringmain_wire::native::mirror::{PartitionStatus, TopicState};
+use ringmain_wire::native::mirror::{MirrorRequest, PartitionStatus, TopicState};
+use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
 use crate::controller::Session;
 use crate::fetcher::Shared;
@@ -37,7 +41,7 @@ pub struct State {
 #[derive(Clone, Copy)]
 pub struct Service<'a> {
     /// The node.
-    pub host: &'a dyn Host,
+    pub host: &'a Host,
     /// Lives as long as the node runs.
     pub state: &'a State,
 }
@@ -51,9 +55,42 @@ enum Task {
     Control,
 }
 
-impl Service<'_> {
+impl<'s> Service<'s> {
     /// Runs the mirrors. Without any, it only wakes when the metadata changes.
-    pub async fn run(self) -> Infallible {
+    pub fn run(self) -> LocalBoxFuture<'s, Infallible> {
+        Box::pin(self.run_tasks())
+    }
+
+    /// Carries out a client's request on the controller.
+    pub fn handle_admin(
+        self,
+        request: Box<MirrorRequest>,
+    ) -> LocalBoxFuture<'s, Result<StorageResponse, Refusal>> {
+        Box::pin(async move {
+            let forwarded = StorageRequest::Mirror(request.clone());
+            if let Some(result) = rpc::forward_to_controller(&self.host.node, &forwarded).await {
+                return result;
+            }
+            let result = self.handle(*request).await.map(StorageResponse::Mirrors);
+            result.map_err(|message| Refusal { reason: Reason::InvalidRequest, message })
+        })
+    }
+
+    /// Returns the encoded response to a node's request, or the request if it is not for mirrors.
+    pub fn respond(self, request: Rpc) -> LocalBoxFuture<'s, Result<Vec<u8>, Rpc>> {
+        Box::pin(async move {
+            Ok(match request {
+                Rpc::Admin(StorageRequest::Mirror(request)) => {
+                    rpc::encode(&self.handle(*request).await.map(StorageResponse::Mirrors))
+                }
+                Rpc::MirrorProgress => rpc::encode(&self.progress().await),
+                Rpc::Commit(groups) => rpc::encode(&self.host.commit_here(groups).await),
+                other => return Err(other),
+            })
+        })
+    }
+
+    async fn run_tasks(self) -> Infallible {
         let (mut running, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
         let mut next_scan = self.scan_after(Duration::ZERO);
         loop {
@@ -105,10 +142,7 @@ impl Service<'_> {
         })
     }
 
-    fn scan_after<'a>(
-        self,
-        pause: Duration,
-    ) -> futures_util::future::LocalBoxFuture<'a, BTreeSet<(String, Task)>>
+    fn scan_after<'a>(self, pause: Duration) -> LocalBoxFuture<'a, BTreeSet<(String, Task)>>
     where
         Self: 'a,
     {
@@ -119,7 +153,7 @@ impl Service<'_> {
                 self.state.followers.take();
                 self.state.sessions.take();
                 self.state.throttled_until.take();
-                self.host.catalog_changed().await;
+                self.host.node.catalog_changed.notified().await;
             }
             self.scan().await
         })
@@ -158,7 +192,7 @@ impl Service<'_> {
     }
 
     /// Returns the state of the mirrored partitions that this node leads.
-    pub async fn progress(&self) -> Vec<Progress> {
+    pub(crate) async fn progress(&self) -> Vec<Progress> {
         // Read before the logs, which then include all appends from before a promotion.
         let states: BTreeMap<PartitionId, TopicState> = {
             let catalog = self.host.catalog();

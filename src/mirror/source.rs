@@ -92,7 +92,7 @@ impl Client {
         Self { source, connections: BTreeMap::new(), known: Vec::new() }
     }
 
-    async fn take_connection(&mut self, host: &dyn Host, address: &str) -> Result<Connection> {
+    async fn take_connection(&mut self, host: &Host, address: &str) -> Result<Connection> {
         match self.connections.remove(address) {
             Some(connection) => Ok(connection),
             None => Connection::open(host, &self.source, address).await,
@@ -100,7 +100,7 @@ impl Client {
     }
 
     /// Returns the connection that the next request to a broker will use.
-    pub(crate) async fn connection(&mut self, host: &dyn Host, address: &Rc<str>) -> Result<&mut Connection> {
+    pub(crate) async fn connection(&mut self, host: &Host, address: &Rc<str>) -> Result<&mut Connection> {
         let connection = self.take_connection(host, address).await?;
         Ok(self.connections.entry(Rc::clone(address)).or_insert(connection))
     }
@@ -108,7 +108,7 @@ impl Client {
     /// Sends a request to a broker. The connection is kept only if that completes.
     pub(crate) async fn send<'a, R: Request<'a>>(
         &mut self,
-        host: &dyn Host,
+        host: &Host,
         address: &Rc<str>,
         request: &R,
     ) -> Result<Reply> {
@@ -121,7 +121,7 @@ impl Client {
     }
 
     /// Returns the metadata from the first broker that responds for the cluster `expected`.
-    pub(crate) async fn metadata(&mut self, host: &dyn Host, expected: Option<&str>) -> Result<Metadata> {
+    pub(crate) async fn metadata(&mut self, host: &Host, expected: Option<&str>) -> Result<Metadata> {
         let mut addresses: Vec<Rc<str>> =
             self.source.brokers.iter().map(|address| address.as_str().into()).collect();
         let others: Vec<_> = self.known.iter().filter(|known| !addresses.contains(known)).cloned().collect();
@@ -150,7 +150,7 @@ impl Client {
     /// Looks up an offset in each of `partitions`, at their leaders. All have a result.
     pub(crate) async fn offsets(
         &mut self,
-        host: &dyn Host,
+        host: &Host,
         partitions: &[(Name, Leader)],
         position: Position,
     ) -> BTreeMap<Name, Result<Offset>> {
@@ -179,7 +179,7 @@ impl Client {
 
     async fn offsets_at(
         &mut self,
-        host: &dyn Host,
+        host: &Host,
         address: &Rc<str>,
         epochs: &BTreeMap<&Name, i32>,
         position: Position,

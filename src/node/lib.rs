@@ -13,5 +13,6 @@ pub mod kafka;
 mod metadata;
 mod native;
 mod queues;
-pub mod tier;
+pub mod services;
+mod tier;
 pub mod transactions;

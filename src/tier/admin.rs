@@ -4,6 +4,8 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt};
+use ringmain_service::port::Status;
+use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
@@ -12,9 +14,7 @@ use ringmain_wire::native::storage::{
 use crate::cut::{self, Entry};
 use crate::cut_reader::{self, CutReader, Piece};
 use crate::leader::{self, Led};
-use crate::port::Status;
 use crate::remote::{Error, Result};
-use crate::rpc::{self, Rpc};
 use crate::service::Service;
 use crate::{backup, ownership, restore, upload};
 
@@ -29,42 +29,29 @@ pub(crate) const OVERDUE: &str = "overdue";
 pub(crate) const DAMAGED_READS: &str =
     "objects were missing or corrupt when consumers read them; the log names them";
 
-/// Carries out a client's request, on the controller if it changes something or concerns mirrors.
-pub(crate) async fn handle(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
-    let is_for_mirror = matches!(request, StorageRequest::Mirror(_));
-    if !is_for_mirror {
-        service.tier()?;
-    }
-    let role = service.role().await;
-    match role.controller {
-        _ if !request.alters() && !is_for_mirror || role.is_controller() => carry_out(service, request).await,
-        Some(node) => rpc::call_long::<Result<_, String>>(service, &role, node, &Rpc::Admin(request))
-            .await?
-            .map_err(Error::Invalid),
-        None => Err(Error::Retry("the cluster has no controller; see `ringmain cluster health`".to_owned())),
-    }
-}
-
+/// Carries out a client's request on this node.
 pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Result<StorageResponse> {
     let nodes = async || {
         StorageResponse::Nodes(
-            rpc::call_all(service, &Rpc::Status, rpc::TIMEOUT).await.into_values().collect(),
+            rpc::call_all(&service.node, &Rpc::Status, rpc::TIMEOUT).await.into_values().collect(),
         )
     };
     Ok(match request {
-        StorageRequest::Mirror(request) => {
-            StorageResponse::Mirrors(service.mirrors().handle(*request).await.map_err(Error::Invalid)?)
+        StorageRequest::Mirror(_) => {
+            return Err(Error::Invalid("this is no request for the tier".to_owned()));
         }
         StorageRequest::Status => nodes().await,
         StorageRequest::DescribeTopic(name) => {
             let tiered = service
+                .node
                 .catalog()
                 .by_name(&name)
-                .filter(|topic| service.catalog().is_tiered(topic))
+                .filter(|topic| service.node.catalog().is_tiered(topic))
                 .map(|topic| topic.id);
             let Some(topic) = tiered else { return Ok(StorageResponse::Partitions(Vec::new())) };
             let nodes =
-                rpc::call_all::<Vec<PartitionTier>>(service, &Rpc::DescribeTopic(topic), rpc::TIMEOUT).await;
+                rpc::call_all::<Vec<PartitionTier>>(&service.node, &Rpc::DescribeTopic(topic), rpc::TIMEOUT)
+                    .await;
             let partitions: BTreeMap<_, _> =
                 nodes.into_values().flatten().map(|partition| (partition.index, partition)).collect();
             StorageResponse::Partitions(partitions.into_values().collect())
@@ -87,10 +74,10 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
 }
 
 pub(crate) async fn status(service: &Service) -> NodeTier {
-    let (stats, role) = (&service.stats, service.role().await);
+    let (stats, role) = (&service.stats, service.node.role().await);
     if service.ownership.token().is_err() {
         // The answer may have changed since the last check. If this one fails, the store's error is reported below.
-        service.within(DESCRIBE_TIMEOUT, ownership::check(service, &role)).await;
+        service.node.within(DESCRIBE_TIMEOUT, ownership::check(service, &role)).await;
     }
     let count = |metric: u64, problem: String| (metric > 0).then_some(problem);
     let overdue = stats.overdue_partitions.get();
@@ -126,12 +113,12 @@ pub(crate) async fn describe(service: &Service, partitions: &[PartitionId]) -> V
         .map(Ok)
         .try_for_each_concurrent(CONCURRENT_PARTITIONS, |led| upload::find_uploaded(service, led));
     // Without a listing, the records below the log start are still known to be uploaded.
-    service.within(DESCRIBE_TIMEOUT, listed).await;
+    service.node.within(DESCRIBE_TIMEOUT, listed).await;
     let describe = |led: &Led| {
         let Status { partition, log_start, high_watermark, .. } = led.status.get();
         PartitionTier {
             index: partition.index,
-            start: service.catalog().storage().start(partition, log_start),
+            start: service.node.catalog().storage().start(partition, log_start),
             local_start: log_start,
             uploaded_end: led.uploaded_end().unwrap_or_default().max(log_start),
             end: high_watermark,
@@ -155,7 +142,7 @@ async fn verify(service: &Service, at: Option<TimestampMs>, reads_objects: bool)
         } {
             if let Piece::Lost(offsets, problem) = piece {
                 problems.push(cut_reader::describe_loss(
-                    &service.catalog().name_of(entry.partition),
+                    &service.node.catalog().name_of(entry.partition),
                     &offsets,
                     &problem,
                 ));

@@ -8,6 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::admin::{DAMAGED_READS, OVERDUE};
 use futures_channel::oneshot;
 use ringmain_metadata::storage::ClusterRestore;
+use ringmain_service::port::Role;
+use ringmain_service::rpc::{self, Rpc, Target};
+use ringmain_service::{Notify, compute};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
@@ -15,11 +18,9 @@ use ringmain_wire::native::storage::BackupReport;
 
 use crate::cut::{self, Cut, CutName, Entry};
 use crate::freeze;
-use crate::leader::{Target, Uploaded};
-use crate::port::Role;
+use crate::leader::Uploaded;
 use crate::remote::{Error, Result};
-use crate::rpc::{self, Rpc};
-use crate::service::{Notify, Service, compute};
+use crate::service::Service;
 
 /// How often a cut is taken if anything has changed, unless the backup interval is shorter.
 const CUT_INTERVAL: Duration = Duration::from_secs(60);
@@ -94,21 +95,22 @@ pub(crate) fn handle_backed_up(service: &Service, time: TimestampMs) {
 /// Lists the cluster's own cuts, oldest first.
 pub(crate) async fn own_cuts(service: &Service) -> Result<Vec<CutName>> {
     let mut cuts = cut::list(service.tier()?).await?;
-    cuts.retain(|cut| service.catalog().storage().tokens.contains(&cut.token));
+    cuts.retain(|cut| service.node.catalog().storage().tokens.contains(&cut.token));
     Ok(cuts)
 }
 
 pub(crate) async fn run(service: &Service) -> Infallible {
-    let (state, started) = (&service.backup, service.runtime.now().wall);
+    let (state, started) = (&service.backup, service.node.runtime.now().wall);
     let (mut backups, mut failing_since) = (None::<Backups>, None);
     loop {
         let is_awaited =
             backups.as_ref().is_some_and(Backups::is_urgent) || !state.requests.borrow().is_empty();
         let pause =
             if is_awaited && failing_since.is_none() { POLL_INTERVAL } else { Duration::from_secs(1) };
-        service.within(pause, state.wake.notified()).await;
+        service.node.within(pause, state.wake.notified()).await;
         if let Some(interval) = service.settings.backup_interval {
-            let age_ms = service.runtime.now().wall.get() - state.backed_up_at.get().unwrap_or(started).get();
+            let age_ms =
+                service.node.runtime.now().wall.get() - state.backed_up_at.get().unwrap_or(started).get();
             let age = Duration::from_millis(age_ms.try_into().unwrap_or(0));
             service.stats.backup_age_seconds.set(age.as_secs());
             service.stats.backup_overdue.set(age > (3 * interval).max(CUT_INTERVAL));
@@ -117,19 +119,19 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             backups = None;
             continue;
         }
-        let role = service.role().await;
+        let role = service.node.role().await;
         if !role.is_controller() {
             backups = None;
             state.requests.take();
             continue;
         }
-        state.active_at.set(Some(service.now()));
+        state.active_at.set(Some(service.node.now()));
         let Err(error) = step(service, &role, &mut backups).await else {
             failing_since = None;
             continue;
         };
         tracing::debug!("a backup is retried: {error}");
-        if service.now() >= *failing_since.get_or_insert(service.now()) + FAILURE_TIMEOUT {
+        if service.node.now() >= *failing_since.get_or_insert(service.node.now()) + FAILURE_TIMEOUT {
             tracing::warn!("backups fail: {error}");
             failing_since = None;
             let pending = backups.iter_mut().flat_map(|backups| &mut backups.pending);
@@ -144,7 +146,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 }
 
 async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> Result<()> {
-    let is_restoring = match service.catalog().storage().restore {
+    let is_restoring = match service.node.catalog().storage().restore {
         ClusterRestore::None => service.source.is_some(),
         ClusterRestore::Running(_) => true,
         ClusterRestore::Done => false,
@@ -153,7 +155,7 @@ async fn step(service: &Service, role: &Role, backups: &mut Option<Backups>) -> 
         return Ok(());
     }
     service.ownership.token()?;
-    let now = service.now();
+    let now = service.node.now();
     let backups = match backups {
         Some(backups) => backups,
         None => {
@@ -203,11 +205,11 @@ impl Backups {
     }
 
     async fn take_cut(&mut self, service: &Service, role: &Role, is_requested: bool) -> Result<()> {
-        let began = service.runtime.now().wall;
+        let began = service.node.runtime.now().wall;
         let fingerprints = freeze::fingerprints(service).await;
         if fingerprints == self.fingerprints && !is_requested {
             if self.pending.is_empty() {
-                rpc::call_all::<()>(service, &Rpc::BackedUp(began), rpc::TIMEOUT).await;
+                rpc::call_all::<()>(&service.node, &Rpc::BackedUp(began), rpc::TIMEOUT).await;
             }
             return Ok(());
         }
@@ -230,7 +232,7 @@ impl Backups {
             service.backup.requests.borrow_mut().extend(dropped);
         }
         if !self.is_urgent() {
-            self.progressed_at = service.now();
+            self.progressed_at = service.node.now();
         }
         let (waiters, stale) = (service.backup.requests.take(), unknown.into_iter().collect());
         let is_urgent = !waiters.is_empty();
@@ -247,13 +249,14 @@ impl Backups {
         let ends: BTreeMap<PartitionId, Offset> = awaited.map(|entry| (entry.partition, entry.end)).collect();
         let targets = ends.iter().map(|(&partition, &end)| Target { partition, end }).collect();
         let nodes =
-            rpc::call_all::<Vec<Uploaded>>(service, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT).await;
+            rpc::call_all::<Vec<Uploaded>>(&service.node, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT)
+                .await;
         let mut reports: Vec<Uploaded> = nodes.into_values().flatten().collect();
         // A deposed leader may report too. The later report replaces the earlier.
         reports.sort_by_key(|report| report.location.leader_epoch);
         let reports: BTreeMap<PartitionId, Uploaded> =
             reports.into_iter().map(|report| (report.partition, report)).collect();
-        let (now, catalog) = (service.now(), service.catalog());
+        let (now, catalog) = (service.node.now(), service.node.catalog());
         self.reports.retain(|id, _| is_urgent && ends.contains_key(id));
         for &id in ends.keys().filter(|_| is_urgent) {
             let known = self.reports.entry(id).or_insert((now, None));
@@ -310,7 +313,7 @@ impl Backups {
             let earlier = pending.stale.iter().filter_map(|&id| self.previous.as_ref()?.entry(id));
             cut.entries.extend(earlier.cloned());
             cut.entries.sort_by_key(|entry| entry.partition);
-            cut.tokens = service.catalog().storage().tokens.iter().copied().collect();
+            cut.tokens = service.node.catalog().storage().tokens.iter().copied().collect();
             cut.warnings.extend(warning(
                 service,
                 &pending.stale,
@@ -322,7 +325,7 @@ impl Backups {
                 "records at the start were deleted before they were uploaded",
             ));
             let key = cut::key(cut.at, service.ownership.token()?);
-            let (cut, stored) = compute(&*service.runtime, move || {
+            let (cut, stored) = compute(&*service.node.runtime, move || {
                 let stored = cut.encode();
                 (cut, stored)
             })
@@ -331,7 +334,7 @@ impl Backups {
             cut.warnings
                 .iter()
                 .for_each(|warning| tracing::warn!("backup of {}: {warning}", cut::format_time(cut.at)));
-            rpc::call_all::<()>(service, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
+            rpc::call_all::<()>(&service.node, &Rpc::BackedUp(cut.at), rpc::TIMEOUT).await;
             for waiter in self.pending.pop_front().into_iter().flat_map(|written| written.waiters) {
                 let _ = waiter.send(Ok(cut.report(|_| true)));
             }
@@ -342,13 +345,16 @@ impl Backups {
 
     /// Returns an error if uploads are awaited and do not advance.
     async fn check_progress(&self, service: &Service) -> Result<()> {
-        let waited = service.now().since(self.progressed_at);
+        let waited = service.node.now().since(self.progressed_at);
         if !self.is_urgent() || waited < LEADER_TIMEOUT {
             return Ok(());
         }
-        let nodes =
-            rpc::call_all::<ringmain_wire::native::storage::NodeTier>(service, &Rpc::Status, rpc::TIMEOUT)
-                .await;
+        let nodes = rpc::call_all::<ringmain_wire::native::storage::NodeTier>(
+            &service.node,
+            &Rpc::Status,
+            rpc::TIMEOUT,
+        )
+        .await;
         let failing = nodes.into_values().find_map(|node| {
             Some((
                 node.node,
@@ -388,7 +394,7 @@ fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
 
 fn warning(service: &Service, partitions: &BTreeSet<PartitionId>, reason: &str) -> Option<String> {
     let names: Vec<String> =
-        partitions.iter().take(NAMED_MAX).map(|&id| service.catalog().name_of(id)).collect();
+        partitions.iter().take(NAMED_MAX).map(|&id| service.node.catalog().name_of(id)).collect();
     let more = partitions.len() - names.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     (!names.is_empty()).then(|| format!("{}{more}: {reason}", names.join(", ")))

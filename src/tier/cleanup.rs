@@ -27,8 +27,8 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     // When the bucket was last listed, and the catalog's version and the oldest cut at the time.
     let mut swept = None;
     loop {
-        service.sleep(service.settings.cleanup_interval).await;
-        if !service.role().await.is_controller()
+        service.node.sleep(service.settings.cleanup_interval).await;
+        if !service.node.role().await.is_controller()
             || service.ownership.token().is_err()
             || !fill::restoring(service).is_empty()
         {
@@ -37,12 +37,12 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         let cleaned = async {
             let keep_from = keep_from(service).await?;
             let oldest = expire_cuts(service, keep_from).await?;
-            drop(service.catalog());
-            let state = (service.catalog_version.get(), oldest.as_ref().map(|cut| cut.at));
-            if swept.is_none_or(|(at, before)| before != state || service.now() >= at + SWEEP_INTERVAL)
+            drop(service.node.catalog());
+            let state = (service.node.catalog_version(), oldest.as_ref().map(|cut| cut.at));
+            if swept.is_none_or(|(at, before)| before != state || service.node.now() >= at + SWEEP_INTERVAL)
                 && sweep(service, oldest.as_ref(), keep_from).await?
             {
-                swept = Some((service.now(), state));
+                swept = Some((service.node.now(), state));
             }
             Ok(())
         };
@@ -56,7 +56,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 
 /// Returns the time from which backups are kept.
 async fn keep_from(service: &Service) -> Result<TimestampMs> {
-    let status = leader::statuses(service, &[PartitionId::METADATA]).await.pop();
+    let status = service.node.statuses(&[PartitionId::METADATA]).await.pop();
     let now =
         status.ok_or_else(|| Error::Retry("this node is no longer the controller".to_owned()))?.trusted_time;
     let keep_ms = i64::try_from(service.settings.backup_keep.as_millis()).unwrap_or(i64::MAX);
@@ -68,7 +68,7 @@ async fn expire_cuts(service: &Service, keep_from: TimestampMs) -> Result<Option
     let tier = service.tier()?;
     let cuts = cut::list(tier).await?;
     let (mut own, foreign): (Vec<_>, Vec<_>) =
-        cuts.into_iter().partition(|cut| service.catalog().storage().tokens.contains(&cut.token));
+        cuts.into_iter().partition(|cut| service.node.catalog().storage().tokens.contains(&cut.token));
     // The last cut before the limit shows the cluster as it was at the limit.
     let count = own.partition_point(|cut| cut.at <= keep_from).saturating_sub(1);
     let expired: Vec<_> =
@@ -91,7 +91,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
     let tier = service.tier()?;
     // Leaders count on what they have uploaded for a backup until their lease ends.
     let is_active = leader::backs_up(service)
-        || service.backup.active_at.get().is_some_and(|at| service.now() < at + 2 * BACKUP_LEASE);
+        || service.backup.active_at.get().is_some_and(|at| service.node.now() < at + 2 * BACKUP_LEASE);
     if is_active && oldest.is_none() {
         return Ok(false);
     }
@@ -106,7 +106,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
     };
     let is_needed = |object: &ObjectName| {
         let oldest = oldest.filter(|_| last.as_ref().is_none_or(|last| !is_after_cut(object, last)));
-        is_needed(object, &service.catalog(), oldest, keep_from)
+        is_needed(object, &service.node.catalog(), oldest, keep_from)
     };
     let (mut after, mut unneeded) = (None, Vec::new());
     loop {

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringmain_metadata::catalog::Catalog;
+use ringmain_service::rpc;
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::Codec;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TimestampMs};
@@ -17,7 +18,6 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::object::{Chain, ObjectName};
 use crate::remote::{Error, Remote, Result};
-use crate::rpc;
 
 /// The directory of cuts.
 pub const CUTS: &str = "cuts/";
@@ -183,7 +183,7 @@ pub(crate) fn select(remote: &Remote, cuts: &[CutName], at: Option<TimestampMs>)
 
 pub(crate) async fn load(remote: &Remote, key: &str) -> Result<Cut> {
     let stored = remote.get(key, None).await?;
-    let cut = crate::service::compute(&*remote.runtime, move || Cut::decode(&stored)).await;
+    let cut = ringmain_service::compute(&*remote.runtime, move || Cut::decode(&stored)).await;
     cut.ok_or_else(|| {
         remote.damaged(key, "is corrupt or from a later release; choose another backup with --at")
     })

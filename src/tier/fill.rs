@@ -16,6 +16,8 @@ use futures_util::future::join;
 use ringmain_coordinators::groups::{OFFSETS_TOPIC, record};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, StorageChange};
+use ringmain_service::compute;
+use ringmain_service::port::{Request, Status};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::batch::{Batches, Marker, blanks, check, stamp, strip_producer};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
@@ -23,10 +25,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::{self, Cut, Entry};
 use crate::cut_reader::{self, CutReader, Piece};
-use crate::port::{Request, Status};
 use crate::remote::{Error, Remote, Result};
-use crate::service::{Service, compute};
-use crate::{leader, starts};
+use crate::service::Service;
+use crate::starts;
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// The number of partitions that a node fills at once.
@@ -58,7 +59,7 @@ pub(crate) struct Filled {
 
 /// Returns the prefix that topics are restored from.
 pub(crate) fn source(service: &Service) -> Result<&Remote> {
-    if !matches!(service.catalog().storage().restore, ClusterRestore::Running(_)) {
+    if !matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_)) {
         return service.tier();
     }
     service.source.as_ref().ok_or_else(|| {
@@ -84,7 +85,7 @@ pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
 
 /// Returns the partitions that are being restored, and where from.
 pub(crate) fn restoring(service: &Service) -> BTreeMap<PartitionId, RestoreSource> {
-    let catalog = service.catalog();
+    let catalog = service.node.catalog();
     let topics = catalog.storage().hidden.iter().filter_map(|(&id, hidden)| match hidden {
         Hidden::Restoring(source) => Some((catalog.by_id(id)?, source)),
         Hidden::Trashed(_) => None,
@@ -100,10 +101,10 @@ impl Backup {
 }
 
 pub(crate) async fn progress(service: &Service) -> Vec<Filled> {
-    let statuses = leader::statuses(service, &restoring(service).into_keys().collect::<Vec<_>>()).await;
+    let statuses = service.node.statuses(&restoring(service).into_keys().collect::<Vec<_>>()).await;
     let filled = |Status { partition, log_start, high_watermark, .. }| Filled {
         partition,
-        start: service.catalog().storage().start(partition, log_start),
+        start: service.node.catalog().storage().start(partition, log_start),
         high_watermark,
         losses: service.fill.losses.borrow().get(&partition).cloned().unwrap_or_default(),
     };
@@ -114,11 +115,11 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     let logged = RefCell::default();
     loop {
         let sources = restoring(service);
-        service.sleep(if sources.is_empty() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+        service.node.sleep(if sources.is_empty() { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
         service.fill.backups.borrow_mut().retain(|key, _| sources.values().any(|source| source.cut == *key));
         service.fill.losses.borrow_mut().retain(|id, _| sources.contains_key(id));
         let mut jobs = Vec::new();
-        for status in leader::statuses(service, &sources.keys().copied().collect::<Vec<_>>()).await {
+        for status in service.node.statuses(&sources.keys().copied().collect::<Vec<_>>()).await {
             let source = &sources[&status.partition];
             match backup(service, &source.cut).await {
                 Ok(backup) => jobs.push((status, source, backup)),
@@ -142,14 +143,14 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 /// Logs why a partition was not filled. If a retry cannot help, a single topic is deleted again; a cluster waits for its operator.
 async fn handle_failure(service: &Service, id: PartitionId, error: Error, logged: &RefCell<String>) {
     let is_restoring =
-        matches!(service.catalog().storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)));
+        matches!(service.node.catalog().storage().hidden.get(&id.topic), Some(Hidden::Restoring(_)));
     if !is_restoring || !matches!(error, Error::Invalid(_) | Error::Damaged(_)) {
         return tracing::debug!("a restore is retried: {error}");
     }
     if logged.replace(error.to_string()) != error.to_string() {
         tracing::error!("a restore cannot continue: {error}");
     }
-    let is_single = !matches!(service.catalog().storage().restore, ClusterRestore::Running(_));
+    let is_single = !matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_));
     if is_single && let Err(error) = service.submit(StorageChange::Purge(id.topic)).await {
         tracing::debug!("the topic of a failed restore is deleted later: {error}");
     }
@@ -170,8 +171,10 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
         (batches, end) = match piece {
             Piece::Batches(batches) => {
                 let (aborted, offsets_cut) = (aborted.clone(), offsets_cut.clone());
-                compute(&*service.runtime, move || resolve(&batches, end, &aborted, offsets_cut.as_deref()))
-                    .await
+                compute(&*service.node.runtime, move || {
+                    resolve(&batches, end, &aborted, offsets_cut.as_deref())
+                })
+                .await
             }
             Piece::Lost(offsets, problem) => {
                 let loss =
@@ -185,9 +188,9 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
         next = appended.and(following)?;
     }
     append(service, status, finish(blanks(end..entry.end)), entry.end).await?;
-    if service.catalog().storage().start(id, status.log_start) < entry.start {
+    if service.node.catalog().storage().start(id, status.log_start) < entry.start {
         starts::prepare_deletion(service, id, entry.start).await?;
-        service.send(service.owner(id), Request::MoveLogStart(id, entry.start));
+        service.node.send(service.node.owner(id), Request::MoveLogStart(id, entry.start));
     }
     Ok(())
 }
@@ -198,7 +201,8 @@ async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offs
     while committed < end {
         if !batches.is_empty() {
             match service
-                .ask(service.owner(partition), |reply| Request::Append {
+                .node
+                .call(service.node.owner(partition), |reply| Request::Append {
                     partition,
                     batches: batches.clone(),
                     reply,
@@ -210,17 +214,15 @@ async fn append(service: &Service, status: Status, mut batches: Bytes, end: Offs
                 Err(reason @ (Reason::MessageTooLarge | Reason::DiskFull)) => {
                     return Err(Error::Invalid(format!(
                         "{}: {reason}",
-                        service.catalog().name_of(partition)
+                        service.node.catalog().name_of(partition)
                     )));
                 }
                 Err(reason) => return Err(Error::Retry(reason.to_string())),
             }
         }
-        service.sleep(Duration::from_millis(2)).await;
-        let current = leader::statuses(service, &[partition])
-            .await
-            .pop()
-            .filter(|current| current.epoch == status.epoch);
+        service.node.sleep(Duration::from_millis(2)).await;
+        let current =
+            service.node.statuses(&[partition]).await.pop().filter(|current| current.epoch == status.epoch);
         committed =
             current.ok_or_else(|| Error::Retry("the partition has a new leader".to_owned()))?.high_watermark;
     }

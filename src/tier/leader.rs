@@ -11,6 +11,9 @@ use futures_util::StreamExt;
 use futures_util::future::{pending, select};
 use futures_util::stream::FuturesUnordered;
 use ringmain_metadata::catalog::Catalog;
+use ringmain_service::Notify;
+use ringmain_service::port::{Request, Status};
+use ringmain_service::rpc::Target;
 use ringmain_shard::store::Pin;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
@@ -18,8 +21,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cut::Location;
 use crate::object::Chain;
-use crate::port::{Progress, Request, Status};
-use crate::service::{Notify, Service};
+use crate::port::{self, Progress};
+use crate::service::Service;
 use crate::{starts, upload};
 
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
@@ -88,13 +91,6 @@ pub(crate) struct Led {
     pub(crate) claims_before: u64,
 }
 
-/// A controller's request to upload a partition up to an offset.
-#[derive(Clone, Copy, Debug, Archive, Serialize, Deserialize)]
-pub(crate) struct Target {
-    pub(crate) partition: PartitionId,
-    pub(crate) end: Offset,
-}
-
 /// A leader's report of what it has uploaded.
 #[derive(Clone, Debug, Archive, Serialize, Deserialize)]
 pub(crate) struct Uploaded {
@@ -146,7 +142,7 @@ impl Led {
     pub(crate) fn needs_upload(&self, service: &Service) -> bool {
         let is_full = match self.mode {
             Mode::Compacted if self.chain.get().is_none() => return self.target.get().0 > Offset::ZERO,
-            Mode::Compacted if service.now() >= self.uploaded_at.get() + COMPACTION_WAIT / 2 => true,
+            Mode::Compacted if service.node.now() >= self.uploaded_at.get() + COMPACTION_WAIT / 2 => true,
             Mode::ReadOnlyTier => false,
             _ => self.backlog_bytes() >= service.settings.object_bytes as u64,
         };
@@ -179,7 +175,7 @@ impl Led {
 }
 
 pub(crate) fn backs_up(service: &Service) -> bool {
-    service.settings.backup_interval.is_some() || service.now() < service.leaders.backs_up_until.get()
+    service.settings.backup_interval.is_some() || service.node.now() < service.leaders.backs_up_until.get()
 }
 
 fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
@@ -193,23 +189,10 @@ fn mode_of(catalog: &Catalog, id: PartitionId, backs_up: bool) -> Option<Mode> {
     }
 }
 
-/// Returns the state of those of `partitions` that this node leads.
-pub(crate) async fn statuses(service: &Service, partitions: &[PartitionId]) -> Vec<Status> {
-    let mut statuses = Vec::new();
-    for shard in service.shard_ids() {
-        let owned: Vec<PartitionId> =
-            partitions.iter().copied().filter(|&id| service.owner(id) == shard).collect();
-        for page in owned.chunks(PAGE_PARTITIONS) {
-            statuses.extend(service.ask(shard, |reply| Request::Status(page.to_vec(), reply)).await);
-        }
-    }
-    statuses
-}
-
 /// Updates and returns those of `partitions` that this node leads and uploads.
 pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Vec<Rc<Led>> {
-    let statuses = statuses(service, partitions).await;
-    let (catalog, backs_up, now) = (service.catalog(), backs_up(service), service.now());
+    let statuses = service.node.statuses(partitions).await;
+    let (catalog, backs_up, now) = (service.node.catalog(), backs_up(service), service.node.now());
     let mut all = service.leaders.led.borrow_mut();
     let update = |status: Status| {
         let id = status.partition;
@@ -256,20 +239,20 @@ pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
                 .led
                 .borrow()
                 .get(&id)
-                .map(|led| led.progress(service.now(), &service.catalog()));
+                .map(|led| led.progress(service.node.now(), &service.node.catalog()));
             let mut published = service.leaders.published.borrow_mut();
             let before = match progress {
                 Some(progress) => published.insert(id, progress),
                 None => published.remove(&id),
             };
             if before != progress {
-                changed.entry(service.owner(id)).or_default().push((id, progress.unwrap_or_default()));
+                changed.entry(service.node.owner(id)).or_default().push((id, progress.unwrap_or_default()));
             }
         }
         // All are sent before anything else runs, so that shards get them in the order in which they were determined.
         let sent = changed
             .into_iter()
-            .map(|(shard, all)| service.ask(shard, |reply| Request::SetProgress(all, reply)));
+            .map(|(shard, all)| service.call(shard, |reply| port::Request::SetProgress(all, reply)));
         futures_util::future::join_all(sent).await;
     }
 }
@@ -277,7 +260,7 @@ pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
 /// Refreshes all partitions, and returns those that need work.
 async fn scan(service: &Service) -> Vec<Rc<Led>> {
     let candidates: Vec<PartitionId> = {
-        let (catalog, backs_up) = (service.catalog(), backs_up(service));
+        let (catalog, backs_up) = (service.node.catalog(), backs_up(service));
         let topics = catalog.stored_topics().filter(|topic| backs_up || catalog.is_tiered(topic));
         topics
             .flat_map(|topic| topic.partition_ids())
@@ -285,7 +268,7 @@ async fn scan(service: &Service) -> Vec<Rc<Led>> {
             .collect()
     };
     let mut known: Vec<PartitionId> = service.leaders.led.borrow().keys().copied().collect();
-    let (all, now) = (refresh(service, &candidates).await, service.now());
+    let (all, now) = (refresh(service, &candidates).await, service.node.now());
     let mut current: Vec<PartitionId> = all.iter().map(|led| led.status.get().partition).collect();
     current.sort_unstable();
     known.retain(|id| current.binary_search(id).is_err());
@@ -327,7 +310,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
     let scanning = async {
         loop {
             scan(service).await.into_iter().for_each(enqueue);
-            service.within(SCAN_INTERVAL, service.leaders.wake.notified()).await;
+            service.node.within(SCAN_INTERVAL, service.leaders.wake.notified()).await;
         }
     };
     let failures = Cell::new(0);
@@ -338,7 +321,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
             tracing::debug!("work on {} in the tier is retried: {error}", led.status.get().partition);
             // The job keeps its slot, which bounds the requests to a failing store.
             failures.update(|failures: u32| (failures + 1).min(40));
-            service.sleep(Duration::from_millis(100) * failures.get()).await;
+            service.node.sleep(Duration::from_millis(100) * failures.get()).await;
         } else {
             failures.set(0);
         }
@@ -376,7 +359,7 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
     if service.tier().is_err() {
         return Vec::new();
     }
-    service.leaders.backs_up_until.set(service.now() + BACKUP_LEASE);
+    service.leaders.backs_up_until.set(service.node.now() + BACKUP_LEASE);
     let ends: BTreeMap<PartitionId, Offset> =
         targets.iter().map(|target| (target.partition, target.end)).collect();
     let report = async |led: Rc<Led>| {
@@ -398,8 +381,10 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
         if needs_work(service, &led) {
             service.leaders.wake.notify();
         }
-        let epochs =
-            service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await?;
+        let epochs = service
+            .node
+            .call(service.node.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
+            .await?;
         Some(Uploaded {
             partition,
             location: Location { chain: chain.map(|(chain, _)| chain), leader_epoch: epoch },

@@ -1,5 +1,5 @@
-//! Tiered storage, backups and restores. No IO: the service is a future over a [`Bucket`](bucket::Bucket), a [`Runtime`] and channels to the
-//! shards, which a thread of the server drives in production, and the simulator in tests.
+//! Tiered storage, backups and restores. No IO: the service is a future over a [`Bucket`](bucket::Bucket) and a [`Node`](ringmain_service::Node),
+//! which a thread of the server drives in production, and the simulator in tests.
 //!
 //! Three rules keep records safe:
 //!
@@ -10,8 +10,8 @@
 //! 3. Only the controller deletes objects, and only while the cluster owns the prefix.
 //!
 //! Reading order: `object` and `listing` (what is in the bucket), `port` and `shard` (a shard's side), `service`, `leader` and `upload`,
-//! `reader`, `ownership`, then `cut`, `backup`, `restore` and `cleanup`. Every node runs the service, also without a tier, because
-//! `mirrors` uses the same connections.
+//! `reader`, `ownership`, then `cut`, `backup`, `restore` and `cleanup`. On a node without a bucket the service runs no task, and only
+//! reports to the other nodes that it has none.
 
 pub mod bucket;
 pub mod cut;
@@ -29,17 +29,15 @@ mod fill;
 mod freeze;
 mod leader;
 mod listing;
-mod mirrors;
 mod ownership;
 mod reader;
 mod remote;
 mod restore;
-mod rpc;
 mod service;
 mod starts;
 mod upload;
 
-pub use service::{Runtime, ServicePort, run};
+pub use service::{Calls, Service, ServicePort};
 
 /// The message for a request that needs a tier on a node without one.
 pub const NO_TIER: &str = "this node has no tier; start all nodes with --tier URL";

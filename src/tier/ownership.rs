@@ -14,11 +14,11 @@ use core::time::Duration;
 use bytes::Bytes;
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::StorageChange;
+use ringmain_service::port::Role;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::TopicId;
 
 use crate::bucket::{BucketError, ErrorKind};
-use crate::port::Role;
 use crate::remote::{Error, Remote, Result};
 use crate::service::Service;
 
@@ -73,7 +73,7 @@ struct Owner {
 
 impl Owner {
     fn is_known(&self, service: &Service) -> bool {
-        self.token.is_some_and(|token| service.catalog().storage().tokens.contains(&token))
+        self.token.is_some_and(|token| service.node.catalog().storage().tokens.contains(&token))
     }
 }
 
@@ -94,21 +94,21 @@ async fn owners(tier: &Remote, cluster: [u8; 16]) -> Result<Vec<Owner>> {
 pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
     let tier = service.tier()?;
     let check = async || {
-        check(service, &service.role().await).await?;
+        check(service, &service.node.role().await).await?;
         probe(service, tier).await
     };
     let mut checked = check().await;
     for _ in 1..START_ATTEMPTS {
         let is_unavailable =
             matches!(checked, Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. })));
-        if is_unavailable && service.catalog().storage().claim.is_none() {
-            service.sleep(Duration::from_secs(1)).await;
+        if is_unavailable && service.node.catalog().storage().claim.is_none() {
+            service.node.sleep(Duration::from_secs(1)).await;
             checked = check().await;
         }
     }
     match checked {
         Err(Error::Store(BucketError { kind: ErrorKind::Unavailable, .. }))
-            if service.catalog().storage().claim.is_some() =>
+            if service.node.catalog().storage().claim.is_some() =>
         {
             Ok(())
         }
@@ -119,7 +119,7 @@ pub(crate) async fn check_at_start(service: &Service) -> Result<()> {
 
 /// Proves that PUT, ranged GET, sorted LIST and DELETE work.
 async fn probe(service: &Service, tier: &Remote) -> Result<()> {
-    let directory = format!("probes/{}/", service.runtime.random());
+    let directory = format!("probes/{}/", service.node.runtime.random());
     let keys = ["a", "b", "c"].map(|name| format!("{directory}{name}"));
     for key in [&keys[2], &keys[0], &keys[1]] {
         tier.put(key, vec![Bytes::from_static(b"probe")]).await?;
@@ -139,24 +139,28 @@ async fn probe(service: &Service, tier: &Remote) -> Result<()> {
 
 /// Keeps checking. Returns only if the first check finds that the prefix belongs to another cluster.
 pub(crate) async fn run(service: &Service) -> Result<Infallible> {
-    let (state, mut checked_at) = (&service.ownership, service.now());
+    let (state, mut checked_at) = (&service.ownership, service.node.now());
     loop {
-        let role = service.role().await;
+        let role = service.node.role().await;
         if !role.is_controller() {
             state.claimed_at.set(None);
         }
-        let latest = service.catalog().storage().claim.as_ref().map(|(token, _)| *token);
+        let latest = service.node.catalog().storage().claim.as_ref().map(|(token, _)| *token);
         let is_settled =
             state.token.get().is_some() && (!role.is_controller() || state.claimed_at.get().is_some());
         let is_new = state.token.get().is_none()
-            && state.problem.borrow().as_ref().is_none_or(|(_, since)| service.now() < *since + WARN_AFTER);
+            && state
+                .problem
+                .borrow()
+                .as_ref()
+                .is_none_or(|(_, since)| service.node.now() < *since + WARN_AFTER);
         let interval = match (is_settled, is_new && latest.is_some()) {
             (true, _) => CHECK_INTERVAL,
             (_, true) => Duration::ZERO,
             _ => RECHECK_INTERVAL,
         };
-        if service.now() >= checked_at + interval {
-            checked_at = service.now();
+        if service.node.now() >= checked_at + interval {
+            checked_at = service.node.now();
             if let Err(Error::Invalid(problem)) = check(service, &role).await {
                 return Err(Error::Invalid(format!(
                     "the tier {} cannot be used: {problem}",
@@ -164,7 +168,7 @@ pub(crate) async fn run(service: &Service) -> Result<Infallible> {
                 )));
             }
         }
-        service.sleep(if is_settled { RECHECK_INTERVAL } else { RECHECK_INTERVAL / 4 }).await;
+        service.node.sleep(if is_settled { RECHECK_INTERVAL } else { RECHECK_INTERVAL / 4 }).await;
     }
 }
 
@@ -173,11 +177,11 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     let (state, tier) = (&service.ownership, service.tier()?);
     let Some(cluster) = role.cluster else { return Ok(()) };
     // A token that is committed during the listing need not be in it.
-    let latest = service.catalog().storage().claim.clone();
+    let latest = service.node.catalog().storage().claim.clone();
     let owners = owners(tier, cluster).await?;
     let is_known = |owner: &Owner| owner.is_known(service);
     let is_foreign = !owners.is_empty() && !owners.iter().any(|owner| owner.is_ours || is_known(owner));
-    let is_elsewhere = owners.is_empty() && !service.catalog().storage().starts.is_empty();
+    let is_elsewhere = owners.is_empty() && !service.node.catalog().storage().starts.is_empty();
     let may_claim = role.is_controller() && role.level >= Level::STORAGE;
     let problem = if is_foreign {
         "the prefix belongs to another cluster; give this one a prefix of its own".to_owned()
@@ -192,7 +196,7 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
             claim(service, cluster, &[]).await?;
         }
         "a copy of this cluster uses the prefix too; stop one of the two, and run `ringmain tier claim` on the other".to_owned()
-    } else if may_claim && state.claimed_at.get().is_none_or(|at| service.now() >= at + TOKEN_LIFETIME) {
+    } else if may_claim && state.claimed_at.get().is_none_or(|at| service.node.now() >= at + TOKEN_LIFETIME) {
         return claim(service, cluster, &owners).await;
     } else if let Some((token, _)) =
         latest.filter(|(token, _)| owners.iter().any(|owner| owner.token == Some(*token)))
@@ -210,8 +214,8 @@ pub(crate) async fn check(service: &Service, role: &Role) -> Result<()> {
     }
     state.has_passed.set(true);
     state.token.set(None);
-    let since = state.problem.take().map_or(service.now(), |(_, since)| since);
-    if service.now() >= since + WARN_AFTER && service.stats.not_owner.get() == 0 {
+    let since = state.problem.take().map_or(service.node.now(), |(_, since)| since);
+    if service.node.now() >= since + WARN_AFTER && service.stats.not_owner.get() == 0 {
         service.stats.not_owner.set(true);
         tracing::error!("nothing is uploaded to {}: {problem}", tier.bucket.url());
     }
@@ -228,7 +232,7 @@ fn set_owner(service: &Service, token: u64) {
 
 /// Commits and writes a new token, and removes the entries of the `replaced` owners.
 async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Result<()> {
-    let (tier, token) = (service.tier()?, service.runtime.random());
+    let (tier, token) = (service.tier()?, service.node.runtime.random());
     // The metadata log keeps every token, so none is committed while the store takes no writes.
     if tier.failure().is_some() {
         probe(service, tier).await?;
@@ -241,7 +245,7 @@ async fn claim(service: &Service, cluster: [u8; 16], replaced: &[Owner]) -> Resu
     for owner in replaced {
         tier.delete(&owner.key).await?;
     }
-    service.ownership.claimed_at.set(Some(service.now()));
+    service.ownership.claimed_at.set(Some(service.node.now()));
     service.ownership.own.update(|own| own.max((number, token)));
     set_owner(service, token);
     Ok(())
@@ -257,7 +261,7 @@ pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Resul
         let owners = owners(service.tier()?, cluster).await?;
         if owners.is_empty() || !owners.iter().all(|owner| owner.is_known(service)) {
             // Either this node's catalog lags, or the check revokes the ownership.
-            check(service, &service.role().await).await?;
+            check(service, &service.node.role().await).await?;
             return Err(Error::Retry("the owners of the prefix have changed".to_owned()));
         }
         claim(service, cluster, &owners).await?;
@@ -266,12 +270,12 @@ pub(crate) async fn upload_token(service: &Service, claims_before: u64) -> Resul
 }
 
 async fn cluster_id(service: &Service) -> Result<[u8; 16]> {
-    service.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))
+    service.node.role().await.cluster.ok_or_else(|| Error::Retry("the cluster has not formed yet".to_owned()))
 }
 
 /// Proves that this node's catalog is current and its cluster owns the prefix, by committing a new token.
 pub(crate) async fn confirm(service: &Service) -> Result<()> {
-    let role = service.role().await;
+    let role = service.node.role().await;
     service.ownership.claimed_at.set(None);
     check(service, &role).await?;
     service.ownership.token()?;

@@ -6,6 +6,8 @@ use core::time::Duration;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use ringmain_service::compute;
+use ringmain_service::port::Request;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::partition::{self, TimeFound, with_records};
 use ringmain_wire::batch::Batches;
@@ -13,9 +15,9 @@ use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::listing::{self, Span};
 use crate::object::{self, Chunk, ObjectName};
-use crate::port::{Request, Response};
+use crate::port::Response;
 use crate::remote::{Error, Result};
-use crate::service::{Service, compute};
+use crate::service::Service;
 
 /// The numbers of listings and of indexes that are cached.
 const CACHED_MAX: usize = 256;
@@ -65,7 +67,7 @@ async fn span(service: &Service, partition: PartitionId, offset: Offset, log_sta
             .filter(|_| !is_all)
             .map_or(log_start, |object| object.offsets.end.min(log_start));
         objects.retain(|object| {
-            object.offsets.start < end && service.catalog().storage().tokens.contains(&object.token)
+            object.offsets.start < end && service.node.catalog().storage().tokens.contains(&object.token)
         });
         remember(
             &service.reader.windows,
@@ -112,12 +114,12 @@ async fn confirming<T>(
         Err(Error::Damaged(_)) => forget(),
         result => return result,
     }
-    service.sleep(Duration::from_millis(500)).await;
+    service.node.sleep(Duration::from_millis(500)).await;
     let result = read().await;
     let Err(Error::Damaged(problem)) = &result else { return result };
     forget();
-    let is_current = service.role().await.controller.is_some();
-    let catalog = service.catalog();
+    let is_current = service.node.role().await.controller.is_some();
+    let catalog = service.node.catalog();
     if !is_current || catalog.storage().starts.get(&id).is_none_or(|start| start.offset > from) {
         return Err(Error::Retry(problem.clone()));
     }
@@ -142,7 +144,7 @@ pub(crate) async fn read(
         let offsets =
             chunks[0].offsets.start.max(span.offsets.start)..chunks[0].offsets.end.min(span.offsets.end);
         let (batches, within) = (service.tier()?.chunk(&span.object, &chunks[0]).await?, offsets.clone());
-        let batches = compute(&*service.runtime, move || {
+        let batches = compute(&*service.node.runtime, move || {
             with_records(object::slice(&batches, within.clone()), within.start).0
         })
         .await;
@@ -161,8 +163,8 @@ pub(crate) async fn find_time(
     time: Option<TimestampMs>,
     log_start: Offset,
 ) -> Result<Option<(Offset, TimestampMs)>> {
-    let _slot = service.reader.searches[service.runtime.random() as usize % SEARCHES_MAX].lock().await;
-    let (tier, start) = (service.tier()?, service.catalog().storage().start(partition, log_start));
+    let _slot = service.reader.searches[service.node.runtime.random() as usize % SEARCHES_MAX].lock().await;
+    let (tier, start) = (service.tier()?, service.node.catalog().storage().start(partition, log_start));
     confirming(service, partition, start, async || {
         // The last object may be a deposed leader's, or have the time only in records that are deleted.
         let is_enough = |objects: &[ObjectName]| {
@@ -171,7 +173,8 @@ pub(crate) async fn find_time(
         let (mut objects, _) =
             tier.objects((partition, None), start, |objects| time.is_some() && is_enough(objects)).await?;
         objects.retain(|object| {
-            object.offsets.start < log_start && service.catalog().storage().tokens.contains(&object.token)
+            object.offsets.start < log_start
+                && service.node.catalog().storage().tokens.contains(&object.token)
         });
         let spans = listing::resolve(objects);
         let Some(time) =
@@ -186,9 +189,10 @@ pub(crate) async fn find_time(
             };
             for chunk in index(service, &span.object).await?.iter().filter(may_have) {
                 let (batches, offsets) = (tier.chunk(&span.object, chunk).await?, offsets.clone());
-                let keyring = service.ask(service.owner(partition), Request::Keyring).await;
+                let keyring = service.node.call(service.node.owner(partition), Request::Keyring).await;
                 let found =
-                    compute(&*service.runtime, move || first_at(&keyring, &batches, &offsets, time)).await;
+                    compute(&*service.node.runtime, move || first_at(&keyring, &batches, &offsets, time))
+                        .await;
                 if let Some(found) = found.map_err(|error| Error::Retry(error.to_string()))? {
                     return Ok(Some(found));
                 }

@@ -6,11 +6,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_service::{Runtime, compute};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::bucket::{Bucket, BucketError, ErrorKind, Page};
 use crate::object::{self, Chain, Chunk, ObjectName};
-use crate::service::{Runtime, compute};
 use crate::stats::{Metric, Stats};
 
 /// Why an operation of the service failed.

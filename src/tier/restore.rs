@@ -12,13 +12,13 @@ use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::catalog::{Change, Topic};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
+use ringmain_service::rpc::{self, Rpc};
 use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
 
 use crate::fill::{self, Filled, POLL_INTERVAL};
 use crate::remote::{Error, Remote, Result};
-use crate::rpc::{self, Rpc};
 use crate::service::Service;
 use crate::{backup, cut, cut_reader};
 
@@ -53,10 +53,10 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         return Ok(());
     };
     let failed = |error| Error::Invalid(format!("cannot restore from {}: {error}", source.bucket.url()));
-    let state = || service.catalog().storage().restore.clone();
+    let state = || service.node.catalog().storage().restore.clone();
     let mut selected = Ok(None);
     if state() == ClusterRestore::None {
-        if service.catalog().stored_topics().next().is_some() {
+        if service.node.catalog().stored_topics().next().is_some() {
             return Err(failed(Error::Invalid(
                 "this node has topics; use empty data directories, or remove --restore".to_owned(),
             )));
@@ -71,7 +71,7 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
         }
     }
     while state() != ClusterRestore::Done {
-        let role = service.role().await;
+        let role = service.node.role().await;
         // A node that replaces a lost one learns only from the controller that there is nothing to restore.
         let selected = match &selected {
             Err(error) if role.controller.is_some() && state() == ClusterRestore::None => {
@@ -86,19 +86,21 @@ pub(crate) async fn restore_cluster(service: &Service) -> Result<()> {
                 Ok(()) => break,
             }
         }
-        service.sleep(POLL_INTERVAL).await;
+        service.node.sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
 async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Option<&str>) -> Result<()> {
-    if let Some(key) = selected.filter(|_| service.catalog().storage().restore == ClusterRestore::None) {
+    if let Some(key) = selected.filter(|_| service.node.catalog().storage().restore == ClusterRestore::None) {
         // A damaged backup must fail before the cluster is bound to it.
         let cut = cut::load(source, key).await?;
         cut_reader::read_commits(source, &cut, &cut_reader::read_metadata(source, &cut).await?.0).await?;
         service.submit(StorageChange::BeginRestore(key.to_owned())).await?;
     }
-    let ClusterRestore::Running(key) = service.catalog().storage().restore.clone() else { return Ok(()) };
+    let ClusterRestore::Running(key) = service.node.catalog().storage().restore.clone() else {
+        return Ok(());
+    };
     let cut = cut::load(source, &key).await?;
     let (catalog, access) = cut_reader::read_metadata(source, &cut).await?;
     // Transactions are resolved while the partitions are filled, and all transactional ids are forgotten.
@@ -114,9 +116,9 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
     for topic in &topics {
         service.submit(restored_topic(topic, topic.id, &topic.name, &key)).await?;
     }
-    let mut logged_at = service.now();
+    let mut logged_at = service.node.now();
     while !poll_progress(service, &mut logged_at).await?.values().all(|&is_filled| is_filled) {
-        service.sleep(POLL_INTERVAL).await;
+        service.node.sleep(POLL_INTERVAL).await;
     }
     for topic in &topics {
         service.submit(StorageChange::Reveal { id: topic.id, name: topic.name.clone() }).await?;
@@ -126,7 +128,7 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
     let losses: Vec<String> = service.restore.losses.take().into_values().flatten().collect();
     losses.iter().for_each(|loss| tracing::error!("the restore is incomplete: {loss}"));
     report.warnings.iter().for_each(|warning| tracing::warn!("the restored backup has a limit: {warning}"));
-    if catalog.auth().demand() > service.catalog().auth().demand() {
+    if catalog.auth().demand() > service.node.catalog().auth().demand() {
         let demand = catalog.auth().demand().name();
         tracing::warn!(
             "the backed-up cluster ran with --auth {demand}; unless this one does too, its ACLs do not protect it"
@@ -151,10 +153,10 @@ async fn poll_progress(
     service: &Service,
     logged_at: &mut ringmain_shard::time::Mono,
 ) -> Result<BTreeMap<TopicId, bool>> {
-    if !service.role().await.is_controller() {
+    if !service.node.role().await.is_controller() {
         return Err(Error::Retry("this node is no longer the controller".to_owned()));
     }
-    let nodes = rpc::call_all::<Vec<Filled>>(service, &Rpc::RestoreProgress, rpc::TIMEOUT).await;
+    let nodes = rpc::call_all::<Vec<Filled>>(&service.node, &Rpc::RestoreProgress, rpc::TIMEOUT).await;
     let mut reports: Vec<Filled> = nodes.into_values().flatten().collect();
     for report in &reports {
         let mut losses = service.restore.losses.borrow_mut();
@@ -180,8 +182,8 @@ async fn poll_progress(
         total += entry.end.get() - entry.start.get();
         leaderless += usize::from(report.is_none());
     }
-    if service.now() >= *logged_at + PROGRESS_INTERVAL {
-        *logged_at = service.now();
+    if service.node.now() >= *logged_at + PROGRESS_INTERVAL {
+        *logged_at = service.node.now();
         let percent = i128::from(done) * 100 / i128::from(total.max(1));
         let waiting = (leaderless > 0)
             .then(|| format!("; {leaderless} partitions have no leader that can read the backup"));
@@ -192,18 +194,18 @@ async fn poll_progress(
 
 /// Gives single topics their names once they are filled.
 pub(crate) async fn run(service: &Service) -> Infallible {
-    let mut logged_at = service.now();
+    let mut logged_at = service.node.now();
     loop {
         let is_idle = fill::restoring(service).is_empty()
-            || matches!(service.catalog().storage().restore, ClusterRestore::Running(_));
+            || matches!(service.node.catalog().storage().restore, ClusterRestore::Running(_));
         if is_idle {
-            logged_at = service.now();
+            logged_at = service.node.now();
         } else if let Ok(topics) = poll_progress(service, &mut logged_at).await {
             for (id, _) in topics.into_iter().filter(|&(_, is_complete)| is_complete) {
-                let Some(mut name) = service.catalog().by_id(id).map(|topic| topic.name.clone()) else {
+                let Some(mut name) = service.node.catalog().by_id(id).map(|topic| topic.name.clone()) else {
                     continue;
                 };
-                if service.catalog().by_name(&name).is_some() {
+                if service.node.catalog().by_name(&name).is_some() {
                     let free = format!("restored-{id}");
                     tracing::warn!(
                         "topic {name:?} was created during its restore, so the restored topic is named {free:?}"
@@ -215,7 +217,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
                 }
             }
         }
-        service.sleep(if is_idle { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
+        service.node.sleep(if is_idle { 4 * POLL_INTERVAL } else { POLL_INTERVAL }).await;
     }
 }
 
@@ -238,14 +240,14 @@ pub(crate) async fn restore_topic(
             "names that begin with two underscores are reserved; {reserved:?} cannot be used in a restore"
         )));
     }
-    let id = TopicId::from_random([service.runtime.random(), service.runtime.random()]);
+    let id = TopicId::from_random([service.node.runtime.random(), service.node.runtime.random()]);
     service.submit(restored_topic(source, id, name, &key)).await?;
-    while matches!(service.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
-        service.sleep(POLL_INTERVAL / 5).await;
+    while matches!(service.node.catalog().storage().hidden.get(&id), Some(Hidden::Restoring(_))) {
+        service.node.sleep(POLL_INTERVAL / 5).await;
     }
     let mut report = backup.cut.report(|partition| partition.topic == source.id);
     report.problems = service.restore.losses.borrow_mut().remove(&id).unwrap_or_default();
-    match service.catalog().by_id(id) {
+    match service.node.catalog().by_id(id) {
         Some(restored) if restored.name != name => {
             report.problems.push(format!("{name:?} was taken; the topic is {:?}", restored.name));
         }

@@ -7,14 +7,15 @@ use std::collections::BTreeMap;
 
 use futures_channel::oneshot;
 use ringmain_metadata::storage::{StartUpdate, StorageChange, TierStart};
+use ringmain_service::Notify;
+use ringmain_service::port::{Request, Status};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::leader::{self, Led, Mode, RETENTION_WAIT};
 use crate::listing;
 use crate::object::ObjectName;
-use crate::port::{Request, Status};
 use crate::remote::{Error, Result};
-use crate::service::{Notify, Service};
+use crate::service::Service;
 use crate::upload;
 
 /// Updates per record of the metadata log.
@@ -48,7 +49,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
 }
 
 fn recorded(service: &Service, id: PartitionId) -> Option<TierStart> {
-    service.catalog().storage().starts.get(&id).copied()
+    service.node.catalog().storage().starts.get(&id).copied()
 }
 
 /// Replaces the start `before`.
@@ -84,7 +85,7 @@ enum Due {
 
 fn due(service: &Service, led: &Led) -> Option<Due> {
     let uploads = led.mode.has_tier().then_some(led.mode == Mode::Tiered)?;
-    let (status, now) = (led.status.get(), service.runtime.now());
+    let (status, now) = (led.status.get(), service.node.runtime.now());
     let Some(start) = recorded(service, status.partition) else {
         let (from, end) = led.uploaded.get()?;
         // Readers below the log start wait for a start, so it is recorded even if there is nothing to upload.
@@ -106,7 +107,7 @@ fn due(service: &Service, led: &Led) -> Option<Due> {
         None if !uploads => return Some(Due::List),
         _ => {}
     }
-    let limits = service.catalog().topic_of(status.partition)?.settings_in_force().limits();
+    let limits = service.node.catalog().topic_of(status.partition)?.settings_in_force().limits();
     let age_ms = limits.retention_ms;
     let has_rested = |ms: u64| {
         led.trimmed_at
@@ -142,7 +143,7 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
                 if has_same_records(service, status, before).await? {
                     // Another replica may have deleted them already, so the start must not move back.
                     let id = status.partition;
-                    service.send(service.owner(id), Request::MoveLogStart(id, before.offset));
+                    service.node.send(service.node.owner(id), Request::MoveLogStart(id, before.offset));
                     return Ok(());
                 }
                 // The objects below the old start may be in the middle of being deleted.
@@ -162,8 +163,10 @@ pub(crate) async fn update(service: &Service, led: &Led) -> Result<()> {
 /// Returns whether the records below `start` are those that were there when it was set, rather than later ones at the same offsets.
 async fn has_same_records(service: &Service, status: Status, start: TierStart) -> Result<bool> {
     let Status { partition, epoch, end, .. } = status;
-    let epochs =
-        service.ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply)).await;
+    let epochs = service
+        .node
+        .call(service.node.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
+        .await;
     let epochs = epochs.ok_or_else(|| Error::Retry("this node no longer leads the partition".to_owned()))?;
     Ok(start.offset <= end
         && epochs.at(Offset(start.offset.get() - 1)).is_some_and(|last| last <= start.epoch))
@@ -176,13 +179,13 @@ async fn trim(
     start: TierStart,
     (age_ms, bytes_max): (Option<u64>, Option<u64>),
 ) -> Result<()> {
-    let (status, now) = (led.status.get(), service.runtime.now());
+    let (status, now) = (led.status.get(), service.node.runtime.now());
     let is_old = |object: &ObjectName| {
         age_ms.is_some_and(|ms| is_expired(object.aged_from(), status.trusted_time, ms))
     };
     let is_enough = |objects: &[ObjectName]| bytes_max.is_none() && !objects.iter().all(is_old);
     let (mut objects, _) = service.tier()?.objects((status.partition, None), start.offset, is_enough).await?;
-    objects.retain(|object| service.catalog().storage().tokens.contains(&object.token));
+    objects.retain(|object| service.node.catalog().storage().tokens.contains(&object.token));
     let spans = listing::resolve(objects);
     let size = |span: &listing::Span| {
         let length =
@@ -215,8 +218,9 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
     if service.tier().is_err() {
         return Ok(());
     }
-    let is_enabled = service.catalog().topic_of(id).is_some_and(|it| it.settings_in_force().tier.is_enabled);
-    if is_enabled && service.catalog().storage().claim.is_none() {
+    let is_enabled =
+        service.node.catalog().topic_of(id).is_some_and(|it| it.settings_in_force().tier.is_enabled);
+    if is_enabled && service.node.catalog().storage().claim.is_none() {
         // The partition may have a start that this node has not applied yet, and that would not move.
         return Err(Error::Retry("the cluster has not claimed its tier yet".to_owned()));
     }
@@ -228,10 +232,12 @@ pub(crate) async fn prepare_deletion(service: &Service, id: PartitionId, offset:
         let upto = offset.min(status.stable_end);
         led.target.set((needed.max(upto), urgent.max(upto)));
         service.leaders.wake.notify();
-        let until = service.now() + RETENTION_WAIT;
-        while led.uploaded_end() < Some(upto) && service.now() < until && service.tier()?.failure().is_none()
+        let until = service.node.now() + RETENTION_WAIT;
+        while led.uploaded_end() < Some(upto)
+            && service.node.now() < until
+            && service.tier()?.failure().is_none()
         {
-            service.sleep(Duration::from_millis(10)).await;
+            service.node.sleep(Duration::from_millis(10)).await;
         }
     }
     let mut attempts = 0;

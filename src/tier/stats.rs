@@ -54,9 +54,6 @@ pub struct Stats {
     pub backup_age_seconds: Metric,
     /// A gauge: 1 if that is more than three backup intervals ago, and more than a minute.
     pub backup_overdue: Metric,
-    /// A gauge: 1 while the cluster has a mirror.
-    pub(crate) has_mirrors: Metric,
-    pub(crate) mirrors: [Metric; ringmain_mirror::host::COUNTERS.len()],
 }
 
 impl Stats {

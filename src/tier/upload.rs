@@ -1,14 +1,15 @@
 //! Uploads the records of one partition.
 
+use ringmain_service::compute;
+use ringmain_service::port::{LocalRecords, Request, Status};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::batch::{Batches, Codec, blank};
 use ringmain_wire::ids::{Offset, TimestampMs};
 
 use crate::leader::{self, Led, Mode};
 use crate::object::{self, CHUNK_BYTES, Chain, Encoded, ObjectName, Uploader};
-use crate::port::{LocalRecords, Request, Status};
 use crate::remote::{Error, Result};
-use crate::service::{Service, compute};
+use crate::service::Service;
 use crate::{listing, ownership, starts};
 
 fn deposed() -> Error {
@@ -52,10 +53,11 @@ pub(crate) async fn find_uploaded(service: &Service, led: &Led) -> Result<()> {
     let last_removed = Offset((log_start.get() - 1).max(0));
     let (mut objects, _) = service.tier()?.objects((partition, None), last_removed, |_| false).await?;
     let epochs = service
-        .ask(service.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
+        .node
+        .call(service.node.owner(partition), |reply| Request::Epochs(partition, epoch, reply))
         .await
         .ok_or_else(deposed)?;
-    let catalog = service.catalog();
+    let catalog = service.node.catalog();
     objects.retain(|object| catalog.storage().tokens.contains(&object.token));
     // If the last record is in this log, so are all before it (Raft's log matching). Otherwise the partition has lost that record.
     let matches = |object: &ObjectName| {
@@ -76,7 +78,7 @@ pub(crate) async fn find_uploaded(service: &Service, led: &Led) -> Result<()> {
 async fn begin_chain(service: &Service, led: &Led) -> Result<()> {
     let Status { partition, epoch, .. } = led.status.get();
     // Chains must stay in order even if the clock is set back.
-    let started = service.runtime.now().wall.max(TimestampMs(service.backup.last_chain.get().get() + 1));
+    let started = service.node.runtime.now().wall.max(TimestampMs(service.backup.last_chain.get().get() + 1));
     service.backup.last_chain.set(started);
     led.chain.set(Some((Chain { epoch, started }, Offset(i64::MAX))));
     leader::publish(service, &[partition]).await;
@@ -84,7 +86,7 @@ async fn begin_chain(service: &Service, led: &Led) -> Result<()> {
     led.chain.set(Some((Chain { epoch, started }, closed_end)));
     led.uploaded.set(Some((log_start, log_start)));
     led.remote_bytes.set(Some(0));
-    led.uploaded_at.set(service.now());
+    led.uploaded_at.set(service.node.now());
     Ok(())
 }
 
@@ -99,7 +101,7 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
     let token = ownership::upload_token(service, led.claims_before).await?;
     let chunks = read(service, status, end.max(log_start), bytes_max).await?;
     let chain = led.chain.get().map(|(chain, _)| chain);
-    let (now, random) = (service.runtime.now().wall, service.runtime.random() as u32);
+    let (now, random) = (service.node.runtime.now().wall, service.node.runtime.random() as u32);
     let Some((name, parts)) =
         object::assemble(Uploader { partition, chain, epoch, now, token, random }, chunks)
     else {
@@ -119,7 +121,7 @@ async fn upload(service: &Service, led: &Led, bytes_max: usize) -> Result<()> {
     service.stats.stored_bytes.add(name.bytes as usize);
     led.uploaded.set(Some((from, name.offsets.end)));
     led.remote_bytes.set(led.remote_bytes.get().map(|bytes| bytes + name.record_bytes));
-    led.uploaded_at.set(service.now());
+    led.uploaded_at.set(service.node.now());
     led.waiting_since.set(None);
     Ok(())
 }
@@ -132,13 +134,20 @@ async fn read(
     bytes_max: usize,
 ) -> Result<Vec<Encoded>> {
     let Status { partition, epoch, stable_end, .. } = status;
-    let codec = service.catalog().topic_of(partition).and_then(|topic| topic.settings_in_force().tier.codec);
+    let codec =
+        service.node.catalog().topic_of(partition).and_then(|topic| topic.settings_in_force().tier.codec);
     let (mut chunks, mut batches, mut bytes) = (Vec::new(), Vec::new(), 0);
     loop {
         let from = offset;
         if offset < stable_end && bytes + batches.len() < bytes_max {
             match service
-                .ask(service.owner(partition), |reply| Request::Read { partition, epoch, offset, reply })
+                .node
+                .call(service.node.owner(partition), |reply| Request::Read {
+                    partition,
+                    epoch,
+                    offset,
+                    reply,
+                })
                 .await
             {
                 Ok(records) => offset = copy_records(&records, offset, &mut batches),
@@ -154,8 +163,10 @@ async fn read(
             bytes += batches.len();
             let full = core::mem::take(&mut batches);
             chunks.push(
-                compute(&*service.runtime, move || object::encode_chunk(full, codec.unwrap_or(Codec::None)))
-                    .await,
+                compute(&*service.node.runtime, move || {
+                    object::encode_chunk(full, codec.unwrap_or(Codec::None))
+                })
+                .await,
             );
         }
         if offset == from {

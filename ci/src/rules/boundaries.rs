@@ -22,6 +22,7 @@ const LOGIC: &[&str] = &[
     "src/hot/",
     "src/queues/",
     "src/scheduling/",
+    "src/service/",
     "src/mirror/",
     "src/tier/",
     "src/traces/",

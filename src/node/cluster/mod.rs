@@ -263,7 +263,7 @@ impl ShardHost {
             Kind::AcceptLoss => self.state.handle_loss_accepted(),
             Kind::Tier => {
                 let event =
-                    || ringmain_tier::port::Event::Peer(from.node, Bytes::copy_from_slice(frame.payload));
+                    || ringmain_service::port::Event::Peer(from.node, Bytes::copy_from_slice(frame.payload));
                 self.state.service_port().inspect(|port| port.send(event()));
             }
             Kind::Alive

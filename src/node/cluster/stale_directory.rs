@@ -6,9 +6,9 @@
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_scheduling::timers::Task;
+use ringmain_service::port::CatalogUpdate;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::replica::message::{Body, Message};
-use ringmain_tier::port::CatalogUpdate;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use tracing::error;
 

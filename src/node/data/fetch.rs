@@ -362,7 +362,7 @@ impl ShardHost {
 
     fn end_wait(&mut self, number: RequestNumber, here: &LocalFetch) {
         self.requests.clear_deadline(here.deadline, number);
-        self.state.tier.iter_mut().for_each(|tier| tier.port.cache.forget(number));
+        self.state.tier_mut().into_iter().for_each(|tier| tier.port.cache.forget(number));
         for (partition, _) in here.places() {
             self.state.store.unwatch(partition, ticket(number, 0));
         }

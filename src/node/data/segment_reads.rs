@@ -113,7 +113,7 @@ impl ShardHost {
                 self.finish_fetch_reading(now, number, effects);
             }
             Some(Waiting::TimeSearch(_)) => self.handle_time_found(number, base, result, effects),
-            Some(Waiting::UploadRead(_)) => crate::tier::handle_read(self, number, result),
+            Some(Waiting::UploadRead(_)) => crate::services::handle_read(self, number, result),
             Some(Waiting::Truncation { .. }) => self.handle_batch_found(number, result, effects),
             Some(&mut Waiting::GroupsRead(partition)) => {
                 self.requests.remove(number);

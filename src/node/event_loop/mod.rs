@@ -98,7 +98,7 @@ impl Host for ShardHost {
         tasks::run_due(self, tasks::BEFORE_REQUESTS, now.mono, effects);
         self.resume_connections(now, effects);
         self.resume_producers(now, effects);
-        crate::tier::poll(self, now, effects);
+        crate::services::poll(self, now, effects);
         while let Some(request) = self.requests.pop_due(now.mono) {
             self.finish_local_fetch(request, effects);
         }

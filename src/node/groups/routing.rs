@@ -6,9 +6,9 @@ use ringmain_coordinators::groups::CommitOffsets;
 use ringmain_coordinators::groups::{
     Allowance, Answer, Coordinator, GroupError, ListGroups, Request, Ticket, Topics, native, partition_of,
 };
+use ringmain_service::port::Sender;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
-use ringmain_tier::port::Sender;
 use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::frame::NativeHeader;

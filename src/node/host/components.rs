@@ -56,8 +56,8 @@ pub(crate) struct ShardState {
     /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,
-    /// Set if the node has a tier, or restores a backup.
-    pub(crate) tier: Option<Box<crate::tier::Tier>>,
+    /// Set if background services run beside the shard.
+    pub(crate) services: Option<Box<crate::services::Services>>,
     pub(crate) timers: Timers,
 }
 

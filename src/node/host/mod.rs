@@ -245,7 +245,7 @@ impl ShardHost {
                 cluster: None,
                 drivers: Drivers::default(),
                 truncated: VecDeque::new(),
-                tier: None,
+                services: None,
                 timers,
                 identity,
             },

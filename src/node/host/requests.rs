@@ -85,9 +85,9 @@ pub(crate) enum Waiting {
     /// A controller decision for an automatic action of the cluster.
     Steward,
     /// The decision on a command of the tier service.
-    TierDecision(ringmain_tier::port::Sender<ringmain_metadata::controller::Decision>),
+    ServiceDecision(ringmain_service::port::Sender<ringmain_metadata::controller::Decision>),
     /// A read from a segment for the tier service.
-    UploadRead(crate::tier::UploadRead),
+    UploadRead(crate::services::UploadRead),
     /// The decision on purging a topic from the trash, and the line to log if it is purged.
     Purge(String),
     /// The decision on creating the first user, who has this name.

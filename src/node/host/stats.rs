@@ -315,9 +315,9 @@ impl ShardHost {
             ("index_files_written_total", index_files_written),
             ("index_files_read_total", index_files_read),
         ];
-        let tier = self.state.service_port().filter(|_| self.state.identity.shard == ShardId(0));
+        let services = self.state.services.as_deref().filter(|_| self.state.identity.shard == ShardId(0));
         let counters =
-            counters.into_iter().chain(tier.into_iter().flat_map(ringmain_tier::shard::ShardPort::counters));
+            counters.into_iter().chain(services.into_iter().flat_map(crate::services::Services::counters));
         let counters = counters.chain(self.data.queues.counters());
         let counters = counters.map(|(name, value)| Counter { name: name.to_owned(), value });
         // These follow the counters that every shard has.

@@ -119,7 +119,7 @@ impl ShardHost {
                 self.state.send_decision_to_peer(peer, request, decision);
             }
             Some(Waiting::Admission(admitting)) => self.state.handle_admission(&admitting, decision, effects),
-            Some(Waiting::TierDecision(reply)) => drop(reply.send(decision)),
+            Some(Waiting::ServiceDecision(reply)) => drop(reply.send(decision)),
             Some(Waiting::Steward) => self.state.handle_automatic_decision(&decision),
             Some(Waiting::Purge(line)) => trash::handle_purged(self, &line, &decision),
             Some(Waiting::FirstUser(name)) => super::first_user::handle_decision(&name, &decision),
@@ -233,7 +233,7 @@ impl ShardHost {
         self.data.queues.note_moved();
         self.state.require_catalog_level();
         super::runtime_settings::apply(&mut self.state);
-        crate::tier::handle_change(&mut self.state, change);
+        crate::services::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);
         if matches!(change, Change::Members { .. }) {

@@ -1,9 +1,8 @@
-//! The native APIs for the tier, backups and mirrors, which the tier service carries out.
+//! The native APIs for the tier, backups and mirrors, which the background services carry out.
 
 use ringmain_access::audit::Description;
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::reason::Reason;
-use ringmain_tier::port::Call;
 use ringmain_wire::native::frame::{Api, Frame, NativeHeader};
 use ringmain_wire::native::storage::StorageRequest;
 
@@ -12,7 +11,6 @@ use crate::host::ShardHost;
 use crate::host::audit::PendingChange;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
-use crate::tier::{self, PendingCall};
 
 pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
     let Some(request) = decode::<StorageRequest>(&mut host.clients, from, frame) else { return Flow::Next };
@@ -20,7 +18,7 @@ pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Fra
     let refusal = if request.alters() && api != Api::AlterStorage {
         Some((Reason::InvalidRequest, "this request changes the cluster, and must be sent as AlterStorage"))
     } else {
-        host.state.tier.is_none().then_some((Reason::Unsupported, ringmain_tier::NO_TIER))
+        host.state.services.is_none().then_some((Reason::Unsupported, ringmain_tier::NO_TIER))
     };
     if let Some((reason, message)) = refusal {
         let refusal = Refusal { reason, message: message.to_owned() };
@@ -38,9 +36,10 @@ pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Fra
             _ => return None,
         }))
     });
-    if let Some(connection) = host.clients.connections.get_mut(&from.connection) {
-        let pending = PendingCall::Admin(connection.reserve_answer(), header, change);
-        tier::call(&mut host.state, Call::Admin(request), pending);
+    if let Some(connection) = host.clients.connections.get_mut(&from.connection)
+        && let Some(services) = &mut host.state.services
+    {
+        services.submit(host.state.identity.shard, request, (connection.reserve_answer(), header, change));
     }
     Flow::Next
 }

@@ -6,15 +6,11 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_tier::port::{Call, Response};
 use ringmain_wire::ids::{Offset, PartitionId};
-use ringmain_wire::native::frame::{self, NativeHeader};
 
 use crate::data::list_offsets::{TimeSearch, handle_tier_time};
 use crate::data::partition_tasks::{Deletion, handle_deletion_prepared};
 use crate::host::ShardHost;
-use crate::host::audit::{Outcome, PendingChange};
 use crate::host::components::ShardState;
-use crate::host::connection::AnswerKey;
-use crate::host::error_codes::code_of;
 use crate::host::mail::Mail;
 
 /// What waits for the response to a call.
@@ -24,21 +20,19 @@ pub(crate) enum PendingCall {
     /// With the log start at the time of the call.
     FindTime(TimeSearch, Offset),
     Delete(Deletion),
-    Admin(AnswerKey, NativeHeader, PendingChange),
 }
 
 /// Calls the service, which the shard must have.
 pub(crate) fn call(state: &mut ShardState, call: Call, pending: PendingCall) {
-    let tier = state.tier.as_mut().expect("callers check for a tier");
+    let tier = state.tier_mut().expect("callers check for a tier");
     tier.calls_made += 1;
     tier.calls.insert(tier.calls_made, pending);
     tier.port.call(tier.calls_made, call);
 }
 
 pub(crate) fn fail_all(host: &mut ShardHost, now: Mono, effects: &mut Effects<Mail>) {
-    while let Some((&number, _)) = host.state.tier.as_ref().and_then(|tier| tier.calls.first_key_value()) {
-        let message = "the node is stopping; the request may have been carried out".to_owned();
-        complete(host, now, number, Err(Refusal { reason: Reason::ShuttingDown, message }), effects);
+    while let Some((&number, _)) = host.state.tier_mut().and_then(|tier| tier.calls.first_key_value()) {
+        complete(host, now, number, Err(crate::services::stopping()), effects);
     }
 }
 
@@ -49,7 +43,7 @@ pub(super) fn complete(
     result: Result<Response, Refusal>,
     effects: &mut Effects<Mail>,
 ) {
-    let Some(tier) = &mut host.state.tier else { return };
+    let Some(tier) = host.state.tier_mut() else { return };
     let reason = result.as_ref().err().map(|refusal| refusal.reason);
     match (tier.calls.remove(&number), result) {
         (Some(PendingCall::Read(id, offset)), result) => {
@@ -68,17 +62,6 @@ pub(super) fn complete(
             handle_tier_time(host, search, log_start, found.map_err(|refusal| refusal.reason), effects);
         }
         (Some(PendingCall::Delete(deletion)), _) => handle_deletion_prepared(host, deletion, reason, effects),
-        (Some(PendingCall::Admin(key, header, change)), result) => {
-            host.access.audit.finish(change, Outcome::of(reason));
-            let frame = match result {
-                Ok(Response::Admin(response)) => header.encode(&response),
-                Ok(other) => unreachable!("{other:?} is no response to an administrative request"),
-                Err(Refusal { reason, message }) => {
-                    frame::encode_error(header.api, header.correlation, code_of(reason), &message)
-                }
-            };
-            host.clients.respond_owned(key, frame);
-        }
         (None, _) => {}
     }
 }

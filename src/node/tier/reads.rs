@@ -33,7 +33,7 @@ pub(crate) fn is_ready(state: &ShardState, part: &FetchPart) -> bool {
 pub(crate) fn start(state: &mut ShardState, now: Mono, fetch: &mut LocalFetch) {
     for (_, part) in &mut fetch.parts {
         while let Some(log_start) = local_start(state, part).filter(|_| part.bytes_max > 0)
-            && let Some(tier) = &mut state.tier
+            && let Some(tier) = state.tier_mut()
         {
             let (partition, position) = (part.partition, (part.partition, part.offset));
             if let Cached::Gap(end) = tier.port.cache.peek(position) {
@@ -55,7 +55,7 @@ pub(crate) fn start(state: &mut ShardState, now: Mono, fetch: &mut LocalFetch) {
 /// Has a waiting sub-fetch retried when a read ends, if it waits for the tier.
 pub(crate) fn wait(state: &mut ShardState, fetch: &LocalFetch, number: u64) {
     if fetch.parts.iter().any(|(_, part)| local_start(state, part).is_some()) {
-        state.tier.iter_mut().for_each(|tier| tier.port.cache.wait(number));
+        state.tier_mut().into_iter().for_each(|tier| tier.port.cache.wait(number));
     }
 }
 
@@ -68,7 +68,7 @@ pub(crate) fn take(
     batches: &mut Vec<Bytes>,
 ) -> Option<Result<usize, Reason>> {
     local_start(state, part)?;
-    let (cache, position) = (&mut state.tier.as_mut()?.port.cache, (part.partition, part.offset));
+    let (cache, position) = (&mut state.tier_mut()?.port.cache, (part.partition, part.offset));
     if let Cached::Failed(reason) = cache.peek(position) {
         return Some(Err(reason));
     }

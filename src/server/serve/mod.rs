@@ -18,10 +18,10 @@ mod membership;
 mod mirror;
 mod ports;
 mod reserve;
+mod service_thread;
 mod setup;
 mod shards;
 mod stop;
-mod tier;
 mod traces;
 mod wall_clock;
 
@@ -215,7 +215,7 @@ struct Node {
     provider: Option<Arc<Provider>>,
     /// Exports spans until it is dropped.
     exporter: Option<Exporter>,
-    tier: tier::Tier,
+    services: service_thread::ServiceThread,
     /// Unlocked when the node is dropped.
     directory: DataDirectory,
 }
@@ -262,8 +262,10 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     filesystem::warn_about_guarantees(directory.root(), direct_io);
     // Determine the budget before replay fills memory.
     let tail_bytes_max = options.memory_bytes.unwrap_or_else(|| host_memory::budget_bytes(options.shards));
-    let tier_memory =
-        setup.tier.as_ref().map(|settings| tier::TierMemory::of(settings, tail_bytes_max, options.shards));
+    let tier_memory = setup
+        .tier
+        .as_ref()
+        .map(|settings| service_thread::TierMemory::of(settings, tail_bytes_max, options.shards));
     let tail_bytes_max = tier_memory.as_ref().map_or(tail_bytes_max, |memory| memory.left_bytes);
     let (mut entropy, seed) = generate_entropy();
     let arrival = InitialIdentity::of(setup, &mut directory, &mut entropy.disk_id, &ports, tls.as_deref())?;
@@ -278,7 +280,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
     let last_seen = wall_clock::last_written(directory.root());
     let booted = reserve::boot_with_reserve(&mut directory, boot_options).map_err(ServeError::Boot)?;
     let history = crate::boot::record_start(&mut directory, &booted, seed);
-    tier::check_flags(setup.tier.as_ref(), &booted.catalog)?;
+    service_thread::check_flags(setup.tier.as_ref(), &booted.catalog)?;
     driver.tell(setup.driver);
     let mut reserves = Reserves::of(directory.root(), options.shards);
     reserves.iter_mut().for_each(Reserves::keep);
@@ -323,9 +325,10 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         .collect::<Result<_, _>>()
         .map_err(ServeError::Runtime)?;
     let settings = setup.tier.clone().unwrap_or_default();
-    let (tier, tier_ports) = tier::Tier::start(settings, &tier_memory.unwrap_or_default(), &doorbells)
-        .map_err(ServeError::Runtime)?;
-    let mut tier_ports = tier_ports.into_iter();
+    let (services, service_ports) =
+        service_thread::ServiceThread::start(settings, &tier_memory.unwrap_or_default(), &doorbells)
+            .map_err(ServeError::Runtime)?;
+    let mut service_ports = service_ports.into_iter();
     let mut shards = Vec::new();
     for (((number, partitions), mailbox), sockets) in
         (0..options.shards).zip(partitions).zip(mailboxes).zip(ports.sockets)
@@ -398,7 +401,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             spin: options.spin,
             sockets,
             mailbox,
-            tier: tier_ports.next(),
+            services: service_ports.next(),
             doorbell: doorbells[usize::from(number)].clone(),
             rendezvous: rendezvous.clone(),
         });
@@ -417,17 +420,17 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
         tls,
         provider,
         exporter,
-        tier,
+        services,
         directory,
     })
 }
 
 impl Node {
     async fn wait_until_listening(&mut self, stop: &mut StopRequests) -> Result<StartOutcome, ServeError> {
-        let (mut silent, mut is_tier_ready) = (self.shards.count(), false);
-        while silent > 0 || !is_tier_ready {
+        let (mut silent, mut are_services_ready) = (self.shards.count(), false);
+        while silent > 0 || !are_services_ready {
             tokio::select! {
-                ready = self.tier.ready(), if !is_tier_ready => is_tier_ready = ready.map(|()| true)?,
+                ready = self.services.ready(), if !are_services_ready => are_services_ready = ready.map(|()| true)?,
                 event = self.shards.next_event() => match event {
                     ShardEvent::Listening => silent -= 1,
                     ShardEvent::Ended(shard) => {
@@ -528,7 +531,7 @@ impl Node {
                 () = Self::wait_for_http_exit(&mut self.http) => if deadline.is_some() {
                     self.shards.request_shutdown();
                 },
-                error = self.tier.failed() => return Err(error),
+                error = self.services.failed() => return Err(error),
                 () = too_late => return Err(ServeError::StopTookTooLong),
                 never = &mut wall_clock => match never {},
                 _ = disk_check.tick() => {

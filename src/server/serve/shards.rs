@@ -74,7 +74,7 @@ pub(super) struct Shard {
     pub(super) spin: Duration,
     pub(super) sockets: Sockets,
     pub(super) mailbox: Mailbox<Mail>,
-    pub(super) tier: Option<ringmain_tier::shard::ShardPort>,
+    pub(super) services: Option<ringmain_node::services::Ports>,
     pub(super) doorbell: Doorbell,
     pub(super) rendezvous: Arc<Rendezvous>,
 }
@@ -205,7 +205,7 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         spin,
         sockets,
         mailbox,
-        tier,
+        services,
         doorbell,
         rendezvous,
     } = shard;
@@ -254,8 +254,8 @@ fn run_shard(shard: Shard, events: &UnboundedSender<ShardEvent>) -> Outcome {
         if let Some(user) = first_user {
             ringmain_node::host::set_first_user(&mut host, user);
         }
-        if let Some(port) = tier {
-            ringmain_node::tier::attach(&mut host, port);
+        if let Some(port) = services {
+            ringmain_node::services::attach(&mut host, port);
         }
         let mut host = among.link(host, links, history);
         ringmain_node::host::restore_runtime_settings(&mut host, log);

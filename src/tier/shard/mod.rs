@@ -7,21 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
-use bytes::Bytes;
 use futures_channel::mpsc::UnboundedSender;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::ClusterRestore;
-use ringmain_shard::partition::{Isolation, Partition};
-use ringmain_shard::reason::Reason;
-use ringmain_shard::store::{PartitionLimits, ProduceOutcome, Store, keyring, trusted_time};
-use ringmain_shard::time::{Mono, Now};
-use ringmain_wire::batch::Batches;
-use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
+use ringmain_shard::store::{PartitionLimits, Store};
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::{Offset, PartitionId, ShardId};
 
 pub use self::cache::{Cache, Cached};
 use crate::cut::Snapshot;
-use crate::port::{Call, CatalogUpdate, Event, LocalRecords, Progress, Request, Status};
-use crate::stats::{Metric, Stats};
+use crate::port::{Call, Progress, Request};
+use crate::stats::Stats;
 
 /// A shard resumes writing after this time even if the controller does not tell it to, which voids the cut.
 const FREEZE_MAX: Duration = Duration::from_millis(100);
@@ -31,9 +27,7 @@ const FREEZE_MAX: Duration = Duration::from_millis(100);
 pub struct ShardPort {
     pub(crate) shard: ShardId,
     pub(crate) requests: Receiver<Request>,
-    pub(crate) events: UnboundedSender<Event>,
-    /// Set on shard 0.
-    pub(crate) catalog: Option<std::sync::mpsc::Sender<CatalogUpdate>>,
+    pub(crate) calls: UnboundedSender<(ShardId, u64, Call)>,
     pub(crate) stats: Arc<Stats>,
     /// The node was started to restore a cluster.
     pub(crate) restores: bool,
@@ -58,22 +52,9 @@ impl ShardPort {
         self.requests.try_recv().ok()
     }
 
-    /// Sends a message to the service. It is dropped if the service has stopped, in which case the node is stopping too.
-    pub fn send(&self, event: Event) {
-        let _ = self.events.unbounded_send(event);
-    }
-
-    /// Calls the service, which responds under `number`.
+    /// Calls the service, which responds under `number`. The call is dropped if the service has stopped, as the node then does too.
     pub fn call(&self, number: u64, call: Call) {
-        self.send(Event::Call(self.shard, number, call));
-    }
-
-    /// On shard 0: keeps the service's copy of the catalog current.
-    pub fn update_catalog(&self, update: impl FnOnce() -> CatalogUpdate) {
-        if let Some(catalog) = &self.catalog {
-            let _ = catalog.send(update());
-            self.send(Event::CatalogChanged);
-        }
+        let _ = self.calls.unbounded_send((self.shard, number, call));
     }
 
     /// Returns whether the node was started with a tier, or to restore a backup.
@@ -81,12 +62,9 @@ impl ShardPort {
         self.has_tier || self.restores
     }
 
-    /// Returns the counters of those parts of the service that are in use.
+    /// Returns the tier's counters, if the node has a bucket.
     pub fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        let mirrors =
-            ringmain_mirror::host::COUNTERS.into_iter().zip(self.stats.mirrors.iter().map(Metric::get));
-        let tier = self.stats.values().into_iter().filter(|_| self.has_bucket());
-        tier.chain(mirrors.filter(|_| self.stats.has_mirrors.get() > 0))
+        self.stats.values().into_iter().filter(|_| self.has_bucket())
     }
 
     /// Records how far a partition is uploaded. Its [`limits`] have to be set again.
@@ -169,81 +147,8 @@ pub fn limits(
     }
 }
 
-/// Returns a partition if this shard leads it in `epoch`.
-pub fn led(store: &Store, id: PartitionId, epoch: LeaderEpoch) -> Option<&Partition> {
-    store.partition(id).filter(|partition| partition.is_led_here() && partition.leader_epoch() == epoch)
-}
-
-/// See [`Request::Status`].
-pub fn status(store: &Store, id: PartitionId, now: Now) -> Option<Status> {
-    let partition = store.partition(id).filter(|partition| partition.is_led_here())?;
-    let (segments, flushed_end, end) = (partition.segments(), partition.flushed_end(), partition.end());
-    // The tail also caches flushed records.
-    let in_memory = end.get().abs_diff(partition.in_memory_from().get()).max(1);
-    let unflushed = partition.tail().charged_bytes() as u64
-        * end.get().abs_diff(flushed_end.get()).min(in_memory)
-        / in_memory;
-    Some(Status {
-        partition: id,
-        epoch: partition.leader_epoch(),
-        log_start: partition.log_start(),
-        expired_upto: partition.expired_upto.min(end),
-        closed_end: segments
-            .open()
-            .map(|open| open.base)
-            .or(segments.extents().last().map(|last| last.end))
-            .unwrap_or_default(),
-        stable_end: partition.stable_end(),
-        high_watermark: partition.high_watermark(),
-        end,
-        bytes: segments.bytes() + unflushed,
-        trusted_time: trusted_time(store, now),
-    })
-}
-
 /// See [`Request::Fingerprint`].
 pub fn fingerprint(store: &Store) -> u64 {
     let offsets = store.partitions().flat_map(|partition| [partition.log_start(), partition.end()]);
     offsets.fold(0, |hash: u64, offset| (hash ^ offset.get().cast_unsigned()).wrapping_mul(0x100_0000_01b3))
-}
-
-/// Limits batches that were just read from `partition` to the stable ones, and finds those that were aborted.
-pub fn stable_records(partition: &Partition, mut pieces: Vec<Bytes>) -> LocalRecords {
-    let aborted = partition.isolate(Isolation::Stable, &mut pieces).into_iter().collect();
-    LocalRecords { pieces, aborted }
-}
-
-/// See [`Request::Append`].
-///
-/// # Errors
-/// Returns why the first batch was not appended.
-pub fn append(
-    store: &mut Store,
-    catalog: &Catalog,
-    id: PartitionId,
-    batches: &[u8],
-) -> Result<usize, Reason> {
-    let topic = catalog.topic_of(id).ok_or(Reason::UnknownTopicOrPartition)?;
-    let keyring = topic.settings_in_force().is_encrypted.then(|| keyring(store).clone());
-    let mut taken = 0;
-    for (header, batch) in Batches::new(batches).map_while(Result::ok) {
-        let outcome = match store.partition(id) {
-            Some(partition) if partition.end() == header.base_offset => {
-                match keyring
-                    .as_ref()
-                    .map_or(Ok((header, batch.into())), |keyring| keyring.encrypt(&header, batch))
-                {
-                    Ok((header, batch)) => store.produce(id, &header, &batch, None, None),
-                    Err(error) => ProduceOutcome::Refused(error.into()),
-                }
-            }
-            _ => ProduceOutcome::Refused(Reason::NotLeader),
-        };
-        match outcome {
-            ProduceOutcome::Refused(reason) if taken == 0 => return Err(reason),
-            ProduceOutcome::Refused(_) => break,
-            _ => taken += batch.len(),
-        }
-    }
-    Ok(taken)
 }

@@ -152,10 +152,11 @@ impl Audited {
     /// The service never runs here, so the request is still open when the shard stops.
     fn storage(&mut self) {
         let wakers = vec![Box::new(|| ()) as _, Box::new(|| ()) as _];
-        let (_service, mut ports) = ringmain_tier::ServicePort::new(Default::default(), wakers, 0);
-        crate::tier::attach(self.node.shard_mut(1), ports.remove(1));
+        let (_node, mut ports) = ringmain_service::NodePort::new(wakers);
+        let (_tier, mut tier_ports) = ringmain_tier::ServicePort::new(Default::default(), 2, 0);
+        crate::services::attach(self.node.shard_mut(1), (ports.remove(1), tier_ports.remove(1)));
         assert_eq!(self.lines(Api::AlterStorage, &StorageRequest::BackUp), [""; 0]);
-        crate::tier::calls::fail_all(self.node.shard_mut(1), Default::default(), &mut Vec::new());
+        crate::services::fail_admin_requests(self.node.shard_mut(1));
         let lines = crate::host::audit::testing::take_lines();
         assert!(lines.iter().any(|line| line.starts_with("may have changed: backup made")));
         self.tried.insert(Api::AlterStorage);

@@ -25,7 +25,7 @@ pub(super) fn make(
     ports: &[u16],
     plan: &Plan,
     flags: &Flags,
-    tier: Vec<ringmain_tier::shard::ShardPort>,
+    tier: Vec<ringmain_node::services::Ports>,
 ) -> Vec<Shard> {
     let (node, shards) = (booted.superblock.node_id, ports.len() as u16);
     let leader_epoch = booted.leader_epoch();
@@ -82,7 +82,7 @@ pub(super) fn make(
             ringmain_node::host::enable_trash(&mut host, core::time::Duration::MAX);
         }
         if let Some(port) = tier.next() {
-            ringmain_node::tier::attach(&mut host, port);
+            ringmain_node::services::attach(&mut host, port);
         }
         if let Some(throttling) = plan.throttling {
             host.set_hot_share(if node == throttling { 5 } else { 100 });

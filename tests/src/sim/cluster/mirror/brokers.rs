@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use ringmain_mirror::host::Stream;
-use ringmain_tier::Runtime;
+use ringmain_service::Runtime;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::{
     Api, Encoded, ErrorCode, Records, Request, RequestHeader, Response, api_versions, describe_configs,

@@ -11,7 +11,7 @@ use core::cell::RefCell;
 use std::rc::Rc;
 
 use ringmain_mirror::host::Stream;
-use ringmain_tier::Runtime;
+use ringmain_service::Runtime;
 use ringmain_wire::ids::{Offset, TimestampMs, TopicId};
 use ringmain_wire::native::frame::{self, Api};
 use ringmain_wire::native::mirror::{self, MirrorRequest, MirrorSpec, TopicState};

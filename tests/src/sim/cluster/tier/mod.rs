@@ -20,14 +20,15 @@ use std::task::Wake;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use ringmain::metadata::catalog::Catalog;
-use ringmain_mirror::host::Stream;
+use ringmain_mirror::host::{Connector, Stream};
+use ringmain_node::services::Ports;
+use ringmain_server::services::Services;
+use ringmain_service::Runtime;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::cut::CUTS;
 use ringmain_tier::object::TOPICS;
 use ringmain_tier::settings::Settings;
-use ringmain_tier::shard::ShardPort;
-use ringmain_tier::{Runtime, ServicePort};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::mirror::SourceTls;
 use tokio::sync::oneshot;
@@ -207,7 +208,7 @@ struct SimRuntime {
     source: Option<mirror::Handle>,
 }
 
-impl Runtime for SimRuntime {
+impl Connector for SimRuntime {
     fn connect<'a>(
         &self,
         address: &'a str,
@@ -216,7 +217,9 @@ impl Runtime for SimRuntime {
         let source = self.source.as_ref().expect("only a mirror connects");
         core::future::ready(Ok(source.connect(Box::new(self.clone()), address))).boxed_local()
     }
+}
 
+impl Runtime for SimRuntime {
     fn now(&self) -> Now {
         let now = self.bucket.state().now;
         Now {
@@ -245,7 +248,7 @@ impl Runtime for SimRuntime {
 
 impl World {
     /// Starts a node's service, if the run has a tier. Returns the ports for its shards.
-    pub(super) fn start_tier(&mut self, node: usize, shards: u16) -> Vec<ShardPort> {
+    pub(super) fn start_tier(&mut self, node: usize, shards: u16) -> Vec<Ports> {
         let Some(tier) = &mut self.tier else { return Vec::new() };
         let shards_woken: Vec<Arc<Flag>> = (0..shards).map(|_| Arc::default()).collect();
         let wakers = shards_woken.iter().cloned().map(|flag| Box::new(move || flag.wake_by_ref()) as _);
@@ -253,11 +256,11 @@ impl World {
         let has_bucket = tier.settings.restore.is_none() && tier.mirror.is_none();
         let own = has_bucket.then(|| Arc::new(tier.bucket.for_node(node)) as _);
         let settings = Settings { tier: own, ..tier.settings.clone() };
-        let (port, ports) = ServicePort::new(settings, wakers.collect(), 8 << 20);
+        let (services, ports) = Services::new(settings, wakers.collect(), 8 << 20);
         let source = tier.mirror.as_ref().map(|mirror| mirror.source.clone());
         let runtime =
             SimRuntime { bucket: tier.bucket.clone(), source, wall_offset: self.nodes[node].wall_offset };
-        let future = ringmain_tier::run(port, Rc::new(runtime), || ()).boxed_local();
+        let future = services.run(Rc::new(runtime.clone()), Rc::new(runtime), Box::new(|| ()));
         let woken = Arc::new(Flag(AtomicBool::new(true)));
         tier.services.insert(node, Service { start: self.nodes[node].start, future, woken, shards_woken });
         ports

@@ -1,4 +1,4 @@
-//! Runs the tier service, and with it the mirrors, on a thread of its own.
+//! Runs the node's background services on a thread of their own.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -7,18 +7,19 @@ use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::storage::ClusterRestore;
-use ringmain_mirror::host::Stream;
+use ringmain_mirror::host::{Connector, Stream};
+use ringmain_node::services::Ports;
+use ringmain_service::Runtime;
 use ringmain_shard::computation::{Computation, Outcome};
 use ringmain_shard::ring::Doorbell;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_tier::settings::Settings;
-use ringmain_tier::shard::ShardPort;
-use ringmain_tier::{Runtime, ServicePort};
 use ringmain_wire::native::mirror::SourceTls;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::ServeError;
+use crate::services::Services;
 
 /// Threads for compressing and verifying.
 const COMPUTE_THREADS: usize = 2;
@@ -28,8 +29,8 @@ const COMPUTE_NICE: i32 = 10;
 const CACHE_BYTES_MAX: usize = 64 << 20;
 const OBJECT_BYTES_MIN: usize = 1 << 20;
 
-/// The running service, which stops when this is dropped.
-pub(super) struct Tier {
+/// The running services, which stop when this is dropped.
+pub(super) struct ServiceThread {
     ready: oneshot::Receiver<()>,
     failed: oneshot::Receiver<String>,
     _stop: oneshot::Sender<()>,
@@ -80,16 +81,16 @@ fn error(problem: String) -> ServeError {
     ServeError::Boot(crate::boot::BootError::Identity(problem))
 }
 
-impl Tier {
+impl ServiceThread {
     pub(super) fn start(
         settings: Settings,
         memory: &TierMemory,
         doorbells: &[Doorbell],
-    ) -> std::io::Result<(Self, Vec<ShardPort>)> {
+    ) -> std::io::Result<(Self, Vec<Ports>)> {
         let wakers =
             doorbells.iter().cloned().map(|doorbell| Box::new(move || doorbell.ring()) as _).collect();
         let settings = Settings { object_bytes: memory.object_bytes, ..settings };
-        let (port, shards) = ServicePort::new(settings, wakers, memory.cache_bytes);
+        let (services, shards) = Services::new(settings, wakers, memory.cache_bytes);
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_io()
             .enable_time()
@@ -102,8 +103,9 @@ impl Tier {
             (oneshot::channel(), oneshot::channel(), oneshot::channel());
         let serve = async move || {
             let ready = move || is_ready.send(()).unwrap_or_default();
+            let tokio = Rc::new(Tokio { started: Instant::now() });
             tokio::select! {
-                problem = ringmain_tier::run(port, Rc::new(Tokio { started: Instant::now() }), ready) => drop(fail.send(problem)),
+                problem = services.run(tokio.clone(), tokio, Box::new(ready)) => drop(fail.send(problem)),
                 _ = stopped => {}
             }
         };
@@ -125,7 +127,7 @@ impl Tier {
         error(
             (&mut self.failed)
                 .await
-                .unwrap_or_else(|_| "the tier service has panicked, which is a bug".to_owned()),
+                .unwrap_or_else(|_| "a background service has panicked, which is a bug".to_owned()),
         )
     }
 }
@@ -150,17 +152,19 @@ impl Runtime for Tokio {
             .boxed_local()
     }
 
+    fn random(&self) -> u64 {
+        let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
+        // The fixed bits of the two halves are in different places.
+        high ^ low
+    }
+}
+
+impl Connector for Tokio {
     fn connect<'a>(
         &self,
         address: &'a str,
         tls: Option<&'a SourceTls>,
     ) -> LocalBoxFuture<'a, Result<Box<dyn Stream>, String>> {
         super::mirror::connect(address, tls).boxed_local()
-    }
-
-    fn random(&self) -> u64 {
-        let (high, low) = uuid::Uuid::new_v4().as_u64_pair();
-        // The fixed bits of the two halves are in different places.
-        high ^ low
     }
 }

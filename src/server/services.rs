@@ -1,0 +1,64 @@
+//! Joins a node's background services, the tier and the mirrors, into one future. No IO: the server gives it a thread, and the simulator
+//! polls it.
+
+use core::pin::pin;
+use std::rc::Rc;
+
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, select};
+use ringmain_mirror::host::{Connector, Host};
+use ringmain_node::services::Ports;
+use ringmain_service::{Node, NodePort, Runtime, Wake};
+use ringmain_tier::ServicePort;
+use ringmain_tier::settings::Settings;
+use ringmain_wire::native::storage::StorageRequest;
+
+/// The services of a node, before they run.
+pub struct Services {
+    node: NodePort,
+    tier: ServicePort,
+}
+
+impl Services {
+    /// Connects the services to one shard for each of `wakers`. Each shard may cache `cache_bytes` of records from the tier.
+    pub fn new(settings: Settings, wakers: Vec<Wake>, cache_bytes: usize) -> (Self, Vec<Ports>) {
+        let (tier, tier_ports) = ServicePort::new(settings, wakers.len(), cache_bytes);
+        let (node, ports) = NodePort::new(wakers);
+        (Self { node, tier }, ports.into_iter().zip(tier_ports).collect())
+    }
+
+    /// Runs the services. Calls `ready` once the node may serve. Completes only if the node must not run, with a message for the operator.
+    pub fn run(
+        self,
+        runtime: Rc<dyn Runtime>,
+        connector: Rc<dyn Connector>,
+        ready: Box<dyn FnOnce()>,
+    ) -> LocalBoxFuture<'static, String> {
+        let (node, events) = Node::new(self.node, runtime);
+        let (tier, calls) = ringmain_tier::Service::new(self.tier, Rc::clone(&node));
+        let tier = Rc::new(tier);
+        let prepare_deletion = Box::new({
+            let tier = Rc::clone(&tier);
+            move |id, offset| {
+                let tier = Rc::clone(&tier);
+                async move { tier.prepare_deletion(id, offset).await }.boxed_local()
+            }
+        });
+        let host = Host { node: Rc::clone(&node), connector, prepare_deletion };
+        Box::pin(async move {
+            let state = ringmain_mirror::State::default();
+            let mirrors = ringmain_mirror::Service { host: &host, state: &state };
+            let admin = async |request| match request {
+                StorageRequest::Mirror(request) => mirrors.handle_admin(request).await,
+                request => tier.handle_admin(request).await,
+            };
+            let respond = async |request| match mirrors.respond(request).await {
+                Ok(response) => Some(response),
+                Err(request) => tier.respond(request).await,
+            };
+            let tasks = select(tier.run(calls, ready), mirrors.run().map(|never| match never {}));
+            let tasks = tasks.map(|ended| ended.factor_first().0);
+            select(tasks, pin!(node.serve(events, admin, respond))).await.factor_first().0
+        })
+    }
+}

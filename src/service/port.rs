@@ -1,0 +1,118 @@
+//! The messages between a node's services and its shards.
+
+#![expect(missing_docs, reason = "the fields of a message are described with its variant")]
+
+use bytes::Bytes;
+pub use futures_channel::oneshot::Sender;
+use ringmain_coordinators::groups::{Answer, CommitOffsets};
+use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::controller::{Command, Decision, Refusal};
+use ringmain_metadata::level::Level;
+use ringmain_shard::encryption::Keyring;
+use ringmain_shard::partition::epochs::EpochTable;
+use ringmain_shard::partition::transactions::AbortedSet;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ShardId, TimestampMs};
+use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
+
+use crate::rpc::Rpc;
+
+/// A message from a service to a shard.
+#[derive(Debug)]
+pub enum Request {
+    /// To shard 0: asks for the node's role in the cluster.
+    Role(Sender<Role>),
+    /// To shard 0: submits a command to the controller.
+    Submit(Command, Sender<Decision>),
+    /// To shard 0: sends a message to the services of another node. It may be lost.
+    Send(NodeId, Bytes),
+    /// Asks for the state of those of these partitions that the shard leads.
+    Status(Vec<PartitionId>, Sender<Vec<Status>>),
+    /// Asks for a partition's leader epochs, if the shard leads it in this epoch.
+    Epochs(PartitionId, LeaderEpoch, Sender<Option<EpochTable>>),
+    /// Reads stable records of a partition that the shard leads in `epoch`.
+    Read {
+        partition: PartitionId,
+        epoch: LeaderEpoch,
+        offset: Offset,
+        reply: Sender<Result<LocalRecords, Reason>>,
+    },
+    /// Asks for the keys of encrypted topics.
+    Keyring(Sender<Keyring>),
+    /// Appends restored or mirrored batches that begin at the partition's end, as far as there is capacity. Responds with the bytes taken.
+    Append { partition: PartitionId, batches: Bytes, reply: Sender<Result<usize, Reason>> },
+    /// Deletes a partition's local records below an offset.
+    MoveLogStart(PartitionId, Offset),
+    /// To shard 0: commits a group's offsets, if this node is its coordinator.
+    Commit(CommitOffsets, Sender<Answer>),
+    /// The response to the [`Event::Admin`] with this number.
+    Respond(u64, Result<StorageResponse, Refusal>),
+}
+
+/// A message to the services.
+#[derive(Debug)]
+pub enum Event {
+    /// A client's administrative request, which the shard has given this number.
+    Admin(ShardId, u64, StorageRequest),
+    /// A message from the services of another node.
+    Peer(NodeId, Bytes),
+    /// A request that a service has sent to its own node.
+    Local(Rpc, Sender<Vec<u8>>),
+    /// Shard 0 has sent a [`CatalogUpdate`].
+    CatalogChanged,
+}
+
+/// A change of the catalog, from shard 0.
+#[derive(Debug)]
+pub enum CatalogUpdate {
+    Apply(Change),
+    Replace(Box<Catalog>),
+}
+
+/// A node's role in its cluster.
+#[derive(Clone, Debug)]
+pub struct Role {
+    pub node: NodeId,
+    /// The cluster's id, once the node belongs to a cluster or runs alone.
+    pub cluster: Option<[u8; 16]>,
+    /// The controller, if it is known and this node has the current metadata.
+    pub controller: Option<NodeId>,
+    /// The other members that are connected and run services.
+    pub peers: Vec<NodeId>,
+    /// The metadata level that all members read.
+    pub level: Level,
+}
+
+impl Role {
+    /// Returns whether this node is the controller.
+    pub fn is_controller(&self) -> bool {
+        self.controller == Some(self.node)
+    }
+}
+
+/// The state of a partition on its leader.
+#[derive(Clone, Copy, Debug)]
+pub struct Status {
+    pub partition: PartitionId,
+    pub epoch: LeaderEpoch,
+    pub log_start: Offset,
+    /// Retention waits to delete the local records below this offset.
+    pub expired_upto: Offset,
+    /// Compaction has not used any record from this offset on.
+    pub closed_end: Offset,
+    pub stable_end: Offset,
+    pub high_watermark: Offset,
+    pub end: Offset,
+    /// The approximate size of the local records.
+    pub bytes: u64,
+    /// The time by which things expire. It lags the wall clock for a while after that has jumped ahead.
+    pub trusted_time: TimestampMs,
+}
+
+/// Consecutive batches from a local log. There may be none, if the log changed during the read.
+#[derive(Debug, Default)]
+pub struct LocalRecords {
+    pub pieces: Vec<Bytes>,
+    /// The aborted transactions among them.
+    pub aborted: AbortedSet,
+}

@@ -1,0 +1,212 @@
+//! Requests between the services of a cluster's nodes. These types are part of the inter-node protocol: add variants at the end, under
+//! a new protocol version.
+
+#![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
+
+use core::cell::{Cell, RefCell};
+use core::pin::pin;
+use core::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use futures_util::future::{Either, join_all, select};
+use ringmain_metadata::controller::Refusal;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
+use ringmain_wire::native::frame::{self, Body};
+use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::Node;
+use crate::port::{Event, Request, Role};
+
+/// How long a node may take to respond, unless the caller knows better.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A request, with the type of its response.
+#[derive(Clone, Debug, Archive, Serialize, Deserialize)]
+pub enum Rpc {
+    /// `u64`, which changes whenever one of the node's partitions does.
+    Fingerprint,
+    /// `()`, once all shards are frozen.
+    Freeze(u64),
+    /// `Option<Vec<Snapshot>>`.
+    Thaw(u64),
+    /// `Vec<Uploaded>`, for the partitions that the node leads.
+    Upload { targets: Vec<Target>, is_urgent: bool },
+    /// `()`. The latest backup was current at this time.
+    BackedUp(TimestampMs),
+    /// `Vec<Filled>`.
+    RestoreProgress,
+    /// `NodeTier`.
+    Status,
+    /// `Vec<PartitionTier>`.
+    DescribeTopic(TopicId),
+    /// `Result<StorageResponse, String>`, from the controller.
+    Admin(StorageRequest),
+    /// `bool`: whether the caller's request with this number is still being worked on.
+    IsRunning(u64),
+    /// `Vec<Progress>`, for the mirrored partitions that the node leads.
+    MirrorProgress,
+    /// `Vec<(String, Committed)>`, for the groups that the node coordinates.
+    Commit(Vec<GroupOffsets>),
+}
+
+/// A controller's request to upload a partition up to an offset.
+#[derive(Clone, Copy, Debug, Archive, Serialize, Deserialize)]
+pub struct Target {
+    pub partition: PartitionId,
+    pub end: Offset,
+}
+
+/// The offsets of a group.
+#[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
+pub struct GroupOffsets {
+    /// The group's local name.
+    pub group: String,
+    /// Each offset with its metadata.
+    pub offsets: Vec<(PartitionId, Offset, String)>,
+}
+
+#[derive(Archive, Serialize, Deserialize)]
+enum Message {
+    /// Holds an archived [`Rpc`], so that its variants can grow without changing this type.
+    Request(u64, Vec<u8>),
+    Response(u64, Vec<u8>),
+}
+
+pub(crate) struct State {
+    /// Starts at a random number, so that a response to an earlier run matches nothing.
+    next: Cell<u64>,
+    awaited: RefCell<BTreeMap<u64, oneshot::Sender<Vec<u8>>>>,
+    running: RefCell<BTreeSet<(NodeId, u64)>>,
+}
+
+impl State {
+    pub(crate) fn new(random: u64) -> Self {
+        Self { next: Cell::new(random / 2), awaited: RefCell::default(), running: RefCell::default() }
+    }
+}
+
+/// Archives a request or response.
+pub fn encode<T: Body>(value: &T) -> Vec<u8> {
+    rkyv::api::high::to_bytes_in(value, Vec::new()).expect("messages are plain data")
+}
+
+fn send(this: &Node, node: NodeId, message: &Message) {
+    this.send(ShardId(0), Request::Send(node, Bytes::from(encode(message))));
+}
+
+fn start(this: &Node, node: NodeId, rpc: &Rpc) -> (u64, oneshot::Receiver<Vec<u8>>) {
+    let (number, (reply, response)) = (this.rpc.next.get(), oneshot::channel());
+    this.rpc.next.set(number + 1);
+    let mut awaited = this.rpc.awaited.borrow_mut();
+    awaited.retain(|_, reply| !reply.is_canceled());
+    awaited.insert(number, reply);
+    send(this, node, &Message::Request(number, encode(rpc)));
+    (number, response)
+}
+
+/// Sends a request to `nodes`, which may include this one. Returns the responses that arrive within `timeout`.
+pub async fn call<T: Body>(
+    this: &Node,
+    role: &Role,
+    nodes: &[NodeId],
+    rpc: &Rpc,
+    timeout: Duration,
+) -> BTreeMap<NodeId, T> {
+    let one = async |node: NodeId| {
+        let response = if node == role.node {
+            let (reply, response) = oneshot::channel();
+            this.events.unbounded_send(Event::Local(rpc.clone(), reply)).ok()?;
+            response
+        } else {
+            start(this, node, rpc).1
+        };
+        let response = this.within(timeout, response).await?.ok()?;
+        Some((node, frame::decode(&response).ok()?))
+    };
+    join_all(nodes.iter().copied().map(one)).await.into_iter().flatten().collect()
+}
+
+/// Like [`call`], for all connected nodes.
+pub async fn call_all<T: Body>(this: &Node, rpc: &Rpc, timeout: Duration) -> BTreeMap<NodeId, T> {
+    let role = this.role().await;
+    call(this, &role, &[&role.peers[..], &[role.node]].concat(), rpc, timeout).await
+}
+
+/// Has the controller carry out a client's request, and waits for as long as that works on it. Returns `None` if this node is the controller.
+pub async fn forward_to_controller(
+    this: &Node,
+    request: &StorageRequest,
+) -> Option<Result<StorageResponse, Refusal>> {
+    let refuse = |reason, message| Refusal { reason, message };
+    let role = this.role().await;
+    let Some(node) = role.controller else {
+        let message = "the cluster has no controller; see `ringmain cluster health`";
+        return Some(Err(refuse(Reason::TimedOut, message.to_owned())));
+    };
+    if role.is_controller() {
+        return None;
+    }
+    let (number, mut response) = start(this, node, &Rpc::Admin(request.clone()));
+    let mut is_running = true;
+    loop {
+        if let Some(Ok(response)) = this.within(Duration::from_secs(1), &mut response).await
+            && let Ok(response) = frame::decode::<Result<StorageResponse, String>>(&response)
+        {
+            return Some(response.map_err(|message| refuse(Reason::InvalidRequest, message)));
+        }
+        if !is_running {
+            let message = format!(
+                "the controller, node {node}, has stopped responding or runs an older release; the request may have been carried out"
+            );
+            return Some(Err(refuse(Reason::TimedOut, message)));
+        }
+        is_running =
+            call(this, &role, &[node], &Rpc::IsRunning(number), TIMEOUT).await.remove(&node) == Some(true);
+    }
+}
+
+/// Handles a message from another node.
+pub(crate) async fn handle(
+    this: &Node,
+    from: NodeId,
+    message: &[u8],
+    respond: &impl AsyncFn(Rpc) -> Option<Vec<u8>>,
+) {
+    match frame::decode(message) {
+        Ok(Message::Request(number, rpc)) => {
+            let Ok(rpc) = frame::decode(&rpc) else { return };
+            this.rpc.running.borrow_mut().insert((from, number));
+            let response = match rpc {
+                Rpc::IsRunning(other) => Some(encode(&this.rpc.running.borrow().contains(&(from, other)))),
+                rpc => respond(rpc).await,
+            };
+            this.rpc.running.borrow_mut().remove(&(from, number));
+            if let Some(response) = response {
+                send(this, from, &Message::Response(number, response));
+            }
+        }
+        Ok(Message::Response(number, response)) => {
+            if let Some(reply) = this.rpc.awaited.borrow_mut().remove(&number) {
+                // The caller may have given up.
+                let _ = reply.send(response);
+            }
+        }
+        Err(error) => tracing::debug!("a message from the services of node {from} is ignored: {error}"),
+    }
+}
+
+/// Handles a request of this node, until its caller gives up.
+pub(crate) async fn handle_local(
+    rpc: Rpc,
+    mut reply: oneshot::Sender<Vec<u8>>,
+    respond: &impl AsyncFn(Rpc) -> Option<Vec<u8>>,
+) {
+    let response = pin!(respond(rpc));
+    if let Either::Left((Some(response), _)) = select(response, reply.cancellation()).await {
+        let _ = reply.send(response);
+    }
+}
