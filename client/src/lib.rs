@@ -66,6 +66,7 @@
 #![warn(unnameable_types)]
 
 pub mod blocking;
+mod compat;
 pub mod core;
 pub mod driver;
 mod error;

@@ -4,7 +4,6 @@ pub use ringmain_wire::native::cluster::NO_NODE;
 #[doc(hidden)]
 pub use ringmain_wire::native::drain::{DrainPartition, DrainRequest, DrainResponse};
 pub use ringmain_wire::native::errors::Blame;
-pub use ringmain_wire::native::frame::Api;
 pub use ringmain_wire::native::hot::{BusyPartition, FrequentKey, Heat, HotRequest, HotResponse, ShardHeat};
 pub use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutResponse, MoveProgress, NodeLayout, Orphan, PartitionMove, ReassignRequest,
@@ -38,3 +37,5 @@ pub use ringmain_wire::native::users::{
 pub use ringmain_wire::native::vouching::{
     CheckPasswordRequest, CheckPasswordResponse, Hidden, VouchRequest, VouchedCaller,
 };
+
+pub use crate::compat::Api;

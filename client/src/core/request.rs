@@ -72,8 +72,7 @@ pub enum Answer {
 }
 
 impl Request {
-    /// Returns the request's API.
-    pub const fn api(&self) -> Api {
+    pub(crate) const fn wire_api(&self) -> Api {
         match self {
             Self::Metadata(_) => Api::Metadata,
             Self::CreateTopic(_) => Api::CreateTopic,
@@ -205,7 +204,7 @@ impl Requests {
         let api = if pending.has_explicit_replication {
             Api::CreateTopicWithReplicas
         } else {
-            pending.request.api()
+            pending.request.wire_api()
         };
         let purpose = Purpose::Request(id);
         match &pending.request {
@@ -292,7 +291,7 @@ impl Requests {
     /// Handles a connection that was lost before the response arrived.
     pub(super) fn handle_lost(&mut self, now: Duration, id: RequestId) {
         let Some(pending) = self.pending.get_mut(&id) else { return };
-        let error = ClientError::ConnectionLost { request: pending.request.api().name() };
+        let error = ClientError::ConnectionLost { request: pending.request.wire_api().name() };
         if pending.request.is_idempotent() {
             pending.sent = false;
             pending.retry_at = now;
@@ -317,7 +316,7 @@ impl Requests {
         for id in expired {
             let pending = &self.pending[&id];
             let last = pending.last_error.as_ref().map(|error| format!(" (last error: {error})"));
-            let waited_for = format!("{}{}", pending.request.api(), last.unwrap_or_default());
+            let waited_for = format!("{}{}", pending.request.wire_api(), last.unwrap_or_default());
             self.finish(id, Err(ClientError::TimedOut { waited_for }));
         }
     }

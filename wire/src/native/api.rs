@@ -1,207 +1,162 @@
-//! The request types of the native protocol.
+//! The request types of the native protocol. To add one, add a row with the next number.
 
 use core::fmt;
 
-/// The type of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[repr(u16)]
-pub enum Api {
+macro_rules! apis {
+    ($($(#[$doc:meta])* $number:literal $api:ident $name:literal;)*) => {
+        /// The type of a request.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
+        #[repr(u16)]
+        pub enum Api {
+            $($(#[$doc])* $api = $number,)*
+        }
+
+        impl Api {
+            /// Every API, in the order of their numbers.
+            pub const ALL: &'static [Self] = &[$(Self::$api),*];
+
+            /// A stable lower-case name, for logs and metrics.
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$api => $name,)*
+                }
+            }
+        }
+
+        $(const _: () = assert!(Api::ALL[$number].number() == $number, "numbers have no gaps");)*
+    };
+}
+
+apis! {
     /// First request of a connection: version negotiation and shard map.
-    Hello = 0,
+    0 Hello "hello";
     /// Topics and the owners of their partitions.
-    Metadata = 1,
+    1 Metadata "metadata";
     /// Creates a topic.
-    CreateTopic = 2,
+    2 CreateTopic "create_topic";
     /// Lists topics.
-    ListTopics = 3,
+    3 ListTopics "list_topics";
     /// Describes a topic with its settings.
-    DescribeTopic = 4,
+    4 DescribeTopic "describe_topic";
     /// Changes settings of a topic.
-    AlterTopic = 5,
+    5 AlterTopic "alter_topic";
     /// Raises the number of partitions of a topic.
-    AddPartitions = 6,
+    6 AddPartitions "add_partitions";
     /// Deletes a topic.
-    DeleteTopic = 7,
+    7 DeleteTopic "delete_topic";
     /// Allocates a producer id.
-    InitProducer = 8,
+    8 InitProducer "init_producer";
     /// Appends batches.
-    Produce = 9,
+    9 Produce "produce";
     /// Reads batches.
-    Fetch = 10,
+    10 Fetch "fetch";
     /// Finds offsets by time.
-    ListOffsets = 11,
+    11 ListOffsets "list_offsets";
     /// Returns the memory use and counters of a node's shards.
-    Stats = 12,
+    12 Stats "stats";
     /// Returns the latency of each stage of produce requests.
-    Stages = 13,
+    13 Stages "stages";
     /// Joins a consumer group, or its next generation.
-    JoinGroup = 14,
+    14 JoinGroup "join_group";
     /// Returns a group member's assignment.
-    SyncGroup = 15,
+    15 SyncGroup "sync_group";
     /// Reports that a group member is alive.
-    GroupHeartbeat = 16,
+    16 GroupHeartbeat "group_heartbeat";
     /// Removes members of a group.
-    LeaveGroup = 17,
+    17 LeaveGroup "leave_group";
     /// Commits a group's offsets.
-    CommitOffsets = 18,
+    18 CommitOffsets "commit_offsets";
     /// Returns a group's committed offsets.
-    CommittedOffsets = 19,
+    19 CommittedOffsets "committed_offsets";
     /// Deletes a group's committed offsets for some partitions.
-    DeleteOffsets = 20,
+    20 DeleteOffsets "delete_offsets";
     /// Lists groups.
-    ListGroups = 21,
+    21 ListGroups "list_groups";
     /// Describes a group with its members.
-    DescribeGroup = 22,
+    22 DescribeGroup "describe_group";
     /// Deletes a group that has no members.
-    DeleteGroup = 23,
+    23 DeleteGroup "delete_group";
     /// Describes the nodes of the cluster and any problems between them.
-    DescribeCluster = 24,
+    24 DescribeCluster "describe_cluster";
     /// Returns the status of a topic's replicas.
-    DescribeReplicas = 25,
+    25 DescribeReplicas "describe_replicas";
     /// Creates a topic with exactly the given replication factor, even if that is 1.
-    CreateTopicWithReplicas = 26,
+    26 CreateTopicWithReplicas "create_topic_with_replicas";
     /// Returns topics, their partition leaders, and the client addresses of those nodes.
-    Leaders = 27,
+    27 Leaders "leaders";
     /// Appends batches to partitions that the node leads. Batches for other partitions are rejected instead of forwarded.
-    ProduceToLeader = 28,
+    28 ProduceToLeader "produce_to_leader";
     /// Returns the IO driver of each node in the cluster.
-    Drivers = 29,
+    29 Drivers "drivers";
     /// Creates, changes or deletes a user.
-    AlterUser = 30,
+    30 AlterUser "alter_user";
     /// Lists users.
-    ListUsers = 31,
+    31 ListUsers "list_users";
     /// Carries one message of an authentication exchange.
-    Login = 32,
+    32 Login "login";
     /// Changes ACLs.
-    AlterAcls = 33,
+    33 AlterAcls "alter_acls";
     /// Lists ACLs.
-    ListAcls = 34,
+    34 ListAcls "list_acls";
     /// Names the caller on whose behalf the node's own gateway sends requests.
-    Vouch = 35,
+    35 Vouch "vouch";
     /// Verifies a user's password.
-    CheckPassword = 36,
+    36 CheckPassword "check_password";
     /// Returns the disk usage of topics on a node.
-    TopicSizes = 37,
+    37 TopicSizes "topic_sizes";
     /// Changes quotas of a user, a client or an address.
-    AlterQuota = 38,
+    38 AlterQuota "alter_quota";
     /// Lists quotas.
-    ListQuotas = 39,
+    39 ListQuotas "list_quotas";
     /// Returns the placement of partitions and the moves in progress.
-    Layout = 40,
+    40 Layout "layout";
     /// Moves partitions.
-    Reassign = 41,
+    41 Reassign "reassign";
     /// Takes a node out of the cluster.
-    Decommission = 42,
+    42 Decommission "decommission";
     /// Continues without lost disks, or reports what data that would lose.
-    Recover = 43,
+    43 Recover "recover";
     /// Takes over a transactional ID.
-    InitTransactions = 44,
+    44 InitTransactions "init_transactions";
     /// Appends a batch to a transaction.
-    ProduceInTransaction = 45,
+    45 ProduceInTransaction "produce_in_transaction";
     /// Commits offsets of a group with a transaction.
-    CommitInTransaction = 46,
+    46 CommitInTransaction "commit_in_transaction";
     /// Commits or aborts a transaction.
-    EndTransaction = 47,
+    47 EndTransaction "end_transaction";
     /// Aborts another producer's transaction.
-    AbortTransaction = 48,
+    48 AbortTransaction "abort_transaction";
     /// Lists transactional IDs.
-    ListTransactions = 49,
+    49 ListTransactions "list_transactions";
     /// Returns the partitions that cause most of their shard's load, and their most frequent keys.
-    HotPartitions = 50,
+    50 HotPartitions "hot_partitions";
     /// Describes the tier and its backups.
-    DescribeStorage = 51,
+    51 DescribeStorage "describe_storage";
     /// Makes or restores a backup, or claims the tier.
-    AlterStorage = 52,
+    52 AlterStorage "alter_storage";
     /// Lists the deleted topics that can be undeleted.
-    ListDeletedTopics = 53,
+    53 ListDeletedTopics "list_deleted_topics";
     /// Takes a topic out of the trash.
-    UndeleteTopic = 54,
+    54 UndeleteTopic "undelete_topic";
     /// Deletes a topic in the trash for good.
-    PurgeTopic = 55,
+    55 PurgeTopic "purge_topic";
     /// Moves leaderships off a node, and reports the partitions that depend on it.
-    Drain = 56,
+    56 Drain "drain";
     /// Acknowledges and acquires records of a queue.
-    QueueFetch = 57,
+    57 QueueFetch "queue_fetch";
     /// Sends a request to the coordinator of a queue.
-    QueueGroup = 58,
+    58 QueueGroup "queue_group";
     /// Lists the broker settings that can be changed at runtime.
-    DescribeSettings = 59,
+    59 DescribeSettings "describe_settings";
     /// Sets or resets such settings.
-    AlterSettings = 60,
+    60 AlterSettings "alter_settings";
     /// What every node stores and leads, and the partitions that lack a leader or replicas.
-    ClusterStatus = 61,
+    61 ClusterStatus "cluster_status";
     /// Returns the operations that the client itself may perform.
-    AuthorizedOperations = 62,
+    62 AuthorizedOperations "authorized_operations";
 }
 
 impl Api {
-    /// Every API, for tables and tests.
-    pub const ALL: &'static [Self] = &[
-        Self::Hello,
-        Self::Metadata,
-        Self::CreateTopic,
-        Self::ListTopics,
-        Self::DescribeTopic,
-        Self::AlterTopic,
-        Self::AddPartitions,
-        Self::DeleteTopic,
-        Self::InitProducer,
-        Self::Produce,
-        Self::Fetch,
-        Self::ListOffsets,
-        Self::Stats,
-        Self::Stages,
-        Self::JoinGroup,
-        Self::SyncGroup,
-        Self::GroupHeartbeat,
-        Self::LeaveGroup,
-        Self::CommitOffsets,
-        Self::CommittedOffsets,
-        Self::DeleteOffsets,
-        Self::ListGroups,
-        Self::DescribeGroup,
-        Self::DeleteGroup,
-        Self::DescribeCluster,
-        Self::DescribeReplicas,
-        Self::CreateTopicWithReplicas,
-        Self::Leaders,
-        Self::ProduceToLeader,
-        Self::Drivers,
-        Self::AlterUser,
-        Self::ListUsers,
-        Self::Login,
-        Self::AlterAcls,
-        Self::ListAcls,
-        Self::Vouch,
-        Self::CheckPassword,
-        Self::TopicSizes,
-        Self::AlterQuota,
-        Self::ListQuotas,
-        Self::Layout,
-        Self::Reassign,
-        Self::Decommission,
-        Self::Recover,
-        Self::InitTransactions,
-        Self::ProduceInTransaction,
-        Self::CommitInTransaction,
-        Self::EndTransaction,
-        Self::AbortTransaction,
-        Self::ListTransactions,
-        Self::HotPartitions,
-        Self::DescribeStorage,
-        Self::AlterStorage,
-        Self::ListDeletedTopics,
-        Self::UndeleteTopic,
-        Self::PurgeTopic,
-        Self::Drain,
-        Self::QueueFetch,
-        Self::QueueGroup,
-        Self::DescribeSettings,
-        Self::AlterSettings,
-        Self::ClusterStatus,
-        Self::AuthorizedOperations,
-    ];
-
     /// Returns the wire encoding.
     pub const fn number(self) -> u16 {
         self as u16
@@ -210,75 +165,6 @@ impl Api {
     /// Returns the API for a wire number, or `None` for an API of a newer version.
     pub fn from_number(number: u16) -> Option<Self> {
         Self::ALL.get(usize::from(number)).copied()
-    }
-
-    /// A stable lower-case name, for logs and metrics.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Hello => "hello",
-            Self::Metadata => "metadata",
-            Self::CreateTopic => "create_topic",
-            Self::ListTopics => "list_topics",
-            Self::DescribeTopic => "describe_topic",
-            Self::AlterTopic => "alter_topic",
-            Self::AddPartitions => "add_partitions",
-            Self::DeleteTopic => "delete_topic",
-            Self::InitProducer => "init_producer",
-            Self::Produce => "produce",
-            Self::Fetch => "fetch",
-            Self::ListOffsets => "list_offsets",
-            Self::Stats => "stats",
-            Self::Stages => "stages",
-            Self::JoinGroup => "join_group",
-            Self::SyncGroup => "sync_group",
-            Self::GroupHeartbeat => "group_heartbeat",
-            Self::LeaveGroup => "leave_group",
-            Self::CommitOffsets => "commit_offsets",
-            Self::CommittedOffsets => "committed_offsets",
-            Self::DeleteOffsets => "delete_offsets",
-            Self::ListGroups => "list_groups",
-            Self::DescribeGroup => "describe_group",
-            Self::DeleteGroup => "delete_group",
-            Self::DescribeCluster => "describe_cluster",
-            Self::DescribeReplicas => "describe_replicas",
-            Self::CreateTopicWithReplicas => "create_topic_with_replicas",
-            Self::Leaders => "leaders",
-            Self::ProduceToLeader => "produce_to_leader",
-            Self::Drivers => "drivers",
-            Self::AlterUser => "alter_user",
-            Self::ListUsers => "list_users",
-            Self::Login => "login",
-            Self::AlterAcls => "alter_acls",
-            Self::ListAcls => "list_acls",
-            Self::Vouch => "vouch",
-            Self::CheckPassword => "check_password",
-            Self::TopicSizes => "topic_sizes",
-            Self::AlterQuota => "alter_quota",
-            Self::ListQuotas => "list_quotas",
-            Self::Layout => "layout",
-            Self::Reassign => "reassign",
-            Self::Decommission => "decommission",
-            Self::Recover => "recover",
-            Self::InitTransactions => "init_transactions",
-            Self::ProduceInTransaction => "produce_in_transaction",
-            Self::CommitInTransaction => "commit_in_transaction",
-            Self::EndTransaction => "end_transaction",
-            Self::AbortTransaction => "abort_transaction",
-            Self::ListTransactions => "list_transactions",
-            Self::HotPartitions => "hot_partitions",
-            Self::DescribeStorage => "describe_storage",
-            Self::AlterStorage => "alter_storage",
-            Self::ListDeletedTopics => "list_deleted_topics",
-            Self::UndeleteTopic => "undelete_topic",
-            Self::PurgeTopic => "purge_topic",
-            Self::Drain => "drain",
-            Self::QueueFetch => "queue_fetch",
-            Self::QueueGroup => "queue_group",
-            Self::ClusterStatus => "cluster_status",
-            Self::AuthorizedOperations => "authorized_operations",
-            Self::DescribeSettings => "describe_settings",
-            Self::AlterSettings => "alter_settings",
-        }
     }
 }
 
