@@ -9,6 +9,7 @@
 //! 3. wait for an event to pass to a `handle_*` method, a command, or [`ClientCore::deadline`].
 
 mod addresses;
+mod admin;
 mod appending;
 mod attempts;
 mod backoff;
@@ -21,7 +22,6 @@ mod fetch_span;
 mod following;
 mod greeting;
 pub(crate) mod group;
-mod inquiry;
 mod latencies;
 mod links;
 mod listed_metrics;
@@ -60,6 +60,8 @@ pub use self::producer::{
 pub use self::queue::QueueRecord;
 pub use self::request::{Answer, Request};
 
+pub(crate) use self::admin::AdminRequest;
+use self::admin::AdminRequests;
 use self::backoff::Jitter;
 use self::breaker::Breaker;
 use self::cluster::Cluster;
@@ -69,8 +71,6 @@ use self::ends::OffsetRequests;
 pub(crate) use self::ends::{Ends, PARTITIONS_MAX as ENDS_PARTITIONS_MAX};
 use self::following::FollowedTopics;
 use self::group::GroupRequests;
-use self::inquiry::AdminRequests;
-pub(crate) use self::inquiry::Inquiry;
 use self::links::{Lane, Links};
 use self::liveness::{Leaders, Pulse};
 pub(crate) use self::outages::Outage;
@@ -173,7 +173,7 @@ pub(crate) enum Purpose {
     Login,
     Request(RequestId),
     Ends(RequestId),
-    Inquiry(RequestId),
+    Admin(RequestId),
     Group(RequestId),
     Identity(ProducerKey),
     Produce {
@@ -404,10 +404,15 @@ impl ClientCore {
         self.groups.forget(request);
     }
 
-    /// Submits a request that [`Request`] has no variant for.
-    pub(crate) fn inquire(&mut self, now: Duration, inquiry: Inquiry, timeout: Duration) -> RequestId {
+    /// Submits an administrative request.
+    pub(crate) fn send_admin(
+        &mut self,
+        now: Duration,
+        request: AdminRequest,
+        timeout: Duration,
+    ) -> RequestId {
         let id = self.requests.next_id();
-        self.admin_requests.ask(id, inquiry, now.saturating_add(timeout));
+        self.admin_requests.ask(id, request, now.saturating_add(timeout));
         id
     }
 

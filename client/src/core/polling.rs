@@ -35,7 +35,7 @@ impl ClientCore {
         self.ends.poll_answer()
     }
 
-    /// Returns the next raw response to [`ClientCore::inquire`].
+    /// Returns the next raw response to [`ClientCore::send_admin`].
     pub(crate) fn poll_admin_response(&mut self) -> Option<(RequestId, Result<Bytes, ClientError>)> {
         let (request, outcome) = self.admin_requests.poll_answer()?;
         Some((request, self.outages.explained(self.breaker.now(), outcome)))

@@ -89,7 +89,7 @@ impl ClientCore {
                 Ok(())
             }
             Purpose::Ends(id) => self.ends.handle_response(id, body),
-            Purpose::Inquiry(id) => {
+            Purpose::Admin(id) => {
                 self.admin_requests.handle_response(now, id, body, &mut self.jitter);
                 Ok(())
             }
@@ -340,7 +340,7 @@ impl ClientCore {
             Purpose::Pulse | Purpose::Login => {}
             Purpose::Request(id) => self.requests.handle_lost(now, id),
             Purpose::Ends(id) => self.ends.handle_lost(id),
-            Purpose::Inquiry(id) => self.admin_requests.handle_lost(id),
+            Purpose::Admin(id) => self.admin_requests.handle_lost(id),
             Purpose::Group(id) => self.groups.handle_lost(id),
             Purpose::Identity(key) => {
                 if let Some(producer) = self.producers.get_mut(&key) {

@@ -2,15 +2,17 @@
 
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::{ClusterDescription, DriversResponse, NodeDriver, TopicReplicas};
-use ringmain_wire::native::frame::{self, Body};
+use ringmain_wire::native::frame::{self, Api, Body};
 use ringmain_wire::native::hot::{HotRequest, HotResponse};
 use ringmain_wire::native::leaders::{LeadersResponse, NodeEndpoints};
-use ringmain_wire::native::messages::{TopicMetadata, TopicSize, TopicSizesResponse};
+use ringmain_wire::native::messages::{
+    DescribeTopicRequest, MetadataRequest, TopicMetadata, TopicSize, TopicSizesResponse,
+};
 use tokio::sync::oneshot;
 
 use super::{CancelGuard, Client, Phase};
 use crate::Endpoint;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout. A broker that predates these requests rejects them with
@@ -21,7 +23,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_cluster(&self) -> Result<ClusterDescription, ClientError> {
-        self.inquire(Inquiry::Cluster).await
+        self.send_admin(AdminRequest::query(Api::DescribeCluster, ())).await
     }
 
     /// Returns the IO driver of each node, as far as the responding node knows.
@@ -29,7 +31,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn drivers(&self) -> Result<Vec<NodeDriver>, ClientError> {
-        let response: DriversResponse = self.inquire(Inquiry::Drivers).await?;
+        let response: DriversResponse = self.send_admin(AdminRequest::query(Api::Drivers, ())).await?;
         Ok(response.nodes)
     }
 
@@ -38,7 +40,11 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_replicas(&self, topic: &str) -> Result<TopicReplicas, ClientError> {
-        self.inquire(Inquiry::Replicas(topic.to_owned())).await
+        self.send_admin(AdminRequest::query(
+            Api::DescribeReplicas,
+            DescribeTopicRequest { name: topic.to_owned() },
+        ))
+        .await
     }
 
     /// Returns the topics that the responding node knows, with the shards that own their partitions. Unlike [`Client::metadata`], this does
@@ -47,7 +53,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn known_topics(&self) -> Result<Vec<TopicMetadata>, ClientError> {
-        let response: LeadersResponse = self.inquire(Inquiry::Topics).await?;
+        let response: LeadersResponse =
+            self.send_admin(AdminRequest::query(Api::Leaders, MetadataRequest { topics: None })).await?;
         Ok(response.topics)
     }
 
@@ -56,7 +63,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn other_nodes(&self) -> Result<Vec<(NodeId, Endpoint)>, ClientError> {
-        let response: LeadersResponse = self.inquire(Inquiry::Topics).await?;
+        let response: LeadersResponse =
+            self.send_admin(AdminRequest::query(Api::Leaders, MetadataRequest { topics: None })).await?;
         let first_shard =
             |NodeEndpoints { node, host, ports }| Some((node, Endpoint { host, port: *ports.first()? }));
         Ok(response.nodes.into_iter().filter_map(first_shard).collect())
@@ -67,7 +75,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn topic_sizes(&self) -> Result<Vec<TopicSize>, ClientError> {
-        let response: TopicSizesResponse = self.inquire(Inquiry::TopicSizes).await?;
+        let response: TopicSizesResponse = self.send_admin(AdminRequest::query(Api::TopicSizes, ())).await?;
         Ok(response.topics)
     }
 
@@ -76,16 +84,16 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn hot_partitions(&self, request: HotRequest) -> Result<HotResponse, ClientError> {
-        self.inquire(Inquiry::Hot(request)).await
+        self.send_admin(AdminRequest::query(Api::HotPartitions, request)).await
     }
 
-    pub(super) async fn inquire<T: Body>(&self, inquiry: Inquiry) -> Result<T, ClientError> {
+    pub(super) async fn send_admin<T: Body>(&self, request: AdminRequest) -> Result<T, ClientError> {
         let (sender, receiver) = oneshot::channel();
         let id = self.shared().command(|state, now| {
             if matches!(state.phase, Phase::Closed) {
                 return Err(ClientError::Closed);
             }
-            let id = state.core.inquire(now, inquiry, self.shared().request_timeout);
+            let id = state.core.send_admin(now, request, self.shared().request_timeout);
             state.admin_requests.insert(id, sender);
             Ok(id)
         })?;

@@ -1,13 +1,14 @@
 //! Requests that query and change partition placement.
 
 use ringmain_wire::native::drain::{DrainRequest, DrainResponse};
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::layout::{
     DecommissionRequest, LayoutRequest, LayoutResponse, ReassignRequest, RecoverRequest, RecoverResponse,
 };
 use ringmain_wire::native::status::{ClusterStatusRequest, ClusterStatusResponse};
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method is idempotent and waits for at most the client's request timeout. A broker that predates partition moves rejects them with
@@ -18,7 +19,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn layout(&self, with_topics: bool) -> Result<LayoutResponse, ClientError> {
-        self.inquire(Inquiry::Layout(LayoutRequest { with_topics })).await
+        self.send_admin(AdminRequest::query(Api::Layout, LayoutRequest { with_topics })).await
     }
 
     /// Returns what every node stores and leads, with the sizes of all partitions or only of those that are moving.
@@ -27,7 +28,7 @@ impl Client {
     /// Returns an error if the broker rejects the request or does not respond in time.
     #[doc(hidden)]
     pub async fn cluster_status(&self, all_sizes: bool) -> Result<ClusterStatusResponse, ClientError> {
-        self.inquire(Inquiry::Status(ClusterStatusRequest { all_sizes })).await
+        self.send_admin(AdminRequest::query(Api::ClusterStatus, ClusterStatusRequest { all_sizes })).await
     }
 
     /// Starts or cancels partition moves. [`layout`](Self::layout) shows when they have finished.
@@ -35,7 +36,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn reassign(&self, request: ReassignRequest) -> Result<(), ClientError> {
-        self.inquire(Inquiry::Reassign(request)).await
+        self.send_admin(AdminRequest::change(Api::Reassign, request)).await
     }
 
     /// Starts moving all replicas off a node, which then leaves the cluster.
@@ -43,7 +44,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn decommission(&self, request: DecommissionRequest) -> Result<(), ClientError> {
-        self.inquire(Inquiry::Decommission(request)).await
+        self.send_admin(AdminRequest::change(Api::Decommission, request)).await
     }
 
     /// Starts, ends or inspects the drain of a node. Only the responding node acts, so `ringmain cluster drain` has a client for each.
@@ -52,7 +53,8 @@ impl Client {
     /// As above.
     #[doc(hidden)]
     pub async fn drain(&self, request: DrainRequest) -> Result<DrainResponse, ClientError> {
-        self.inquire(Inquiry::Drain(request)).await
+        let new = if request.is_drained.is_some() { AdminRequest::change } else { AdminRequest::query };
+        self.send_admin(new(Api::Drain, request)).await
     }
 
     /// Lists the partitions without a leader. If `cluster_id` is given, they continue with the remaining replicas, and data that only the
@@ -61,6 +63,6 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn recover(&self, cluster_id: Option<[u8; 16]>) -> Result<RecoverResponse, ClientError> {
-        self.inquire(Inquiry::Recover(RecoverRequest { cluster_id })).await
+        self.send_admin(AdminRequest::change(Api::Recover, RecoverRequest { cluster_id })).await
     }
 }

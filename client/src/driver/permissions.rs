@@ -1,11 +1,12 @@
 //! Requests that change and list ACLs.
 
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::permissions::{
     AclsResponse, AlterAclsRequest, AuthorizedOperationsRequest, AuthorizedOperationsResponse,
 };
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout. A broker that predates ACLs rejects them with
@@ -16,7 +17,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_acls(&self, request: AlterAclsRequest) -> Result<(), ClientError> {
-        self.inquire(Inquiry::AlterAcls(request)).await
+        self.send_admin(AdminRequest::change(Api::AlterAcls, request)).await
     }
 
     /// Returns all ACLs and how the node enforces them.
@@ -24,7 +25,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_acls(&self) -> Result<AclsResponse, ClientError> {
-        self.inquire(Inquiry::Acls).await
+        self.send_admin(AdminRequest::query(Api::ListAcls, ())).await
     }
 
     /// Returns the operations that this client may perform.
@@ -36,6 +37,6 @@ impl Client {
         &self,
         request: AuthorizedOperationsRequest,
     ) -> Result<AuthorizedOperationsResponse, ClientError> {
-        self.inquire(Inquiry::AuthorizedOperations(request)).await
+        self.send_admin(AdminRequest::query(Api::AuthorizedOperations, request)).await
     }
 }

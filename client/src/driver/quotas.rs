@@ -1,9 +1,10 @@
 //! Requests for the per-node quotas of users, clients and addresses.
 
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout. A broker that predates quotas rejects them with
@@ -14,7 +15,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_quota(&self, request: QuotaEntry) -> Result<(), ClientError> {
-        self.inquire(Inquiry::AlterQuota(request)).await
+        self.send_admin(AdminRequest::change(Api::AlterQuota, request)).await
     }
 
     /// Returns all quotas.
@@ -22,6 +23,6 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_quotas(&self) -> Result<QuotasResponse, ClientError> {
-        self.inquire(Inquiry::Quotas).await
+        self.send_admin(AdminRequest::query(Api::ListQuotas, ())).await
     }
 }

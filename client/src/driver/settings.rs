@@ -1,21 +1,22 @@
 //! Requests for the broker settings that can be changed at runtime.
 
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 impl Client {
     /// Sets or resets a setting. The request is idempotent.
     #[doc(hidden)]
     pub async fn alter_broker_setting(&self, request: SettingOverride) -> Result<(), ClientError> {
-        self.inquire(Inquiry::AlterSetting(request)).await
+        self.send_admin(AdminRequest::change(Api::AlterSettings, request)).await
     }
 
     /// Returns the startup values of the responding node, and all overrides.
     #[doc(hidden)]
     pub async fn broker_settings(&self) -> Result<SettingsResponse, ClientError> {
-        self.inquire(Inquiry::Settings).await
+        self.send_admin(AdminRequest::query(Api::DescribeSettings, ())).await
     }
 }

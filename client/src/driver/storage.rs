@@ -5,7 +5,7 @@ use ringmain_wire::native::mirror::{MirrorRequest, MirrorStatus};
 use ringmain_wire::native::storage::{self as wire, StorageRequest, StorageResponse};
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 const UNEXPECTED: ClientError = ClientError::Protocol { violation: "a response to another storage request" };
@@ -91,8 +91,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn describe_topic_tier(&self, topic: &str) -> Result<Vec<PartitionTier>, ClientError> {
-        let request = Inquiry::Storage(StorageRequest::DescribeTopic(topic.to_owned()));
-        let StorageResponse::Partitions(partitions) = self.inquire(request).await? else {
+        let request = AdminRequest::storage(StorageRequest::DescribeTopic(topic.to_owned()));
+        let StorageResponse::Partitions(partitions) = self.send_admin(request).await? else {
             return Err(UNEXPECTED);
         };
         let convert = |wire::PartitionTier { index, start, local_start, uploaded_end, end }| PartitionTier {
@@ -110,7 +110,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_backups(&self) -> Result<Vec<TimestampMs>, ClientError> {
-        match self.inquire(Inquiry::Storage(StorageRequest::ListBackups)).await? {
+        match self.send_admin(AdminRequest::storage(StorageRequest::ListBackups)).await? {
             StorageResponse::Backups(times) => Ok(times),
             _ => Err(UNEXPECTED),
         }
@@ -161,14 +161,14 @@ impl Client {
     /// Fails if the mirror does not exist, its source cannot be used, or the caller lacks the permission.
     #[doc(hidden)]
     pub async fn mirror(&self, request: MirrorRequest) -> Result<Vec<MirrorStatus>, ClientError> {
-        match self.inquire(Inquiry::Storage(StorageRequest::Mirror(Box::new(request)))).await? {
+        match self.send_admin(AdminRequest::storage(StorageRequest::Mirror(Box::new(request)))).await? {
             StorageResponse::Mirrors(mirrors) => Ok(mirrors),
             _ => Err(UNEXPECTED),
         }
     }
 
     async fn storage_nodes(&self, request: StorageRequest) -> Result<Vec<NodeTier>, ClientError> {
-        let StorageResponse::Nodes(nodes) = self.inquire(Inquiry::Storage(request)).await? else {
+        let StorageResponse::Nodes(nodes) = self.send_admin(AdminRequest::storage(request)).await? else {
             return Err(UNEXPECTED);
         };
         let convert = |wire::NodeTier { node, url, problems, backlog_bytes, backed_up_at }| NodeTier {
@@ -182,7 +182,7 @@ impl Client {
     }
 
     async fn storage_report(&self, request: StorageRequest) -> Result<BackupReport, ClientError> {
-        let StorageResponse::Report(report) = self.inquire(Inquiry::Storage(request)).await? else {
+        let StorageResponse::Report(report) = self.send_admin(AdminRequest::storage(request)).await? else {
             return Err(UNEXPECTED);
         };
         let wire::BackupReport { at, partitions, offsets, bytes, pause_us, warnings, problems } = report;

@@ -1,13 +1,14 @@
 //! Requests about the trash, which holds deleted topics.
 
 use ringmain_wire::ids::TopicId;
+use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{DeleteTopicResponse, TopicDescription};
 use ringmain_wire::native::trash::{
     DeletedTopic, DeletedTopicsResponse, PurgeTopicRequest, UndeleteTopicRequest,
 };
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method is idempotent and waits for at most the client's request timeout. A broker that predates the trash rejects them with
@@ -18,7 +19,8 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_deleted_topics(&self) -> Result<Vec<DeletedTopic>, ClientError> {
-        let response: DeletedTopicsResponse = self.inquire(Inquiry::DeletedTopics).await?;
+        let response: DeletedTopicsResponse =
+            self.send_admin(AdminRequest::query(Api::ListDeletedTopics, ())).await?;
         Ok(response.topics)
     }
 
@@ -27,8 +29,12 @@ impl Client {
     /// # Errors
     /// As above, and if the topic is not in the trash or the name is taken.
     pub async fn undelete_topic(&self, id: TopicId, name: &str) -> Result<TopicDescription, ClientError> {
-        let topic =
-            self.inquire(Inquiry::Undelete(UndeleteTopicRequest { id, name: name.to_owned() })).await?;
+        let topic = self
+            .send_admin(AdminRequest::change(
+                Api::UndeleteTopic,
+                UndeleteTopicRequest { id, name: name.to_owned() },
+            ))
+            .await?;
         self.shared().command(|state, _| state.core.handle_undeleted(name));
         Ok(topic)
     }
@@ -38,6 +44,11 @@ impl Client {
     /// # Errors
     /// As above, and if the topic exists outside the trash.
     pub async fn purge_topic(&self, id: TopicId) -> Result<(), ClientError> {
-        self.inquire::<DeleteTopicResponse>(Inquiry::Purge(PurgeTopicRequest { id })).await.map(drop)
+        self.send_admin::<DeleteTopicResponse>(AdminRequest::change(
+            Api::PurgeTopic,
+            PurgeTopicRequest { id },
+        ))
+        .await
+        .map(drop)
     }
 }

@@ -1,12 +1,13 @@
 //! Requests that manage users and verify their credentials.
 
-use ringmain_wire::ids::TopicId;
-use ringmain_wire::native::messages::ProduceResponse;
+use ringmain_wire::ids::{PartitionIndex, TopicId};
+use ringmain_wire::native::frame::Api;
+use ringmain_wire::native::messages::{ACKS_CHECK_ONLY, ProducePart, ProduceRequest, ProduceResponse};
 use ringmain_wire::native::users::{AlterUserRequest, UserDescription, UsersResponse};
 use ringmain_wire::native::vouching::{CheckPasswordRequest, CheckPasswordResponse};
 
 use super::Client;
-use crate::core::Inquiry;
+use crate::core::AdminRequest;
 use crate::error::ClientError;
 
 /// Every method waits for at most the client's request timeout. A broker that predates users rejects them with
@@ -17,7 +18,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn alter_user(&self, request: AlterUserRequest) -> Result<(), ClientError> {
-        self.inquire(Inquiry::AlterUser(request)).await
+        self.send_admin(AdminRequest::change(Api::AlterUser, request)).await
     }
 
     /// Returns all users, ordered by name and without their stored credentials.
@@ -25,7 +26,7 @@ impl Client {
     /// # Errors
     /// As above.
     pub async fn list_users(&self) -> Result<Vec<UserDescription>, ClientError> {
-        let response: UsersResponse = self.inquire(Inquiry::Users).await?;
+        let response: UsersResponse = self.send_admin(AdminRequest::query(Api::ListUsers, ())).await?;
         Ok(response.users)
     }
 
@@ -38,7 +39,7 @@ impl Client {
         &self,
         request: CheckPasswordRequest,
     ) -> Result<CheckPasswordResponse, ClientError> {
-        self.inquire(Inquiry::CheckPassword(request)).await
+        self.send_admin(AdminRequest::query(Api::CheckPassword, request)).await
     }
 
     /// Checks that this client may write to a topic, and writes nothing. For the gateway of a node.
@@ -47,6 +48,8 @@ impl Client {
     /// As above, and the refusal that a record for this topic would get.
     #[doc(hidden)]
     pub async fn check_write(&self, topic: TopicId) -> Result<(), ClientError> {
-        self.inquire::<ProduceResponse>(Inquiry::CheckWrite(topic)).await.map(drop)
+        let parts = vec![ProducePart { topic, partition: PartitionIndex(0), length: 0 }];
+        let request = ProduceRequest { acks: ACKS_CHECK_ONLY, timeout_ms: 0, parts };
+        self.send_admin::<ProduceResponse>(AdminRequest::query(Api::Produce, request)).await.map(drop)
     }
 }

@@ -13,7 +13,7 @@ use crate::error::ClientError;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn ask(world: &mut World, request: StorageRequest) -> RequestId {
-    let id = world.core.inquire(world.now, Inquiry::Storage(request), TIMEOUT);
+    let id = world.core.send_admin(world.now, AdminRequest::storage(request), TIMEOUT);
     world.settle();
     id
 }
