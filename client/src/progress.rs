@@ -1,7 +1,7 @@
 //! Tracks how far an operation got before it failed, to determine whether it may have taken effect.
 //!
-//! Programs match the variants of [`ClientError`] exhaustively, so these cannot gain a field. This module therefore encodes what only the
-//! sender knows in the error messages, and parses it from them.
+//! Inside the client, a [`Failure`] and a [`Progress`] are separate values. The released [`ClientError`] has no field for the latter and cannot
+//! gain one, so [`Failure::into_error`] writes it into the message and [`ClientError::progress`] reads it. No other code knows that encoding.
 
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::GroupErrorCode;
@@ -22,11 +22,31 @@ pub enum Progress {
     Unknown,
 }
 
-/// What a record waits for while the buffer is full.
-pub(crate) const BUFFER_SPACE: &str = "room in the producer's buffer";
-/// What a record waits for while its topic is unknown.
-pub(crate) const METADATA: &str = "metadata of the topic";
+/// Why a record or a request failed, before that is combined with its [`Progress`].
+#[derive(Clone, Debug)]
+pub(crate) enum Failure {
+    /// Its time ran out.
+    Timeout {
+        /// What it waited for.
+        waited_for: String,
+        /// The error of its last attempt.
+        last_error: Option<ClientError>,
+    },
+    /// Anything else.
+    Error(ClientError),
+}
 
+/// What a caller waited for before anything could be sent.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Prerequisite<'a> {
+    /// Room in the producer's buffer.
+    BufferSpace,
+    /// The metadata of a record's topic, or of the topic with this name.
+    Metadata(Option<&'a str>),
+}
+
+const BUFFER_SPACE: &str = "room in the producer's buffer";
+const METADATA: &str = "metadata of ";
 /// Suffixes of the `waited_for` description, placed before any remarks.
 const NEVER_SENT: &str = ", never sent";
 const ALWAYS_REFUSED: &str = ", refused each time";
@@ -56,9 +76,9 @@ impl ClientError {
     /// may have got further.
     pub fn progress(&self) -> Progress {
         match self {
-            Self::TimedOut { waited_for } => match split_remarks(waited_for).0 {
+            Self::TimedOut { waited_for } => match without_remarks(waited_for) {
                 BUFFER_SPACE => Progress::NoRoom,
-                what if what.starts_with("metadata of ") || what.ends_with(NEVER_SENT) => Progress::NotSent,
+                what if what.starts_with(METADATA) || what.ends_with(NEVER_SENT) => Progress::NotSent,
                 what if what.ends_with(ALWAYS_REFUSED) => Progress::Refused,
                 _ => Progress::Unknown,
             },
@@ -81,21 +101,53 @@ impl ClientError {
             _ => Progress::Unknown,
         }
     }
+}
 
-    /// Returns this error, marked with how far the operation got.
-    pub(crate) fn after(self, progress: Progress) -> Self {
-        let marked = |waited_for: &str, mark: &str| {
-            let (what, remarks) = split_remarks(waited_for);
-            Self::TimedOut { waited_for: format!("{what}{mark}{remarks}") }
-        };
-        match (self, progress) {
-            (Self::TimedOut { waited_for }, Progress::NotSent) => marked(&waited_for, NEVER_SENT),
-            (Self::TimedOut { waited_for }, Progress::Refused) => marked(&waited_for, ALWAYS_REFUSED),
-            (Self::Refused { code, message }, Progress::Unknown) if implies_no_effect(code) => {
-                Self::Refused { code, message: message + IN_DOUBT }
+impl Failure {
+    /// Returns the error that shows callers how far the operation got.
+    pub(crate) fn into_error(self, progress: Progress) -> ClientError {
+        match self {
+            Self::Timeout { waited_for, last_error } => {
+                let mark = match progress {
+                    Progress::NoRoom | Progress::NotSent => NEVER_SENT,
+                    Progress::Refused => ALWAYS_REFUSED,
+                    Progress::Unknown => "",
+                };
+                let remark = last_error.map(|error| format!(" (last error: {error})")).unwrap_or_default();
+                ClientError::TimedOut { waited_for: format!("{waited_for}{mark}{remark}") }
             }
-            (error, _) => error,
+            Self::Error(ClientError::Refused { code, message })
+                if progress == Progress::Unknown && implies_no_effect(code) =>
+            {
+                ClientError::Refused { code, message: message + IN_DOUBT }
+            }
+            Self::Error(error) => error,
         }
+    }
+}
+
+impl From<ClientError> for Failure {
+    fn from(error: ClientError) -> Self {
+        Self::Error(error)
+    }
+}
+
+impl Prerequisite<'_> {
+    /// Returns the error for a caller whose time ran out while it waited for this.
+    pub(crate) fn timed_out(self) -> ClientError {
+        let waited_for = match self {
+            Self::BufferSpace => BUFFER_SPACE.to_owned(),
+            Self::Metadata(None) => format!("{METADATA}the topic"),
+            Self::Metadata(Some(name)) => format!("{METADATA}topic {name:?}"),
+        };
+        ClientError::TimedOut { waited_for }
+    }
+}
+
+/// Appends a remark to a timeout's message, without changing its progress.
+pub(crate) fn add_remark(error: &mut ClientError, remark: &str) {
+    if let ClientError::TimedOut { waited_for } = error {
+        *waited_for = format!("{waited_for}; {remark}");
     }
 }
 
@@ -125,10 +177,9 @@ pub(crate) const fn implies_no_effect(code: ErrorCode) -> bool {
     )
 }
 
-/// Splits `waited_for` into the client's own description and the remarks after it, which quote other errors.
-fn split_remarks(waited_for: &str) -> (&str, &str) {
-    let end = waited_for.find(['(', ';']).unwrap_or(waited_for.len());
-    waited_for.split_at(waited_for[..end].trim_end().len())
+/// Returns the client's own description in `waited_for`, without the remarks after it, which quote other errors.
+fn without_remarks(waited_for: &str) -> &str {
+    waited_for[..waited_for.find(['(', ';']).unwrap_or(waited_for.len())].trim_end()
 }
 
 #[cfg(test)]
@@ -139,21 +190,33 @@ mod tests {
         ClientError::TimedOut { waited_for: waited_for.to_owned() }
     }
 
+    fn timeout(last_error: Option<&str>) -> Failure {
+        let last_error = last_error
+            .map(|message| ClientError::Refused { code: ErrorCode::DiskFull, message: message.to_owned() });
+        Failure::Timeout { waited_for: "delivery within 9 ms".to_owned(), last_error }
+    }
+
     #[test]
     fn a_time_out_stays_one_and_says_how_far_it_came() {
-        for words in ["delivery within 9 ms", "delivery within 9 ms (last error: full; see there)"] {
+        for last_error in [None, Some("full; see there"), Some("x, never sent")] {
             for progress in [Progress::NotSent, Progress::Refused, Progress::Unknown] {
-                let error = timed_out(words).after(progress);
+                let mut error = timeout(last_error).into_error(progress);
                 assert!(matches!(error, ClientError::TimedOut { .. }));
+                assert_eq!(error.progress(), progress, "{error}");
+                add_remark(&mut error, "refused, never sent");
                 assert_eq!(error.progress(), progress, "{error}");
             }
         }
-        assert_eq!(
-            timed_out("delivery within 9 ms (last error: full)").after(Progress::Refused).to_string(),
-            "timed out waiting for delivery within 9 ms, refused each time (last error: full)"
+        let message = timeout(Some("full")).into_error(Progress::Refused).to_string();
+        assert!(
+            message
+                .starts_with("timed out waiting for delivery within 9 ms, refused each time (last error: "),
+            "{message}"
         );
-        assert_eq!(timed_out(BUFFER_SPACE).progress(), Progress::NoRoom);
-        assert_eq!(timed_out(METADATA).progress(), Progress::NotSent);
+        assert_eq!(Prerequisite::BufferSpace.timed_out().progress(), Progress::NoRoom);
+        for topic in [None, Some("orders")] {
+            assert_eq!(Prerequisite::Metadata(topic).timed_out().progress(), Progress::NotSent);
+        }
     }
 
     #[test]
@@ -163,7 +226,7 @@ mod tests {
         {
             assert!(timed_out(words).may_have_happened(), "{words}");
         }
-        let cause = Box::new(timed_out("end_transaction").after(Progress::NotSent));
+        let cause = Box::new(timeout(None).into_error(Progress::NotSent));
         assert!(ClientError::CommitUnknown { id: "billing".to_owned(), cause }.may_have_happened());
     }
 }

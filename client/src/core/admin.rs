@@ -14,6 +14,7 @@ use super::backoff::Jitter;
 use super::connection::Connection;
 use super::{Purpose, RequestId};
 use crate::error::{ClientError, Fault};
+use crate::progress::Failure;
 
 /// The timeout of a long request once it has been sent, which in effect is none.
 const LONG_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -169,7 +170,7 @@ impl AdminRequests {
             pending.retry_at = now + jitter.delay(pending.attempts);
             pending.attempts += 1;
         } else {
-            self.finish(id, body);
+            self.finish(id, body.map_err(Failure::from));
         }
     }
 
@@ -179,7 +180,7 @@ impl AdminRequests {
         pending.sent = false;
         if pending.request.is_long {
             let request = pending.request.api.name();
-            self.finish(id, Err(ClientError::ConnectionLost { request }));
+            self.finish(id, Err(ClientError::ConnectionLost { request }.into()));
         }
     }
 
@@ -187,7 +188,7 @@ impl AdminRequests {
     pub(super) fn handle_timeout(&mut self, now: Duration) {
         let overdue = self.pending.iter().filter(|(_, pending)| now >= pending.deadline);
         for (id, api) in overdue.map(|(&id, pending)| (id, pending.request.api)).collect::<Vec<_>>() {
-            self.finish(id, Err(ClientError::TimedOut { waited_for: api.to_string() }));
+            self.finish(id, Err(Failure::Timeout { waited_for: api.to_string(), last_error: None }));
         }
     }
 
@@ -208,9 +209,10 @@ impl AdminRequests {
         Some(pending)
     }
 
-    fn finish(&mut self, id: RequestId, outcome: Outcome) {
+    fn finish(&mut self, id: RequestId, outcome: Result<Bytes, Failure>) {
         if let Some(Pending { request, tries, .. }) = self.remove(id) {
-            self.responses.push_back((id, outcome.map_err(|error| tries.explain(error, request.changes))));
+            self.responses
+                .push_back((id, outcome.map_err(|failure| tries.explain(failure, request.changes))));
         }
     }
 }

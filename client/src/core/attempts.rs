@@ -3,7 +3,7 @@
 use ringmain_wire::native::errors::ErrorCode;
 
 use crate::error::ClientError;
-use crate::progress::Progress;
+use crate::progress::{Failure, Progress};
 
 /// Counts attempts, and how many of them are known to have had no effect.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,11 +31,12 @@ impl AttemptTracker {
     }
 
     /// Marks a failed request's error with how far it got. An unknown outcome is mentioned only if the request `changes` something.
-    pub(super) fn explain(self, error: ClientError, changes: bool) -> ClientError {
-        match self.progress() {
-            Progress::NotSent => error.after(Progress::NotSent),
-            Progress::Unknown if changes => error.after(Progress::Unknown),
-            _ => error,
+    pub(super) fn explain(self, failure: Failure, changes: bool) -> ClientError {
+        match (self.progress(), failure) {
+            (Progress::Unknown, Failure::Error(error)) if !changes => error,
+            // The rejections may include that of a controller which lost its leadership after it had replicated the change.
+            (Progress::Refused, failure @ Failure::Timeout { .. }) => failure.into_error(Progress::Unknown),
+            (progress, failure) => failure.into_error(progress),
         }
     }
 

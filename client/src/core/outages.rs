@@ -68,11 +68,10 @@ impl Outages {
 
     /// Adds a recently rejected connection to the message of a timeout error.
     pub(super) fn explain(&self, now: Duration, error: &mut ClientError) {
-        if let (ClientError::TimedOut { waited_for }, Some((refused_at, reason))) =
-            (error, &self.last_rejection)
+        if let Some((refused_at, reason)) = &self.last_rejection
             && now.saturating_sub(*refused_at) <= REJECTION_HINT_TTL
         {
-            *waited_for = format!("{waited_for}; a connection was refused: {reason}");
+            crate::progress::add_remark(error, &format!("a connection was refused: {reason}"));
         }
     }
 

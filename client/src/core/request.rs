@@ -19,6 +19,7 @@ use super::backoff::Jitter;
 use super::connection::Connection;
 use super::{ClientCore, Purpose, RequestId};
 use crate::error::{ClientError, Fault, words_of};
+use crate::progress::Failure;
 
 /// A request to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -268,7 +269,7 @@ impl Requests {
                     }
                     (Err(_), _) => None,
                 };
-                self.finish(id, outcome);
+                self.finish(id, outcome.map_err(Failure::from));
                 Ok(changed)
             }
         }
@@ -297,15 +298,15 @@ impl Requests {
             pending.retry_at = now;
             pending.last_error = Some(error);
         } else {
-            self.finish(id, Err(error));
+            self.finish(id, Err(error.into()));
         }
     }
 
     /// Completes a request, including one that could not be sent.
-    pub(super) fn finish(&mut self, id: RequestId, outcome: Result<Answer, ClientError>) {
+    pub(super) fn finish(&mut self, id: RequestId, outcome: Result<Answer, Failure>) {
         if let Some(Pending { request, tries, .. }) = self.pending.remove(&id) {
             let changes = request.changes().is_some() || matches!(request, Request::AlterTopic(_));
-            self.responses.push_back((id, outcome.map_err(|error| tries.explain(error, changes))));
+            self.responses.push_back((id, outcome.map_err(|failure| tries.explain(failure, changes))));
         }
     }
 
@@ -315,9 +316,9 @@ impl Requests {
             self.pending.iter().filter(|(_, pending)| now >= pending.deadline).map(|(&id, _)| id).collect();
         for id in expired {
             let pending = &self.pending[&id];
-            let last = pending.last_error.as_ref().map(|error| format!(" (last error: {error})"));
-            let waited_for = format!("{}{}", pending.request.wire_api(), last.unwrap_or_default());
-            self.finish(id, Err(ClientError::TimedOut { waited_for }));
+            let (waited_for, last_error) =
+                (pending.request.wire_api().to_string(), pending.last_error.clone());
+            self.finish(id, Err(Failure::Timeout { waited_for, last_error }));
         }
     }
 

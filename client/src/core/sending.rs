@@ -169,7 +169,7 @@ impl ClientCore {
                         Err(error) => {
                             // The topic may have gained partitions since its metadata was fetched.
                             self.cluster.mark_stale(topic);
-                            self.requests.finish(id, Err(error));
+                            self.requests.finish(id, Err(error.into()));
                             continue;
                         }
                     };

@@ -9,6 +9,7 @@ use ringmain_wire::native::messages::{TIMESTAMP_END, TIMESTAMP_KNOWN_END, TIMEST
 use super::{Client, Phase, State};
 use crate::core::{ClientCore, ConsumerConfig, ConsumerKey, Fetched, Position, Record, Topic};
 use crate::error::ClientError;
+use crate::progress::Prerequisite;
 
 /// Where reading begins, or a [range](Consumer::assign_range) ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,9 +73,7 @@ impl Client {
             if state.core.is_refreshing(name) { None } else { state.core.topic(name).transpose() }
         });
         let waited = tokio::time::timeout(shared.request_timeout, known).await;
-        waited.unwrap_or_else(|_| {
-            Err(ClientError::TimedOut { waited_for: format!("metadata of topic {name:?}") })
-        })
+        waited.unwrap_or_else(|_| Err(Prerequisite::Metadata(Some(name)).timed_out()))
     }
 
     /// Resolves `start` to an offset in a partition.

@@ -15,7 +15,7 @@ use crate::core::{
     RecordTag,
 };
 use crate::error::ClientError;
-use crate::progress::{BUFFER_SPACE, METADATA};
+use crate::progress::Prerequisite;
 
 /// Sends records. Cheap to clone; clones share the buffer, ordering, producer ID and flush errors: only the first clone to flush gets a
 /// failure. If that matters, keep the futures from [`Producer::send`] or use separate producers.
@@ -188,8 +188,8 @@ impl Producer {
         let taken = tokio::time::timeout(self.handle.delivery_timeout, taken).await;
         shared.work.notify_one();
         taken.unwrap_or_else(|_| {
-            let waited_for = if is_full { BUFFER_SPACE } else { METADATA };
-            let error = ClientError::TimedOut { waited_for: waited_for.to_owned() };
+            let error =
+                if is_full { Prerequisite::BufferSpace } else { Prerequisite::Metadata(None) }.timed_out();
             shared.command(|state, now| state.core.handle_not_taken(now, &error));
             Err(error)
         })

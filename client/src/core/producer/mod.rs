@@ -31,6 +31,7 @@ use self::queue::{
 use super::backoff::Jitter;
 use super::{ConnectionId, Latencies, Topic};
 use crate::error::ClientError;
+use crate::progress::Failure;
 
 /// Identifies one batch in a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -381,16 +382,11 @@ impl Producer {
         let expired = |queue: &Queue| queue.expired(now, timeout).map(|serial| (queue.partition, serial));
         loop {
             let Some((partition, serial)) = self.filled().find_map(expired) else { return };
-            let last_error =
-                self.queues[&partition].last_error().map(|error| format!(" (last error: {error})"));
-            let error = ClientError::TimedOut {
-                waited_for: format!(
-                    "delivery within {} ms{}",
-                    timeout.as_millis(),
-                    last_error.as_deref().unwrap_or_default()
-                ),
+            let failure = Failure::Timeout {
+                waited_for: format!("delivery within {} ms", timeout.as_millis()),
+                last_error: self.queues[&partition].last_error().cloned(),
             };
-            self.fail(partition, serial, StoreStatus::Unknown, error);
+            self.fail(partition, serial, StoreStatus::Unknown, failure);
         }
     }
 
@@ -482,13 +478,13 @@ impl Producer {
                         code: ErrorCode::MessageTooLarge,
                         message: format!("batch of {length} bytes: this broker takes {batch_bytes_max}"),
                     };
-                    self.fail(partition, serial, StoreStatus::NotStored, error);
+                    self.fail(partition, serial, StoreStatus::NotStored, error.into());
                 }
                 Err(error) => {
                     let batch = queue.take_next();
                     self.buffered_bytes -= batch.bytes;
                     let error = ClientError::Batch { partition: None, error };
-                    self.deliveries.push_back(queue.delivery(batch, Err(error)));
+                    self.deliveries.push_back(queue.delivery(batch, Err(error.into())));
                 }
             }
         }
@@ -530,18 +526,18 @@ impl Producer {
         next
     }
 
-    fn fail(&mut self, partition: PartitionId, serial: u64, fate: StoreStatus, error: ClientError) {
+    fn fail(&mut self, partition: PartitionId, serial: u64, fate: StoreStatus, failure: Failure) {
         let Some(queue) = self.queues.get_mut(&partition) else { return };
         let failed = queue.handle_failed(serial, fate);
-        let mut error = Some(error);
+        let mut failure = Some(failure);
         for batch in failed {
             if batch.has_sequence() {
                 // The partition must never continue under an identity whose sequence is broken.
                 self.identity.renew();
             }
             self.buffered_bytes -= batch.bytes;
-            let error = error.take().unwrap_or(ClientError::OrderBroken);
-            self.deliveries.push_back(queue.delivery(batch, Err(error)));
+            let failure = failure.take().unwrap_or(ClientError::OrderBroken.into());
+            self.deliveries.push_back(queue.delivery(batch, Err(failure)));
         }
         if self.is_resumed {
             // Under a new identity, the remaining records would be stored again if this identity is later resumed.
@@ -552,7 +548,7 @@ impl Producer {
 
     fn complete(&mut self, queue: &Queue, batch: Batch, outcome: Result<Stored, ClientError>) {
         self.buffered_bytes -= batch.bytes;
-        self.deliveries.push_back(queue.delivery(batch, outcome));
+        self.deliveries.push_back(queue.delivery(batch, outcome.map_err(Failure::from)));
     }
 }
 

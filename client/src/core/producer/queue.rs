@@ -14,7 +14,7 @@ use super::{BatchSerial, Delivery, ProduceRecord, ProducerConfig, SentRecord, St
 use crate::core::ConnectionId;
 use crate::core::attempts::AttemptTracker;
 use crate::error::ClientError;
-use crate::progress::Progress;
+use crate::progress::{Failure, Progress};
 
 /// Maximum in-flight batches per partition: as many as a broker remembers to detect duplicates.
 pub(super) const IN_FLIGHT_MAX: usize = 5;
@@ -468,13 +468,13 @@ impl Queue {
     }
 
     /// Builds the delivery report for a batch of this partition.
-    pub(super) fn delivery(&self, batch: Batch, outcome: Result<Stored, ClientError>) -> Delivery {
+    pub(super) fn delivery(&self, batch: Batch, outcome: Result<Stored, Failure>) -> Delivery {
         Delivery {
             batch: BatchSerial(batch.serial),
             topic: Arc::clone(&self.topic),
             partition: self.partition.index,
             records: batch.records,
-            outcome: outcome.map_err(|error| error.after(batch.tries.progress())),
+            outcome: outcome.map_err(|failure| failure.into_error(batch.tries.progress())),
         }
     }
 

@@ -55,7 +55,7 @@ impl Producer {
             if self.config.acks == Acks::None {
                 // The broker may have closed the connection because of this batch, in which case every retry would be rejected too.
                 let error = ClientError::ConnectionLost { request: "produce" };
-                self.fail(batch.partition, batch.serial, StoreStatus::Unknown, error);
+                self.fail(batch.partition, batch.serial, StoreStatus::Unknown, error.into());
             } else if let Some(queue) = self.queues.get_mut(&batch.partition) {
                 queue.handle_lost(batch.serial);
                 queue.note_connection_lost();
@@ -129,7 +129,7 @@ impl Producer {
             _ => StoreStatus::Unknown,
         };
         let error = queue.named(error);
-        self.fail(sent.partition, sent.serial, fate, error);
+        self.fail(sent.partition, sent.serial, fate, error.into());
         (code == ErrorCode::UnknownTopicOrPartition).then_some(sent.partition)
     }
 }

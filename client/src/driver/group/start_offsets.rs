@@ -18,6 +18,7 @@ use crate::core::group::{Partition, StartOffset};
 use crate::core::{ClientCore, ConsumerKey, PartitionEnds};
 use crate::driver::{Client, Start};
 use crate::error::ClientError;
+use crate::progress::Prerequisite;
 
 /// The start offsets that were found.
 #[derive(Debug)]
@@ -64,7 +65,7 @@ fn assign(
     let mut known = Vec::with_capacity(begun.len());
     for StartOffset { partition: (name, index), .. } in &begun {
         let topic = core.topic(name)?.filter(|topic| topics.get(name) == Some(&topic.id));
-        let anew = || ClientError::TimedOut { waited_for: format!("metadata of topic {name:?}") };
+        let anew = || Prerequisite::Metadata(Some(name)).timed_out();
         let topic = topic.ok_or_else(anew)?;
         topic.partition(*index)?;
         known.push(topic);
