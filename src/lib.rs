@@ -1,6 +1,6 @@
 //! The Ringmain broker as a library: its command line, and the released parts of the crates that make up a node.
 //!
-//! The crates under `src/` are internal. What this one re-exports stays where it is: `tests/tests/node/public_api.rs` names every path.
+//! The crates under `src/` are internal. What this one re-exports stays where it is: `tests/tests/node/released_api/` names every path.
 //! Items marked `#[doc(hidden)]` are public only for the sake of those crates, and may change in any release.
 
 pub mod cli;
