@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use ringmain::access::login::Demand;
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_buckets::Credentials;
 use ringmain_client::blocking::{Client, TransactionalProducer};
 use ringmain_client::protocol::AlterUserRequest;
 use ringmain_client::{ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Security};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tier::settings::Settings;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Secret, Source, SourceLogin};
 

@@ -1,6 +1,7 @@
 //! Tests that need the whole broker (simulation, kill -9, fuzzing, bit corruption), and the reporting of skipped tests.
 //!
-//! Must never import glommio, io_uring, or anything of the product other than its public interface.
+//! Must never import glommio or io_uring. Of the crate `ringmain` it uses only the command line: the rest of that is the released API, which
+//! only `tests/tests/node/released_api/` exercises.
 
 pub mod administered;
 pub mod broker;

@@ -1,6 +1,6 @@
 //! Creates users for tests that authenticate.
 
-use ringmain::access::scram::{Credentials, ITERATIONS_DEFAULT};
+use ringmain_access::scram::{Credentials, ITERATIONS_DEFAULT};
 use ringmain_client::{Client, ClientConfig, ClientError, Security};
 use ringmain_wire::native::users::{AlterUserRequest, KeptPassword, LoginChange};
 use ringmain_wire::scram::Mechanism;

@@ -16,9 +16,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ringmain::serve::{Beside, ServeOptions};
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
+use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::frame::{self, Api, Body, FrameHeader, HEADER_BYTES, PROTOCOL_VERSION};

@@ -6,8 +6,8 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::{Answer, Http};
 use ringmain_tests::skip::skip;
 use ringmain_wire::kafka::delete_records::{

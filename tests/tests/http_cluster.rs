@@ -4,8 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::ids::NodeId;
 use serde_json::{Value, json};

@@ -6,9 +6,9 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{NodeId, TimestampMs};
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};

@@ -7,11 +7,11 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use ringmain::access::login::Demand;
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{ServeOptions, Setup};
-use ringmain::tls::TlsSettings;
+use ringmain_access::login::Demand;
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_shard::store::UpkeepConfig;
+use ringmain_tls::TlsSettings;
 use ringmain_wire::ids::NodeId;
 
 use super::parent::end_with;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use ringmain::serve::LoopbackPorts;
+use ringmain_server::serve::LoopbackPorts;
 
 use super::error::CrashError;
 

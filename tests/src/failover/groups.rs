@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use ringmain::groups::{OFFSETS_TOPIC, partition_of};
 use ringmain_client::{Client, ClientConfig, ClientError, GroupConfig, ProduceRecord, ProducerConfig};
+use ringmain_coordinators::groups::{OFFSETS_TOPIC, partition_of};
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::groups::GroupOffset;
 use tokio::runtime::Builder;

@@ -9,7 +9,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::park_timeout;
 use std::time::Duration;
 
-use ringmain::serve::LoopbackPorts;
+use ringmain_server::serve::LoopbackPorts;
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, VERSION, VERSION_MIN, encode};
 

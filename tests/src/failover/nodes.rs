@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ringmain::serve::LoopbackPorts;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ClientError, Security};
+use ringmain_server::serve::LoopbackPorts;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 

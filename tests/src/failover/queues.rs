@@ -9,11 +9,11 @@ use std::process::{Child, Command, ExitCode, Stdio};
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use ringmain::groups::OFFSETS_TOPIC;
 use ringmain_client::{
     AlterTopicRequest, Client, ClientConfig, ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest,
     ProduceRecord, ProducerConfig, QueueConfig, Record, Start, blocking,
 };
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::group_settings::stored_key;
 use rustix::process::{Signal, set_parent_process_death_signal};
 use rustix::time::{ClockId, clock_gettime};

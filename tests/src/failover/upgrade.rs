@@ -4,9 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ringmain::host::level::Level;
 use ringmain_client::blocking::Client;
 use ringmain_client::{AlterTopicRequest, ClientConfig, ClientError, ConfigEntry, CreateTopicRequest};
+use ringmain_metadata::level::Level;
 
 use super::commits::Commits;
 use super::follower::wait_until_replicas_in_sync;

@@ -12,10 +12,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use ringmain::groups::{OFFSETS_TOPIC, partition_of};
 use ringmain_client::{
     Client, ClientConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
 };
+use ringmain_coordinators::groups::{OFFSETS_TOPIC, partition_of};
 use rustix::process::{Pid, Signal, kill_process, set_parent_process_death_signal};
 use tokio::runtime::{Builder, Runtime};
 

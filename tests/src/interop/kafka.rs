@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::process::Command;
 
-use ringmain::serve::LoopbackPorts;
+use ringmain_server::serve::LoopbackPorts;
 use tempfile::TempDir;
 
 use super::error::InteropError;

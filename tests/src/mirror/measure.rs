@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use ringmain::serve::LoopbackPorts;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, PartitionIndex, Start};
+use ringmain_server::serve::LoopbackPorts;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Source};
 
 use crate::broker::Broker;

@@ -7,10 +7,10 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use ringmain::boot::disk::StoppedDirectory;
-use ringmain::boot::verify::{Finding, verify};
-use ringmain::boot::{BootOptions, Booted, Entropy, boot};
-use ringmain::host::catalog::Catalog;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_server::boot::disk::StoppedDirectory;
+use ringmain_server::boot::verify::{Finding, verify};
+use ringmain_server::boot::{BootOptions, Booted, Entropy, boot};
 use ringmain_wal::group::LogSalt;
 use ringmain_wal::names::{index_file_name, segment_file_name};
 use ringmain_wal::state::PartitionState;

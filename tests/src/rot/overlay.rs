@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use ringmain::boot::directory::{Directory, DirectoryError, ReadDirectory};
-use ringmain::boot::disk::StoppedDirectory;
+use ringmain_server::boot::directory::{Directory, DirectoryError, ReadDirectory};
+use ringmain_server::boot::disk::StoppedDirectory;
 
 use super::error::CorruptionError;
 

@@ -1,6 +1,6 @@
 //! Reads what a recovered partition would serve directly from its segments and memory, without using the broker's read path.
 
-use ringmain::boot::directory::ReadDirectory;
+use ringmain_server::boot::directory::ReadDirectory;
 use ringmain_shard::partition::Partition;
 use ringmain_wal::names::segment_file_name;
 use ringmain_wal::segment::shared::{TRAILER_BYTES, Table};

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use ringmain::access::scram::Credentials;
-use ringmain::access::users::kept_of;
+use ringmain_access::scram::Credentials;
+use ringmain_access::users::kept_of;
 use ringmain_client::driver::Client;
 use ringmain_client::{ClientConfig, ClientError, Login, Security, Tls};
 use ringmain_wire::native::users::{AlterUserRequest, LoginChange};

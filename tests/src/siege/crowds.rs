@@ -382,8 +382,8 @@ fn commit(group: &str, partitions: Range<i32>) -> OffsetCommitRequest<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain::kafka::KafkaSettings;
-    use ringmain::serve::{ServeOptions, Setup};
+    use ringmain_node::kafka::KafkaSettings;
+    use ringmain_server::serve::{ServeOptions, Setup};
 
     use super::*;
 

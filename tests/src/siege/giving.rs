@@ -1,6 +1,6 @@
 //! Tests how much of the requested data a connection gets per fetch response, using a whole node on a real disk.
 
-use ringmain::serve::{Beside, ServeOptions};
+use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_wire::batch::BatchHeader;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::messages::FetchRequest;

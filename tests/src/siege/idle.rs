@@ -132,8 +132,8 @@ impl IdleClient {
 
 #[cfg(test)]
 mod tests {
-    use ringmain::kafka::KafkaSettings;
-    use ringmain::serve::{ServeOptions, Setup};
+    use ringmain_node::kafka::KafkaSettings;
+    use ringmain_server::serve::{ServeOptions, Setup};
 
     use super::*;
 

@@ -268,7 +268,7 @@ fn assignment(member: &str, generation: i32) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain::serve::{Beside, ServeOptions};
+    use ringmain_server::serve::{Beside, ServeOptions};
 
     use super::*;
 

@@ -147,7 +147,7 @@ fn scrape(http: &Http, partitions: usize) -> Result<Duration, SiegeError> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain::serve::{ServeOptions, Setup};
+    use ringmain_server::serve::{ServeOptions, Setup};
 
     use super::*;
 

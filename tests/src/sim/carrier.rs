@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{Bytes, BytesMut};
-use ringmain::host::ShardHost;
-use ringmain::host::mail::{Mail, QUEUE_ROOM};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_shard::compaction::{Compacted, Compaction};
 use ringmain_shard::computation::{ComputationError, ComputationToken, Outcome};
 use ringmain_shard::effect::{Effect, Effects, FileId, FileToken, StopReason};

@@ -1,6 +1,6 @@
 //! The data directory as startup sees it, backed by the simulated disk. Operations may fail, and the process may crash at any step.
 
-use ringmain::boot::directory::{Directory, DirectoryError, ReadDirectory};
+use ringmain_server::boot::directory::{Directory, DirectoryError, ReadDirectory};
 use ringmain_shard::event::FileError;
 
 use super::disk::{Disk, EIO, ENOENT, ENOTEMPTY, Inode};
@@ -206,7 +206,7 @@ fn parent(path: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    use ringmain::boot::{BootOptions, Entropy, boot};
+    use ringmain_server::boot::{BootOptions, Entropy, boot};
     use ringmain_wal::group::{Generation, LogSalt};
     use ringmain_wal::superblock::{SLOT_BYTES, Superblock};
     use ringmain_wire::ids::{NodeId, TimestampMs};

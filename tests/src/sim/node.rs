@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use ringmain::boot::verify::{FindingKind, verify};
-use ringmain::boot::{BootError, BootOptions, Booted, Entropy, boot};
-use ringmain::host::{HostConfig, Identity, ShardHost};
+use ringmain_node::host::{HostConfig, Identity, ShardHost};
+use ringmain_server::boot::verify::{FindingKind, verify};
+use ringmain_server::boot::{BootError, BootOptions, Booted, Entropy, boot};
 use ringmain_shard::effect::StopReason;
 use ringmain_shard::partition::Partition;
 use ringmain_shard::store::StoreConfig;

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain::host::LENT_BYTES_MAX_DEFAULT;
+use ringmain_node::host::LENT_BYTES_MAX_DEFAULT;
 use ringmain_shard::disk_space::DiskSpaceGauge;
 use ringmain_shard::store::SharingConfig;
 use ringmain_shard::store::UpkeepConfig;

@@ -6,8 +6,8 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringmain::serve::LoopbackPorts;
 use ringmain_buckets::Credentials;
+use ringmain_server::serve::LoopbackPorts;
 use ringmain_tier::bucket::Bucket;
 use tempfile::TempDir;
 

@@ -5,9 +5,9 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use ringmain::serve::LoopbackPorts;
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
+use ringmain_server::serve::LoopbackPorts;
 use tempfile::TempDir;
 
 use super::minio::{SECRET, Variables};

@@ -8,11 +8,11 @@ mod search;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use browser::Browser;
-use ringmain::access::login::Demand;
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{LoopbackPorts, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_access::tokens::TokenRules;
 use ringmain_client::Security;
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::interop;
 use ringmain_tests::skip::skip;

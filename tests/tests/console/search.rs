@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use ringmain::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::skip::skip;
 use ringmain_wire::partitioner::partition_for_key;

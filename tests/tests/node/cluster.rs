@@ -4,16 +4,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ringmain::groups::GroupSettings;
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup, TraceSettings};
-use ringmain::tls::TlsSettings;
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     ClientConfig, ClusterDescription, ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord,
     ProducerConfig, Start, TimestampMs, Tls, TopicReplicas,
 };
+use ringmain_coordinators::groups::GroupSettings;
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{Beside, Driver, LoopbackPorts, ServeOptions, Setup, TraceSettings};
 use ringmain_tests::fixture::unpack_fixture;
+use ringmain_tls::TlsSettings;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::messages::{Counter, TIMESTAMP_END, TIMESTAMP_START};

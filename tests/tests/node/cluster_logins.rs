@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain::access::login::Demand;
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ErrorCode, Login, ProduceRecord, ProducerConfig, Security};
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::{NodeId, PartitionIndex};

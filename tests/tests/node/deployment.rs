@@ -90,7 +90,7 @@ fn the_first_user_is_created_once_and_the_service_manager_is_notified() {
     let files = directory();
     let socket = UnixDatagram::bind(files.path().join("notify")).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-    let ports = ringmain::serve::LoopbackPorts::reserve(1).unwrap();
+    let ports = ringmain_server::serve::LoopbackPorts::reserve(1).unwrap();
     let native = ports.addresses().next().unwrap();
     let run =
         |line: &str| ringmain(&format!("{line} --broker {native}")).current_dir(&files).output().unwrap();

@@ -4,10 +4,10 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};
 use tempfile::TempDir;

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::ids::{NodeId, PartitionIndex};

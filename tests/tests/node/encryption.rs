@@ -9,11 +9,11 @@ use std::sync::Arc;
 use rcgen::{
     BasicConstraints, Certificate, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, SanType,
 };
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
-use ringmain::tls::TlsSettings;
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Tls};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
+use ringmain_tls::TlsSettings;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataResponse};
 use ringmain_wire::kafka::{Request, Response, frame};
 use rustls::pki_types::ServerName;

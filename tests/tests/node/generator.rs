@@ -1,6 +1,5 @@
 //! Runs the load generator against a whole node on real files, and checks that their counts agree.
 
-use ringmain::serve::{Beside, ServeOptions};
 use ringmain_bench::client_loop::Stop;
 use ringmain_bench::generator::{Measurement, measure};
 use ringmain_bench::result::Durability;
@@ -8,6 +7,7 @@ use ringmain_bench::scenario::{Keys, RecordBytes, Scenario};
 use ringmain_bench::target;
 use ringmain_client::ClientConfig;
 use ringmain_client::blocking::Client;
+use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_wire::batch::Codec;
 
 use super::directory;

@@ -4,11 +4,11 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use ringmain::groups::OFFSETS_TOPIC;
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     ClientConfig, ClientError, CreateTopicRequest, ErrorCode, ProduceRecord, ProducerConfig,
 };
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api, Body, HEADER_BYTES};
 use ringmain_wire::native::groups::*;

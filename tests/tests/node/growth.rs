@@ -5,14 +5,14 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
 
-use ringmain::access::login::Demand;
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     ClientConfig, ConsumerConfig, CreateTopicRequest, Login, PartitionIndex, ProduceRecord, ProducerConfig,
     Security, Start,
 };
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::fixture::unpack_fixture;
 use ringmain_tests::users::{change, user};
 use ringmain_wire::ids::NodeId;

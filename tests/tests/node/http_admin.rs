@@ -2,9 +2,9 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::protocol::AlterAclsRequest;
 use ringmain_client::{Client, ClientConfig, CreateTopicRequest};
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::administered::{Administered, PASSWORD};
 use ringmain_tests::http_client::{Answer, Http};
 use serde_json::{Value, json};

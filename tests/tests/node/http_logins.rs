@@ -6,9 +6,9 @@ use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ringmain::access::login::Demand;
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_client::{ClientConfig, ErrorCode, Login, Security};
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::{Answer, Http};
 use ringmain_tests::users::{change, user};
 use ringmain_wire::native::users::AlterUserRequest;

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use serde_json::{Value, json};
 

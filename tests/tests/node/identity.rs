@@ -4,12 +4,12 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 
-use ringmain::boot::disk::DataDirectory;
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{Beside, LoopbackPorts, ServeError, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{ProduceRecord, ProducerConfig};
+use ringmain_peer::PeerAddress;
 use ringmain_server::boot::Claim;
+use ringmain_server::boot::disk::DataDirectory;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeError, ServeOptions, Setup};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::cluster::NO_NODE;
 

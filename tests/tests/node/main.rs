@@ -53,9 +53,9 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain::serve::{Beside, ServeOptions};
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, ConsumerConfig, Fetched, ProduceRecord, ProducerConfig, Start};
+use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry, CreateTopicRequest, StageLatency};
 

@@ -5,12 +5,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringmain::groups::GroupSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::{
     Client, ClientConfig, ClientError, CreateTopicRequest, ErrorCode, GroupConfig, GroupConsumer,
     GroupErrorCode, ProduceRecord, ProducerConfig, RebalanceKind, Record, Start,
 };
+use ringmain_coordinators::groups::GroupSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_wire::ids::PartitionIndex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::time::{sleep, timeout};

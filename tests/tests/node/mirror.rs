@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, Offset, PartitionIndex,
     ProduceRecord, ProducerConfig, Start,
 };
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use ringmain::serve::{ServeOptions, Setup};
+use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 
 use super::directory;

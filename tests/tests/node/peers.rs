@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, SystemTime};
 
-use ringmain::peer::PeerAddress;
-use ringmain::serve::{ServeOptions, Setup};
+use ringmain_peer::PeerAddress;
+use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_wire::ids::{NodeId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::{self, FRAME_BYTES_MAX_DEFAULT};
 use ringmain_wire::peer::{Clock, Hello, Introduction, Kind, Refusal, Welcome, encode};

@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::try_join_all;
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::blocking::{Client, QueueJob, QueueWorker};
 use ringmain_client::{
     AcknowledgeType, ClientConfig, ClientError, ConsumerConfig, Offset, PartitionIndex, ProduceRecord,
     ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition, Record, Start, TimestampMs,
 };
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tests::failover::configure_queue;
 use ringmain_tier::settings::Settings;
@@ -347,10 +347,14 @@ fn a_worker_continues_when_its_node_stops_and_no_confirmed_job_returns() {
     (0..3).for_each(|index| send(&client, order().partition(PartitionIndex(index)), OFFSETS.count()));
     // Locks that are lost with a response must expire while the test waits.
     wait(|| configure_queue(&client, GROUP, "share.record.lock.duration.ms=5000"), Result::is_ok).unwrap();
-    let offsets = client.describe_topic(ringmain::groups::OFFSETS_TOPIC).unwrap().partitions.len();
-    let index = ringmain::groups::partition_of(GROUP, offsets as u32) as usize;
-    let leader =
-        || client.describe_topic(ringmain::groups::OFFSETS_TOPIC).unwrap().partitions[index].leader.get();
+    let offsets =
+        client.describe_topic(ringmain_coordinators::groups::OFFSETS_TOPIC).unwrap().partitions.len();
+    let index = ringmain_coordinators::groups::partition_of(GROUP, offsets as u32) as usize;
+    let leader = || {
+        client.describe_topic(ringmain_coordinators::groups::OFFSETS_TOPIC).unwrap().partitions[index]
+            .leader
+            .get()
+    };
     let coordinator = wait(leader, |node| (1..=3).contains(node)) as usize - 1;
     let client = Client::connect(&cluster.native(coordinator).to_string(), ClientConfig::default()).unwrap();
     let worker = join(&client, 1);

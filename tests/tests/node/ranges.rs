@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use ringmain::serve::{Beside, ServeOptions};
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     ClientError, ConfigEntry, ConsumerConfig, CreateTopicRequest, GroupConfig, Offset, PartitionIndex,
     PartitionLag, ProduceRecord, ProducerConfig, Start, TimestampMs,
 };
+use ringmain_server::serve::{Beside, ServeOptions};
 use ringmain_testing::TestBroker;
 
 use super::cluster::wait;

@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_buckets::Credentials;
 use ringmain_client::blocking::Client;
 use ringmain_client::{
     ConfigEntry, ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tier::bucket::Bucket;
 use ringmain_tier::settings::{Restore, Settings};
 use ringmain_wire::kafka::delete_records::{

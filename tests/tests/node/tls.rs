@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ringmain::access::login::Demand;
-use ringmain::serve::{Beside, ServeOptions, Setup};
-use ringmain::tls::TlsSettings;
+use ringmain_access::login::Demand;
 use ringmain_client::Tls;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
+use ringmain_tls::TlsSettings;
 use serde_json::json;
 
 use super::{directory, now};

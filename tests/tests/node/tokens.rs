@@ -4,12 +4,12 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringmain::access::login::Demand;
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_access::login::Demand;
 use ringmain_access::tokens::TokenRules;
 use ringmain_access::tokens::testing::{ISSUER, Signer};
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Login, ProduceRecord, ProducerConfig};
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 
 use super::cluster::wait;

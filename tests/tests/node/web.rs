@@ -3,8 +3,8 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use ringmain::kafka::KafkaSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
+use ringmain_node::kafka::KafkaSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::batch::Codec;
 use ringmain_wire::kafka::Request;

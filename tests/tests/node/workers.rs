@@ -11,13 +11,13 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use ringmain::groups::GroupSettings;
-use ringmain::serve::{Beside, ServeOptions, Setup};
 use ringmain_client::{
     Client, ClientConfig, ClientError, ConsumerConfig, CreateTopicRequest, DeadLetters, GroupConfig,
     GroupConsumer, Job, Offset, PartitionIndex, PoolError, ProduceRecord, ProducerConfig, Provenance, Record,
     Start, WorkerPool,
 };
+use ringmain_coordinators::groups::GroupSettings;
+use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;

@@ -1,8 +1,8 @@
 //! Fuzz targets for changes in the metadata log, and for the topic settings in them.
 
-use ringmain::host::catalog::{Catalog, Change};
-use ringmain::host::config;
-use ringmain::host::level::Level;
+use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::config;
+use ringmain_metadata::level::Level;
 use ringmain_wire::ids::{ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 

@@ -4,9 +4,9 @@
 //! Authentication is optional and ACLs are enforced. The ACLs allow everything that the run's other clients need, so those clients show
 //! that ordinary requests succeed while nodes are fenced.
 
-use ringmain::access::login::Demand;
-use ringmain::access::scram::Credentials;
-use ringmain::access::users::kept_of;
+use ringmain_access::login::Demand;
+use ringmain_access::scram::Credentials;
+use ringmain_access::users::kept_of;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::CreateTopicRequest;

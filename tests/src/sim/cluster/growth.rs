@@ -4,7 +4,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use ringmain::metadata::catalog::Catalog;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_wal::state::Voters;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
 use ringmain_wire::native::layout::{DecommissionRequest, PartitionMove, ReassignRequest};

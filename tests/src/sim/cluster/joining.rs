@@ -1,9 +1,9 @@
 //! Simulates `serve --join`: before it starts, a non-founding node asks one member after another to admit it, until one agrees.
 
 use bytes::BytesMut;
-use ringmain::boot::{Booted, name_disk, owner};
-use ringmain::peer::copy_of;
 use ringmain_client::core::ConnectionId;
+use ringmain_peer::copy_of;
+use ringmain_server::boot::{Booted, name_disk, owner};
 use ringmain_shard::effect::DialToken;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::NodeId;

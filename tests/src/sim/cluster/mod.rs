@@ -47,7 +47,7 @@ mod wires;
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use ringmain::host::mail::Mail;
+use ringmain_node::host::mail::Mail;
 use ringmain_shard::effect::Effects;
 
 use agreement::{Agreement, Met};

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use ringmain::host::ShardHost;
-use ringmain::host::mail::{Mail, QUEUE_ROOM};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::{Mail, QUEUE_ROOM};
 use ringmain_server::boot::{BootOptions, Claim, Entropy, boot, record_start};
 use ringmain_shard::compaction::{Compacted, Compaction, CompactionError, CompactionEvent};
 use ringmain_shard::effect::{Effect, Effects, FileId, StopReason};

@@ -3,9 +3,9 @@
 
 use core::time::Duration;
 
-use ringmain::metadata::catalog::Catalog;
-use ringmain::metadata::level::Level;
 use ringmain_client::core::Request;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::level::Level;
 use ringmain_wire::native::messages::{CreateTopicRequest, DeleteTopicRequest};
 
 use super::faults::Ending;

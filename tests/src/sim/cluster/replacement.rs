@@ -4,8 +4,8 @@
 
 use core::time::Duration;
 
-use ringmain::metadata::catalog::Catalog;
-use ringmain::metadata::layout::Rate;
+use ringmain_metadata::catalog::Catalog;
+use ringmain_metadata::layout::Rate;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::layout::{PartitionMove, ReassignRequest};
 

@@ -1,9 +1,9 @@
 //! Assembles the shards of a node that has recovered its disk, as `serve` does.
 
-use ringmain::boot::Booted;
-use ringmain::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
-use ringmain::peer::{Introduction, Links, PeerAddress};
 use ringmain_node::host::StartHistory;
+use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
+use ringmain_peer::{Introduction, Links, PeerAddress};
+use ringmain_server::boot::Booted;
 use ringmain_shard::store::StoreConfig;
 use ringmain_shard::tls::TlsHost;
 use ringmain_wal::commit::GroupCommitConfig;

@@ -7,10 +7,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use ringmain::serve::{Beside, ServeOptions, Setup, TraceSettings};
 use ringmain_client::blocking::Client;
 use ringmain_client::{Codec, PartitionIndex, ProduceRecord, ProducerConfig};
 use ringmain_server::serve::TraceVariables;
+use ringmain_server::serve::{Beside, ServeOptions, Setup, TraceSettings};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::trace_context::TraceParent;
 use serde_json::{Value, json};

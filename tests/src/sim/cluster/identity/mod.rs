@@ -7,7 +7,7 @@ mod addresses;
 mod copies;
 mod founder;
 
-use ringmain::peer::PeerAddress;
+use ringmain_peer::PeerAddress;
 use ringmain_wire::ids::NodeId;
 
 use super::joining::Standing;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::mirror::MirroredTopic;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::mirror::TopicState;

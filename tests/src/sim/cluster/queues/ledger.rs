@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{Batches, Record, RecordReader};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TopicId};

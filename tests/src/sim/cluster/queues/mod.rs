@@ -6,7 +6,7 @@ mod protocol;
 mod workers;
 
 use bytes::Bytes;
-use ringmain::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_metadata::group_settings::stored_key;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{PartitionId, TimestampMs};

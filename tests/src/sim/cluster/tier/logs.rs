@@ -4,7 +4,7 @@ use core::ops::Range;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringmain::metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{Catalog, Change};
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{BatchHeader, Marker, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};

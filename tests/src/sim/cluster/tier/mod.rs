@@ -19,7 +19,7 @@ use std::task::Wake;
 
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
-use ringmain::metadata::catalog::Catalog;
+use ringmain_metadata::catalog::Catalog;
 use ringmain_mirror::host::{Connector, Stream};
 use ringmain_node::services::Ports;
 use ringmain_server::services::Services;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use ringmain::groups::OFFSETS_TOPIC;
-use ringmain::transactions::TRANSACTIONS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_tier::cut::{CUTS, Cut};
 use ringmain_tier::settings::{Restore, Settings};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
-use ringmain::groups::{self, OFFSETS_TOPIC};
-use ringmain::transactions::{self, TRANSACTIONS_TOPIC};
 use ringmain_client::core::ConnectionId;
+use ringmain_coordinators::groups::{self, OFFSETS_TOPIC};
+use ringmain_coordinators::transactions::{self, TRANSACTIONS_TOPIC};
 use ringmain_shard::effect::DialToken;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ProducerId};
 use ringmain_wire::native::messages::ConfigEntry;

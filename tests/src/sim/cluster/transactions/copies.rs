@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{BatchHeader, Marker};
 use ringmain_wire::ids::{Offset, PartitionId};

@@ -14,11 +14,11 @@ mod operator;
 mod producers;
 mod readers;
 
-use ringmain::groups::OFFSETS_TOPIC;
-use ringmain::host::mail::Mail;
-use ringmain::metadata::catalog::Topic;
-use ringmain::metadata::controller::Command;
-use ringmain::transactions::TRANSACTIONS_TOPIC;
+use ringmain_coordinators::groups::OFFSETS_TOPIC;
+use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
+use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::controller::Command;
+use ringmain_node::host::mail::Mail;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
 use calls::{Ask, Call, Caller, Calls, Dialect, Holder};
