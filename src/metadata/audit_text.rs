@@ -6,7 +6,7 @@ use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
 
 use super::catalog::Catalog;
-use super::controller::{AlterTopic, Command, overrides};
+use super::controller::{AlterTopic, Command};
 use super::layout::{LayoutChange, Move};
 use super::runtime_settings::Update;
 use super::storage::StorageChange;
@@ -17,27 +17,12 @@ impl Command {
     pub fn describe(&self, catalog: &Catalog) -> Option<Description> {
         let name_of =
             |id| catalog.by_id(id).map_or_else(|| id.to_string(), |topic| format!("{:?} ({id})", topic.name));
-        if let Some(updates) = overrides::updates(self) {
-            return Some(Description::list(
-                "broker settings".to_owned(),
-                updates.iter().map(Update::describe),
-            ));
-        }
-        match StorageChange::of_command(self) {
-            Some(StorageChange::Undelete { id, name }) => {
-                return Some(Description::new(format!("topic {} undeleted as {name:?}", name_of(id))));
-            }
-            Some(StorageChange::PurgeTrashed { id, .. }) => {
-                return Some(Description::new(format!("topic {} purged from the trash", name_of(id))));
-            }
-            _ => {}
-        }
         Some(Description::new(match self {
             Self::Create(create) if create.validate_only => return None,
             Self::ProducerIds { .. } => return None,
             Self::Create(create) => format!("topic {:?} created", create.name),
             Self::Alter(alter) => describe_settings_change(alter),
-            Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.topic(), add.partitions),
+            Self::AddPartitions(add) => format!("topic {:?} has {} partitions", add.name, add.partitions),
             Self::Delete(delete) => format!("topic {:?} deleted", delete.name),
             Self::AlterUser(alter) => describe_user_change(alter),
             Self::AlterAcls(alter) => return Some(describe_permissions(alter)),
@@ -46,6 +31,19 @@ impl Command {
                 return Some(describe_moves(catalog, moves, *throttle));
             }
             Self::Layout(change) => change.words(),
+            Self::Settings(updates) => {
+                return Some(Description::list(
+                    "broker settings".to_owned(),
+                    updates.iter().map(Update::describe),
+                ));
+            }
+            Self::Storage(StorageChange::Undelete { id, name }) => {
+                format!("topic {} undeleted as {name:?}", name_of(*id))
+            }
+            Self::Storage(StorageChange::PurgeTrashed { id, .. }) => {
+                format!("topic {} purged from the trash", name_of(*id))
+            }
+            Self::Storage(_) => return None,
         }))
     }
 }

@@ -3,37 +3,13 @@
 use std::collections::BTreeMap;
 
 use ringmain_access::login::Demand;
-use ringmain_wire::ids::{NodeId, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
-
-use super::catalog::Change;
-
-/// The reserved id under which the settings are stored as a [`Change::AlterTopic`], because that enum is public and cannot gain a variant.
-pub const AUTH_SETTINGS: TopicId = TopicId([0xfb; 16]);
+use ringmain_wire::ids::NodeId;
 
 /// The nodes whose setting is not `off`. A cluster without authentication has none, and so never writes the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AuthSettings(BTreeMap<NodeId, Demand>);
+pub struct AuthSettings(pub(crate) BTreeMap<NodeId, Demand>);
 
 impl AuthSettings {
-    /// Reads a record. A mode that this release does not know counts as the strictest.
-    pub(super) fn of(configs: &[ConfigEntry]) -> Self {
-        let setting = |ConfigEntry { key, value }: &ConfigEntry| {
-            let demand = if value == Demand::Optional.name() { Demand::Optional } else { Demand::Required };
-            Some((NodeId(key.parse().ok()?), demand))
-        };
-        Self(configs.iter().filter_map(setting).collect())
-    }
-
-    /// Returns the record that replaces all settings with these.
-    pub fn change(&self) -> Change {
-        let entry = |(node, demand): (&NodeId, &Demand)| ConfigEntry {
-            key: node.to_string(),
-            value: demand.name().to_owned(),
-        };
-        Change::AlterTopic { id: AUTH_SETTINGS, configs: self.0.iter().map(entry).collect() }
-    }
-
     /// Returns the authentication mode of the cluster.
     pub fn demand(&self) -> Demand {
         self.0.values().copied().max().unwrap_or_default()
@@ -63,7 +39,7 @@ impl AuthSettings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Catalog;
+    use crate::catalog::{Catalog, Record};
     use crate::level::Level;
     use Demand::{Off, Optional, Required};
 
@@ -71,8 +47,8 @@ mod tests {
     fn report(catalog: &mut Catalog, members: &[(u32, Option<Demand>)]) -> Demand {
         let nodes: Vec<NodeId> = members.iter().map(|&(node, _)| NodeId(node)).collect();
         let reported = |node: NodeId| members.iter().find(|(member, _)| *member == node.get())?.1;
-        let change = catalog.auth().updated(&nodes, reported).change();
-        catalog.apply(&Change::decode(&change.encode()).unwrap());
+        let change = Record::Auth(catalog.auth().updated(&nodes, reported));
+        catalog.apply(&Record::decode(&change.encode()).unwrap());
         catalog.auth().demand()
     }
 

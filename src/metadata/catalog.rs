@@ -6,13 +6,13 @@
 use core::ops::Bound;
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::storage::{STORAGE_CHANGE, Storage, StorageChange};
+use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::auth::{AUTH_SETTINGS, AuthSettings};
-pub use super::change::{Change, UnreadableChange};
+use super::auth::AuthSettings;
+pub use super::record::{Record, UnreadableChange};
 use super::share_values::ShareSettings;
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::Permissions;
@@ -21,10 +21,9 @@ use ringmain_access::users::Users;
 use ringmain_wire::plural::agreeing;
 
 use super::config::{SettingsInForce, TopicSettings};
-use super::layout::assignment::{self, ADD_ASSIGNED};
 use super::layout::{Layout, LayoutChange, Places};
 use super::level::Level;
-use super::runtime_settings::{Overrides, RUNTIME_SETTINGS};
+use super::runtime_settings::Overrides;
 
 /// The default replication factor, if the cluster has that many nodes.
 #[doc(hidden)]
@@ -266,11 +265,11 @@ impl Catalog {
     }
 
     /// Applies a decided change. Changes to a deleted topic are ignored.
-    pub fn apply(&mut self, change: &Change) -> PartitionChanges {
+    pub fn apply(&mut self, change: &Record) -> PartitionChanges {
         let mut changes = PartitionChanges::default();
         self.level = self.level.max(change.level());
         match change {
-            Change::CreateTopic { id, name, partitions, replication_factor, configs } => {
+            Record::CreateTopic { id, name, partitions, replication_factor, configs, assignment } => {
                 let mut topic = Topic {
                     name: name.clone(),
                     id: *id,
@@ -285,51 +284,49 @@ impl Catalog {
                     places: Places::default(),
                 };
                 topic.configure(configs);
-                let assignment = topic.configs.remove(assignment::KEY).and_then(|text| text.parse().ok());
                 topic.wants_replicas &= assignment.is_none();
                 changes.created = topic.partition_ids().collect();
                 self.names.insert(name.clone(), *id);
                 self.topics.insert(*id, topic);
-                self.assign(*id, 0, assignment);
+                self.assign(*id, 0, assignment.clone());
             }
-            Change::AlterTopic { id: ADD_ASSIGNED, .. } => {
-                if let Some((id, partitions, assignment)) = self.assigned_addition(change) {
-                    changes = self.add_partitions(id, partitions, Some(assignment));
+            Record::AddAssignedPartitions { topic, assignment } => {
+                if let Some((id, partitions)) = self.grown_by(topic, assignment) {
+                    changes = self.add_partitions(id, partitions, Some(assignment.clone()));
                 }
             }
-            Change::AlterTopic { id: STORAGE_CHANGE, .. } => {
-                if let Some(change) = StorageChange::of_change(change) {
-                    changes = self.apply_storage(change);
-                }
+            Record::Storage(change) => changes = self.apply_storage(change.clone()),
+            Record::Auth(auth) => self.auth = auth.clone(),
+            Record::Settings(updates) => self.overrides.apply(updates),
+            Record::Unavailable(nodes) => self.layout.availability.unavailable.clone_from(nodes),
+            Record::Protocols(versions) => {
+                self.layout.availability.protocols.extend(versions.iter().copied())
             }
-            Change::AlterTopic { id: AUTH_SETTINGS, configs } => self.auth = AuthSettings::of(configs),
-            Change::AlterTopic { id: RUNTIME_SETTINGS, configs } => self.overrides.apply(configs),
-            Change::AlterTopic { id, configs } => match self.topics.get_mut(id) {
-                Some(topic) => {
+            Record::AlterTopic { id, configs } => {
+                if let Some(topic) = self.topics.get_mut(id) {
                     topic.configure(configs);
                     if !topic.settings.tier.is_enabled {
                         self.storage.drop_starts(*id);
                     }
                 }
-                None => self.apply_availability(*id, configs),
-            },
-            Change::AlterGroups { configs, .. } => {
+            }
+            Record::AlterGroups { configs, .. } => {
                 let topic = self.names.get(OFFSETS_TOPIC).and_then(|id| self.topics.get_mut(id));
                 if let Some(topic) = topic {
                     topic.configure_groups(configs);
                 }
             }
-            Change::SetUser { name, user, secret } => self.users.set(name, user, secret),
-            Change::AlterAcls(alter) => self.permissions.alter(alter),
-            Change::AlterQuota(alter) => self.quotas.alter(alter),
-            Change::Layout(change) => {
+            Record::SetUser { name, user, secret } => self.users.set(name, user, secret),
+            Record::AlterAcls(alter) => self.permissions.alter(alter),
+            Record::AlterQuota(alter) => self.quotas.alter(alter),
+            Record::Layout(change) => {
                 if let LayoutChange::Forget(node) = change {
                     self.overrides.forget(*node);
                 }
                 changes.moved = self.change_layout(change);
             }
-            Change::AddPartitions { id, partitions } => changes = self.add_partitions(*id, *partitions, None),
-            Change::DeleteTopic { id } => {
+            Record::AddPartitions { id, partitions } => changes = self.add_partitions(*id, *partitions, None),
+            Record::DeleteTopic { id } => {
                 if let Some(topic) = self.topics.remove(id) {
                     // The name of a hidden topic may belong to another by now.
                     if self.storage.hidden.remove(id).is_none() {
@@ -343,8 +340,8 @@ impl Catalog {
                     self.deleted.drain(..self.deleted.len().saturating_sub(DELETED_MAX));
                 }
             }
-            Change::ProducerIds { next } => self.producer_next = self.producer_next.max(next.get()),
-            Change::Members { cluster, founder, members } => {
+            Record::ProducerIds { next } => self.producer_next = self.producer_next.max(next.get()),
+            Record::Members { cluster, founder, members } => {
                 self.cluster = Some(*cluster);
                 self.set_members(*founder, members);
             }
@@ -357,13 +354,14 @@ impl Catalog {
 mod tests {
     use super::*;
 
-    fn create(id: u8, name: &str, partitions: u32) -> Change {
-        Change::CreateTopic {
+    fn create(id: u8, name: &str, partitions: u32) -> Record {
+        Record::CreateTopic {
             id: TopicId([id; 16]),
             name: name.to_owned(),
             partitions,
             replication_factor: 1,
             configs: vec![ConfigEntry { key: "max.message.bytes".into(), value: "2000".into() }],
+            assignment: None,
         }
     }
 
@@ -372,14 +370,14 @@ mod tests {
         let mut catalog = Catalog::default();
         assert_eq!(catalog.apply(&create(1, "orders", 3)).created.len(), 3);
         assert_eq!(
-            catalog.apply(&Change::AddPartitions { id: TopicId([1; 16]), partitions: 5 }).created.len(),
+            catalog.apply(&Record::AddPartitions { id: TopicId([1; 16]), partitions: 5 }).created.len(),
             2
         );
-        assert_eq!(catalog.apply(&Change::DeleteTopic { id: TopicId([1; 16]) }).removed.len(), 5);
+        assert_eq!(catalog.apply(&Record::DeleteTopic { id: TopicId([1; 16]) }).removed.len(), 5);
         assert!(catalog.by_name("orders").is_none());
         catalog.apply(&create(2, "orders", 1));
         assert_eq!(catalog.by_name("orders").map(|topic| topic.id), Some(TopicId([2; 16])));
-        let late = catalog.apply(&Change::AddPartitions { id: TopicId([1; 16]), partitions: 9 });
+        let late = catalog.apply(&Record::AddPartitions { id: TopicId([1; 16]), partitions: 9 });
         assert_eq!(late, PartitionChanges::default());
     }
 
@@ -392,7 +390,7 @@ mod tests {
         let found = |catalog: &Catalog, topic| nodes.map(|node| catalog.has_copy(node, first(topic)));
         assert_eq!(found(&catalog, 1), [true; 3]);
         let members = nodes.map(|node| ReplicaId { node, copy: 7 }).to_vec();
-        catalog.apply(&Change::Members { cluster: [4; 16], founder: NodeId(2), members });
+        catalog.apply(&Record::Members { cluster: [4; 16], founder: NodeId(2), members });
         catalog.apply(&create(2, "orders", 1));
         assert_eq!(found(&catalog, 1), [false, true, false], "it stays where it was");
         assert_eq!(found(&catalog, 2), [true, false, false]);
@@ -403,11 +401,11 @@ mod tests {
         let members = |copies: [u64; 3]| {
             let members = [1, 2, 3].map(NodeId).into_iter().zip(copies);
             let members = members.map(|(node, copy)| ReplicaId { node, copy }).collect();
-            Change::Members { cluster: [4; 16], founder: NodeId(1), members }
+            Record::Members { cluster: [4; 16], founder: NodeId(1), members }
         };
         let id = TopicId([1; 16]);
         let mut orders = create(1, "orders", 1);
-        if let Change::CreateTopic { replication_factor, .. } = &mut orders {
+        if let Record::CreateTopic { replication_factor, .. } = &mut orders {
             *replication_factor = 3;
         }
         let mut catalog = Catalog::default();
@@ -415,7 +413,7 @@ mod tests {
         catalog.apply(&orders);
         // The disks were replaced one after the other.
         catalog.apply(&members([7, 8, 8]));
-        catalog.apply(&Change::AddPartitions { id, partitions: 2 });
+        catalog.apply(&Record::AddPartitions { id, partitions: 2 });
         let copies = |index| {
             let copies = catalog.first_voters(PartitionId::new(id, PartitionIndex(index))).0;
             copies.iter().map(|copy| copy.copy).collect::<Vec<_>>()
@@ -428,7 +426,7 @@ mod tests {
     fn topic_with_min_isr_above_its_replica_count_reports_it() {
         let problem = |needed: &str| {
             let mut payments = create(1, "payments", 1);
-            if let Change::CreateTopic { replication_factor, configs, .. } = &mut payments {
+            if let Record::CreateTopic { replication_factor, configs, .. } = &mut payments {
                 *replication_factor = 3;
                 *configs = vec![ConfigEntry { key: "min.insync.replicas".into(), value: needed.into() }];
             }
@@ -453,7 +451,7 @@ mod tests {
         let set = TopicSettings { max_message_bytes: 2000, ..TopicSettings::default() };
         assert_eq!(settings(&catalog), Some(set));
         assert_eq!(catalog.topics().next().map(Topic::batch_bytes_max), Some(2000));
-        catalog.apply(&Change::AlterTopic { id: TopicId([1; 16]), configs: Vec::new() });
+        catalog.apply(&Record::AlterTopic { id: TopicId([1; 16]), configs: Vec::new() });
         assert_eq!(settings(&catalog), Some(TopicSettings::default()));
     }
 }

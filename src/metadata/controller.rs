@@ -3,7 +3,7 @@
 //! Commands are processed one at a time: validated against the catalog, logged, made durable, applied on every shard, and responded to. So
 //! after a crash at any step, a change is either fully applied or not applied at all.
 
-mod assignment;
+pub(crate) mod assignment;
 mod mirror;
 #[doc(hidden)]
 pub mod overrides;
@@ -29,13 +29,14 @@ use ringmain_access::users::AlterUser;
 use ringmain_wire::plural::{agreeing, counted};
 
 use self::settings::{alter, check_config, check_size, for_level, normalized, refuse_config};
-use super::catalog::{Catalog, Change, Topic};
+use super::catalog::{Catalog, Record, Topic};
 use super::config;
-use super::layout::assignment::{ADD_ASSIGNED, Assignment};
+use super::layout::assignment::Assignment;
 use super::layout::{self, LayoutChange};
 use super::level::Level;
 use super::{permissions, quotas, users};
 use crate::offsets_topic::offsets_topic;
+use crate::runtime_settings::Update;
 
 /// The maximum length of a topic name, as in Kafka.
 #[doc(hidden)]
@@ -78,6 +79,10 @@ pub enum Command {
     AlterQuota(AlterQuota),
     /// Change the nodes or the placement of partitions.
     Layout(LayoutChange),
+    /// Change the trash, the tier, a restore or a mirror.
+    Storage(StorageChange),
+    /// Override broker settings.
+    Settings(Vec<Update>),
 }
 
 impl Command {
@@ -89,7 +94,9 @@ impl Command {
             | Self::ProducerIds { .. }
             | Self::AlterAcls(_)
             | Self::AlterQuota(_)
-            | Self::Layout(_) => true,
+            | Self::Layout(_)
+            | Self::Storage(_)
+            | Self::Settings(_) => true,
             Self::AlterUser(alter) => !alter.must_exist,
             Self::Create(create) => create.validate_only,
             Self::AddPartitions(_) | Self::Delete(_) => false,
@@ -103,15 +110,9 @@ impl Command {
             Self::Create(create) => create.name.as_str(),
             Self::Alter(alter) if alter.changes_only_groups() => return None,
             Self::Alter(alter) => &alter.name,
-            Self::AddPartitions(add) => add.topic(),
+            Self::AddPartitions(add) => &add.name,
             Self::Delete(delete) => &delete.name,
-            Self::ProducerIds { .. }
-            | Self::AlterUser(_)
-            | Self::AlterAcls(_)
-            | Self::AlterQuota(_)
-            | Self::Layout(_) => {
-                return None;
-            }
+            _ => return None,
         };
         let message = format!("topic {name:?} is the broker's own; it can be read and not changed");
         is_internal(name).then_some(Refusal { reason: Reason::InvalidTopicName, message })
@@ -129,6 +130,8 @@ pub struct CreateTopic {
     pub replication_factor: u16,
     /// Settings that differ from the defaults.
     pub configs: Vec<ConfigEntry>,
+    /// The nodes of each partition, unless they are chosen automatically.
+    pub assignment: Option<Assignment>,
     /// Only validate the request, without creating the topic.
     pub validate_only: bool,
 }
@@ -155,6 +158,8 @@ pub struct AddPartitions {
     pub name: String,
     /// The new total number of partitions.
     pub partitions: u32,
+    /// The nodes of each new partition, unless they are chosen automatically.
+    pub assignment: Option<Assignment>,
 }
 
 /// A topic to be deleted.
@@ -182,7 +187,7 @@ pub struct Origin {
 #[derive(Debug, PartialEq, Eq)]
 pub enum Step {
     /// Append this change to the metadata log and report when it is durable.
-    Log(Change),
+    Log(Record),
     /// Send this decision to the requester.
     Answer(Origin, Decision),
 }
@@ -210,7 +215,7 @@ struct InFlightChange {
     /// `None` once the requester has been told that the change is delayed.
     origin: Option<Origin>,
     decided: Decided,
-    change: Change,
+    change: Record,
     shards_pending: usize,
 }
 
@@ -295,7 +300,7 @@ impl Controller {
     ///
     /// # Panics
     /// Panics if no change is in progress.
-    pub fn handle_logged(&mut self, shards: usize) -> Change {
+    pub fn handle_logged(&mut self, shards: usize) -> Record {
         let current = self.current.as_mut().expect("a logged change is in hand");
         current.shards_pending = shards;
         current.change.clone()
@@ -316,17 +321,7 @@ impl Controller {
 
     /// Handles the loss of leadership before a majority had the current change. The next controller may or may not have it.
     pub fn handle_lead_lost(&mut self) -> Option<(Origin, Decision)> {
-        if let Change::AlterTopic { .. }
-        | Change::AlterGroups { .. }
-        | Change::ProducerIds { .. }
-        | Change::SetUser { .. }
-        | Change::AlterAcls(_)
-        | Change::AlterQuota(_)
-        | Change::Layout(_) = self.current.as_ref()?.change
-            && !matches!(self.current.as_ref()?.decided, Decided::Deleted(_))
-            && !matches!(self.current.as_ref()?.change, Change::AlterTopic { id: ADD_ASSIGNED, .. })
-        {
-            // These changes are idempotent, so the requester can safely retry.
+        if self.current.as_ref()?.change.is_idempotent() {
             return self.handle_log_failed(Reason::NotLeader);
         }
         let current = self.current.take()?;
@@ -356,18 +351,16 @@ impl Controller {
         in_progress.into_iter().chain(queued).collect()
     }
 
-    fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Change>), Refusal> {
-        if let Some(updates) = overrides::updates(&command) {
-            return overrides::decide(catalog, &updates, self.level);
-        }
-        if let Some(change) = StorageChange::of_command(&command) {
-            // A restore copies ciphertext, and so needs no key.
-            if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
-                self.check_master_key()?;
-            }
-            return storage::decide(catalog, change, self.level);
-        }
+    fn decide(&mut self, catalog: &Catalog, command: Command) -> Result<(Decided, Option<Record>), Refusal> {
         match command {
+            Command::Settings(updates) => overrides::decide(catalog, &updates, self.level),
+            Command::Storage(change) => {
+                // A restore copies ciphertext, and so needs no key.
+                if matches!(change, StorageChange::Mirror(_)) && change.creates_encrypted_topic() {
+                    self.check_master_key()?;
+                }
+                storage::decide(catalog, change, self.level)
+            }
             Command::Create(request)
                 if request.name == TRANSACTIONS_TOPIC && self.level < Level::TRANSACTIONS =>
             {
@@ -402,7 +395,7 @@ impl Controller {
                     reason: Reason::Internal,
                     message: "all producer ids have been handed out".to_owned(),
                 })?;
-                Ok((Decided::ProducerIds(first..next), Some(Change::ProducerIds { next: ProducerId(next) })))
+                Ok((Decided::ProducerIds(first..next), Some(Record::ProducerIds { next: ProducerId(next) })))
             }
         }
     }
@@ -411,11 +404,11 @@ impl Controller {
         &mut self,
         catalog: &Catalog,
         request: CreateTopic,
-    ) -> Result<(Decided, Option<Change>), Refusal> {
-        let CreateTopic { name, partitions, mut replication_factor, mut configs, validate_only } = request;
+    ) -> Result<(Decided, Option<Record>), Refusal> {
+        let CreateTopic { name, partitions, mut replication_factor, configs, assignment, validate_only } =
+            request;
         check_name(&name)?;
         check_partitions(partitions)?;
-        let assignment = Assignment::take(&mut configs)?;
         if let Some(assignment) = &assignment {
             assignment.decide(catalog, self.level, None, partitions)?;
             replication_factor = assignment.replication_factor();
@@ -432,7 +425,7 @@ impl Controller {
         }
         configs.iter().try_for_each(|entry| check_config(&name, entry))?;
         settings::check_queues_level(&name, &configs, self.level)?;
-        let mut configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
+        let configs = for_level(configs.iter().map(normalized).collect(), self.level)?;
         check_size(&configs)?;
         if config::has_encryption(&configs) {
             self.check_master_key()?;
@@ -448,9 +441,8 @@ impl Controller {
         if validate_only {
             return Ok((Decided::Valid, None));
         }
-        configs.extend(assignment.as_ref().map(Assignment::to_entry));
         let id = self.make_topic_id();
-        let change = Change::CreateTopic { id, name, partitions, replication_factor, configs };
+        let change = Record::CreateTopic { id, name, partitions, replication_factor, configs, assignment };
         Ok((Decided::Topic(id), Some(change)))
     }
 
@@ -487,8 +479,8 @@ fn add_partitions(
     catalog: &Catalog,
     request: &AddPartitions,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
-    let topic = known(catalog, request.topic())?;
+) -> Result<(Decided, Option<Record>), Refusal> {
+    let topic = known(catalog, &request.name)?;
     check_partitions(request.partitions)?;
     if let Some(mirrored) = catalog.mirrors().unpromoted(topic.id) {
         let message = format!(
@@ -507,11 +499,14 @@ fn add_partitions(
         );
         return Err(Refusal { reason: Reason::InvalidPartitions, message });
     }
-    if let Some(assignment) = request.assignment()? {
+    if let Some(assignment) = request.assignment.clone() {
         assignment.decide(catalog, level, Some(topic), request.partitions)?;
-        return Ok((Decided::Topic(topic.id), Some(assignment.add_to(topic))));
+        return Ok((
+            Decided::Topic(topic.id),
+            Some(Record::AddAssignedPartitions { topic: topic.name.clone(), assignment }),
+        ));
     }
-    let change = Change::AddPartitions { id: topic.id, partitions: request.partitions };
+    let change = Record::AddPartitions { id: topic.id, partitions: request.partitions };
     Ok((Decided::Topic(topic.id), Some(change)))
 }
 
@@ -519,7 +514,7 @@ fn delete(
     catalog: &Catalog,
     request: &DeleteTopic,
     trash_at: Option<TimestampMs>,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let topic = known(catalog, &request.name)?;
     if request.id.is_some_and(|expected| expected != topic.id) {
         let message =

@@ -98,19 +98,20 @@ fn delete_by_id_spares_a_recreated_topic_of_the_same_name() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let id = TopicId([2; 16]);
-    catalog.apply(&Change::CreateTopic {
+    catalog.apply(&Record::CreateTopic {
         id,
         name: "orders".into(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     });
     let mut delete = |id| {
         controller.handle_command(ORIGIN, Command::Delete(DeleteTopic { name: "orders".into(), id }));
         controller.poll(&catalog)
     };
     assert_eq!(code(delete(Some(TopicId([1; 16])))), Reason::UnknownTopicOrPartition);
-    assert_eq!(delete(Some(id)), Some(Step::Log(Change::DeleteTopic { id })));
+    assert_eq!(delete(Some(id)), Some(Step::Log(Record::DeleteTopic { id })));
 }
 
 #[test]
@@ -118,12 +119,13 @@ fn only_known_settings_can_be_reset_and_none_can_also_be_set() {
     let mut catalog = Catalog::default();
     let mut controller = Controller::new(1);
     let other_version = ConfigEntry { key: "moon.phase".into(), value: "full".into() };
-    catalog.apply(&Change::CreateTopic {
+    catalog.apply(&Record::CreateTopic {
         id: TopicId([1; 16]),
         name: "orders".into(),
         partitions: 1,
         replication_factor: 1,
         configs: vec![other_version],
+        assignment: None,
     });
     let mut alter = |set: &[(&str, &str)], unset: &[&str]| {
         let set = set.iter().map(|&(key, value)| ConfigEntry { key: key.into(), value: value.into() });
@@ -133,7 +135,7 @@ fn only_known_settings_can_be_reset_and_none_can_also_be_set() {
         controller.handle_command(ORIGIN, Command::Alter(request));
         match controller.poll(&catalog) {
             Some(Step::Answer(ORIGIN, Err(refusal))) => Err((refusal.reason, refusal.message)),
-            Some(Step::Log(Change::AlterTopic { configs, .. })) => {
+            Some(Step::Log(Record::AlterTopic { configs, .. })) => {
                 controller.handle_log_failed(Reason::Internal);
                 Ok(Some(configs.len()))
             }
@@ -161,12 +163,13 @@ fn thousands_of_groups_can_have_settings_and_the_limit_error_gives_advice() {
     };
     let alter = |groups: u32, set: Vec<ConfigEntry>, unset: Vec<String>| {
         let mut catalog = Catalog::default();
-        catalog.apply(&Change::CreateTopic {
+        catalog.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: OFFSETS_TOPIC.to_owned(),
             partitions: 50,
             replication_factor: 1,
             configs: (0..groups).map(setting).collect(),
+            assignment: None,
         });
         let mut controller = Controller::new(1);
         let request = AlterTopic { name: OFFSETS_TOPIC.to_owned(), set, unset, ..AlterTopic::default() };
@@ -187,7 +190,7 @@ fn replication_factor_above_the_node_count_reports_the_node_count() {
     let refused = |nodes: u32| {
         let mut catalog = Catalog::default();
         let members = (1..=nodes).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
-        catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         let mut controller = Controller::new(1);
         let request = CreateTopic {
             name: "big".to_owned(),
@@ -208,14 +211,15 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
     let logged = |level: Level, is_new: bool, key: &str, value: &str| {
         let mut catalog = Catalog::default();
         let members = (1..=3).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
-        catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         let (id, name) = (TopicId([1; 16]), "before".to_owned());
-        catalog.apply(&Change::CreateTopic {
+        catalog.apply(&Record::CreateTopic {
             id,
             name: name.clone(),
             partitions: 1,
             replication_factor: 3,
             configs: Vec::new(),
+            assignment: None,
         });
         let set = vec![ConfigEntry { key: key.to_owned(), value: value.to_owned() }];
         let command = if is_new {
@@ -231,9 +235,9 @@ fn settings_are_logged_so_that_every_node_reads_them_right() {
         let mut controller = Controller::new(1);
         controller.handle_level(level);
         let change = controller.decide(&catalog, command).ok()?.1?;
-        assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+        assert_eq!(Record::decode(&change.encode()).as_ref(), Ok(&change));
         assert_eq!(change.level() == Level::SAFEGUARDS, key == "cleanup.policy");
-        let (Change::CreateTopic { configs, .. } | Change::AlterTopic { configs, .. }) = &change else {
+        let (Record::CreateTopic { configs, .. } | Record::AlterTopic { configs, .. }) = &change else {
             panic!("{change:?}")
         };
         Some(configs[0].value.clone())
@@ -280,12 +284,17 @@ fn topic_ids_differ_and_are_version_4_uuids() {
 fn assigned_partitions_are_placed_as_requested_once_all_nodes_can_read_that() {
     let mut catalog = Catalog::default();
     let members = (1..=4).map(|node| ReplicaId { node: NodeId(node), copy: 1 }).collect();
-    catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+    catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
     let assigned = |text: &str| text.parse::<Assignment>().unwrap();
-    let add =
-        |total, text| Command::AddPartitions(AddPartitions::new("orders", total, Some(&assigned(text))));
-    let configs = vec![assigned("4:1,4:2").to_entry()];
-    let create = CreateTopic { name: "orders".to_owned(), partitions: 2, configs, ..Default::default() };
+    let add = |total, text| {
+        Command::AddPartitions(AddPartitions {
+            name: "orders".to_owned(),
+            partitions: total,
+            assignment: Some(assigned(text)),
+        })
+    };
+    let assignment = Some(assigned("4:1,4:2"));
+    let create = CreateTopic { name: "orders".to_owned(), partitions: 2, assignment, ..Default::default() };
     let mut controller = Controller::new(1);
     for command in [Command::Create(create), add(5, "3:1,2:4,1:3")] {
         controller.handle_level(Level::QUEUES);
@@ -299,7 +308,7 @@ fn assigned_partitions_are_placed_as_requested_once_all_nodes_can_read_that() {
             Some((ORIGIN, Err(outcome_unknown()))),
             "a retry is not safe"
         );
-        catalog.apply(&Change::decode(&change.encode()).unwrap());
+        catalog.apply(&Record::decode(&change.encode()).unwrap());
     }
     let topic = catalog.by_name("orders").unwrap();
     let placed = Assignment(topic.partition_ids().map(|id| catalog.target(id)).collect());

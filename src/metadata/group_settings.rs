@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_wire::native::messages::ConfigEntry;
 
-use super::catalog::{Catalog, Change, Topic};
+use super::catalog::{Catalog, Record, Topic};
 use super::controller::AlterTopic;
 use super::level::Level;
 use crate::config_descriptions::Kind;
@@ -140,14 +140,14 @@ impl AlterTopic {
 
     /// Returns the change to log so that the settings of `topic` become `configs`. For group settings it holds only the differences,
     /// because there may be thousands.
-    pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>, level: Level) -> Change {
+    pub(super) fn change(&self, topic: &Topic, configs: Vec<ConfigEntry>, level: Level) -> Record {
         if !self.changes_only_groups() {
-            return Change::AlterTopic { id: topic.id, configs };
+            return Record::AlterTopic { id: topic.id, configs };
         }
         let gone = self.unset.iter().filter(|key| topic.configs.contains_key(*key));
         let gone = gone.map(|key| ConfigEntry { key: key.clone(), value: String::new() });
         let new = configs.into_iter().filter(|entry| topic.configs.get(&entry.key) != Some(&entry.value));
-        Change::AlterGroups { configs: gone.chain(new).collect(), level: level.min(Level::GROUPS) }
+        Record::AlterGroups { configs: gone.chain(new).collect(), level: level.min(Level::GROUPS) }
     }
 }
 
@@ -180,7 +180,7 @@ impl Topic {
     }
 }
 
-impl Change {
+impl Record {
     /// Returns whether this changes the settings of a group. The first such change also creates the offsets topic.
     #[doc(hidden)]
     pub fn alters_groups(&self) -> bool {
@@ -196,10 +196,10 @@ impl Change {
 impl Catalog {
     /// Returns all group settings as a single record that every version can read, unless the log already has them in that form.
     #[doc(hidden)]
-    pub fn group_settings(&self) -> Option<Change> {
+    pub fn group_settings(&self) -> Option<Record> {
         let topic = self.by_name(OFFSETS_TOPIC).filter(|topic| topic.has_group_changes)?;
         let entry = |(key, value): (&String, &String)| ConfigEntry { key: key.clone(), value: value.clone() };
-        Some(Change::AlterTopic { id: topic.id, configs: topic.configs.iter().map(entry).collect() })
+        Some(Record::AlterTopic { id: topic.id, configs: topic.configs.iter().map(entry).collect() })
     }
 
     /// Returns a group's override of a setting.
@@ -239,16 +239,17 @@ mod tests {
     fn a_change_of_one_group_writes_nothing_of_the_others() {
         let id = TopicId([1; 16]);
         let mut catalog = Catalog::default();
-        catalog.apply(&Change::CreateTopic {
+        catalog.apply(&Record::CreateTopic {
             id,
             name: OFFSETS_TOPIC.to_owned(),
             partitions: 50,
             replication_factor: 1,
             configs: vec![timeout_of("a", "50000")],
+            assignment: None,
         });
         // As in logs where each change lists the settings of all groups.
         let configs = vec![timeout_of("a", "50000"), timeout_of("b", "50000")];
-        catalog.apply(&Change::AlterTopic { id, configs });
+        catalog.apply(&Record::AlterTopic { id, configs });
         let mut controller = Controller::new(1);
         let mut alter = |set: Vec<ConfigEntry>, unset: Vec<String>| {
             let alter = AlterTopic { name: OFFSETS_TOPIC.to_owned(), set, unset, ..AlterTopic::default() };
@@ -256,15 +257,15 @@ mod tests {
             let Some(Step::Log(change)) = controller.poll(&catalog) else { panic!("nothing to log") };
             controller.handle_logged(0);
             controller.finish_change();
-            catalog.apply(&Change::decode(&change.encode()).unwrap());
+            catalog.apply(&Record::decode(&change.encode()).unwrap());
             change
         };
         let new = vec![timeout_of("c", "60000")];
         let level = Level::GROUPS;
-        assert_eq!(alter(new.clone(), Vec::new()), Change::AlterGroups { configs: new, level });
+        assert_eq!(alter(new.clone(), Vec::new()), Record::AlterGroups { configs: new, level });
         let gone = timeout_of("a", "");
         let configs = vec![gone.clone()];
-        assert_eq!(alter(Vec::new(), vec![gone.key]), Change::AlterGroups { configs, level });
+        assert_eq!(alter(Vec::new(), vec![gone.key]), Record::AlterGroups { configs, level });
         assert_eq!(catalog.groups_with_settings(), BTreeSet::from(["b", "c"]));
         assert_eq!(catalog.group_setting("c", &SESSION_TIMEOUT), Some("60000"));
         assert_eq!(catalog.level(), level);
@@ -273,12 +274,13 @@ mod tests {
     #[test]
     fn older_node_gets_group_settings_in_the_old_format() {
         let mut catalog = Catalog::default();
-        catalog.apply(&Change::CreateTopic {
+        catalog.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: OFFSETS_TOPIC.to_owned(),
             partitions: 50,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         let topic = catalog.by_name(OFFSETS_TOPIC).unwrap();
         let change = |level| {

@@ -12,7 +12,7 @@ pub mod placement;
 
 pub mod audit_text;
 pub mod auth;
-pub mod change;
+pub mod codec;
 pub mod config_descriptions;
 pub mod coordinator_settings;
 mod decision;
@@ -22,6 +22,7 @@ pub mod mirror;
 pub mod offsets_topic;
 pub mod permissions;
 pub mod quotas;
+pub mod record;
 pub mod runtime_settings;
 pub mod share_settings;
 mod share_values;

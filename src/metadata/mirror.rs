@@ -14,7 +14,7 @@ use ringmain_wire::native::permissions::AclEntry;
 use ringmain_wire::native::quotas::QuotaEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
+use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 use crate::config::READ_ONLY;
 use crate::decision::Refusal;
 
@@ -29,7 +29,7 @@ pub enum MirrorChange {
     Set { spec: MirrorSpec, cluster: String, scratch: Option<Scratch>, producers_from: ProducerId },
     /// Has a topic follow the source's topic with the id `source`. Without `new`, it must exist and be read-only.
     Follow { mirror: String, id: TopicId, source: TopicId, at: TimestampMs, new: Option<NewTopic> },
-    /// Raises a mirrored topic's number of partitions. Only a request: it is logged as [`Change::AddPartitions`].
+    /// Raises a mirrored topic's number of partitions. Only a request: it is logged as [`Record::AddPartitions`].
     AddPartitions(TopicId, u32),
     /// Stops a partition for good, for this reason.
     Stop(PartitionId, String),
@@ -146,18 +146,19 @@ impl Catalog {
             MirrorChange::Set { spec, cluster, scratch, producers_from } => {
                 let mirror = by_name.entry(spec.name.clone()).or_default();
                 (mirror.spec, mirror.cluster, mirror.scratch) = (spec, cluster, scratch);
-                return self.apply(&Change::ProducerIds { next: producers_from });
+                return self.apply(&Record::ProducerIds { next: producers_from });
             }
             MirrorChange::Follow { mirror, id, source, at, new } => {
                 let (state, stopped, promoted) = Default::default();
                 topics.insert(id, MirroredTopic { mirror, source, state, current_at: at, stopped, promoted });
                 if let Some(NewTopic { name, partitions, replication_factor, configs }) = new {
-                    return self.apply(&Change::CreateTopic {
+                    return self.apply(&Record::CreateTopic {
                         id,
                         name,
                         partitions,
                         replication_factor,
                         configs,
+                        assignment: None,
                     });
                 }
             }

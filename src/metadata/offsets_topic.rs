@@ -32,5 +32,6 @@ pub fn offsets_topic() -> CreateTopic {
             config("segment.bytes", SEGMENT_BYTES.to_string()),
         ],
         validate_only: false,
+        assignment: None,
     }
 }

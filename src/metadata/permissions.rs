@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use ringmain_access::permissions::{ACLS_MAX, ANY, Acl, AlterAcls, ROLE};
 use ringmain_shard::reason::Reason;
 
-use super::catalog::{Catalog, Change};
+use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
 use super::level::Level;
 use super::users::too_early;
@@ -18,7 +18,7 @@ pub(super) fn alter(
     catalog: &Catalog,
     request: AlterAcls,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: String| Err(Refusal { reason, message });
     if level < Level::USERS {
         return Err(too_early());
@@ -62,7 +62,7 @@ pub(super) fn alter(
         return refuse(Reason::OverBudget, message);
     }
     let alter = AlterAcls { add: add.into_iter().collect(), remove: remove.into_iter().collect(), trial };
-    Ok((Decided::Valid, Some(Change::AlterAcls(alter))))
+    Ok((Decided::Valid, Some(Record::AlterAcls(alter))))
 }
 
 #[cfg(test)]
@@ -88,7 +88,7 @@ mod tests {
     fn ask(catalog: &mut Catalog, request: AlterAcls) -> Result<bool, Reason> {
         let (_, change) = alter(catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
         if let Some(change) = &change {
-            catalog.apply(&Change::decode(&change.encode()).unwrap());
+            catalog.apply(&Record::decode(&change.encode()).unwrap());
         }
         Ok(change.is_some())
     }
@@ -128,7 +128,7 @@ mod tests {
         assert_eq!(ask(&mut catalog, trial(false)), Err(Reason::InvalidRequest));
         assert_eq!(ask(&mut catalog, trial(true)), Ok(true));
         let user = User { is_super: true, ..User::default() };
-        catalog.apply(&Change::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
+        catalog.apply(&Record::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
         assert_eq!((ask(&mut catalog, trial(false)), ask(&mut catalog, trial(false))), (Ok(true), Ok(false)));
         assert_eq!(catalog.permissions().trial(), Some(false));
         let many = AlterAcls { add: vec![acl(Operation::Read); CHANGED_MAX + 1], ..AlterAcls::default() };

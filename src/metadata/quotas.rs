@@ -3,7 +3,7 @@
 use ringmain_access::quotas::{AlterQuota, ENTITIES_MAX};
 use ringmain_shard::reason::Reason;
 
-use super::catalog::{Catalog, Change};
+use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
 use super::level::Level;
 
@@ -18,7 +18,7 @@ pub(super) fn alter(
     catalog: &Catalog,
     mut request: AlterQuota,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     if level < Level::QUOTAS {
         return Err(too_early());
     }
@@ -39,7 +39,7 @@ pub(super) fn alter(
         );
         return Err(Refusal { reason: Reason::InvalidRequest, message });
     }
-    Ok((Decided::Valid, Some(Change::AlterQuota(request))))
+    Ok((Decided::Valid, Some(Record::AlterQuota(request))))
 }
 
 #[cfg(test)]
@@ -55,7 +55,7 @@ mod tests {
         assert_eq!(alter(&catalog, request(Some(0.5)), Level::USERS), Err(too_early()));
         let counts = [None, Some(0.5), Some(0.5), Some(2.0), None, None].map(|value| {
             let change = alter(&catalog, request(value), Level::QUOTAS).unwrap().1?;
-            assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+            assert_eq!(Record::decode(&change.encode()).as_ref(), Ok(&change));
             catalog.apply(&change);
             Some(catalog.quotas().count())
         });
@@ -70,7 +70,7 @@ mod tests {
         assert!(alter(&catalog, request(Some(50.0)), Level::TRANSACTIONS).is_err());
         assert_eq!(alter(&catalog, request(None), Level::TRANSACTIONS).unwrap().1, None);
         let change = alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1.unwrap();
-        assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(&change));
+        assert_eq!(Record::decode(&change.encode()).as_ref(), Ok(&change));
         catalog.apply(&change);
         assert_eq!(catalog.level(), Level::SAFEGUARDS);
         assert_eq!(alter(&catalog, request(Some(50.0)), Level::SAFEGUARDS).unwrap().1, None);

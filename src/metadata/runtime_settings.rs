@@ -1,16 +1,10 @@
 //! Broker settings that can be overridden at runtime, for one node or for the whole cluster.
-//!
-//! Commands and changes are public and cannot gain variants, so overrides travel as the settings of a reserved topic. Older releases
-//! ignore the record, so it does not prevent a downgrade.
 
 use std::collections::BTreeMap;
 
-use ringmain_wire::ids::{NodeId, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
+use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::settings::SettingOverride;
 
-/// The reserved id of the record.
-pub const RUNTIME_SETTINGS: TopicId = TopicId([0xf0; 16]);
 /// The lowest rate in bytes per second: one GiB in less than five hours.
 pub const RATE_MIN: u64 = 64 << 10;
 /// The log target of the audit log, which overrides do not affect.
@@ -111,22 +105,6 @@ impl Update {
         self.node.filter(|_| self.value.is_some())
     }
 
-    /// Encodes the update under `KEY` or `KEY:NODE`, with an empty value for a removal.
-    pub(crate) fn encode(&self) -> ConfigEntry {
-        let key = self.setting.key();
-        let key = self.node.map_or_else(|| key.to_owned(), |node| format!("{key}:{node}"));
-        ConfigEntry { key, value: self.value.clone().unwrap_or_default() }
-    }
-
-    /// Returns `None` for a key or value of a later release.
-    pub(crate) fn decode(ConfigEntry { key, value }: &ConfigEntry) -> Option<Self> {
-        let (key, node) = match key.split_once(':') {
-            Some((key, node)) => (key, Some(NodeId(node.parse().ok()?))),
-            None => (key.as_str(), None),
-        };
-        Self::new(node, key, Some(value.as_str()).filter(|value| !value.is_empty())).ok()
-    }
-
     /// Describes the update for the audit log.
     pub(crate) fn describe(&self) -> String {
         let key = self.setting.key();
@@ -163,8 +141,8 @@ impl Overrides {
         self.0.iter().map(entry).collect()
     }
 
-    pub(crate) fn apply(&mut self, entries: &[ConfigEntry]) {
-        for Update { setting, node, value } in entries.iter().filter_map(Update::decode) {
+    pub(crate) fn apply(&mut self, updates: &[Update]) {
+        for Update { setting, node, value } in updates.iter().cloned() {
             match value {
                 Some(value) => self.0.insert((setting, node), value),
                 None => self.0.remove(&(setting, node)),

@@ -162,7 +162,7 @@ mod tests {
     use ringmain_wire::native::messages::ConfigEntry;
 
     use super::*;
-    use crate::catalog::Change;
+    use crate::catalog::Record;
     use crate::controller::{AlterTopic, Command, Controller, Origin, Step};
     use crate::coordinator_settings::GroupSettings;
     use crate::level::Level;
@@ -177,7 +177,7 @@ mod tests {
         controller.handle_level(level);
         controller.handle_command(Origin { shard: ShardId(0), request: 1 }, Command::Alter(alter));
         let Some(Step::Log(change)) = controller.poll(catalog) else { return false };
-        catalog.apply(&Change::decode(&change.encode()).unwrap());
+        catalog.apply(&Record::decode(&change.encode()).unwrap());
         true
     }
 

@@ -1,23 +1,15 @@
 //! Metadata about records that are not simply on the local disks: hidden topics (deleted, or being restored), the tier, and restores.
-//!
-//! [`Change`] and [`Command`](crate::controller::Command) are public and cannot gain variants, so a [`StorageChange`] travels inside their `Alter` variants.
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::mirror::{MirrorChange, Mirrors};
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
-use ringmain_wire::native::frame;
 use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
-
-/// The reserved topic id of a [`Change`] that carries a [`StorageChange`].
-pub const STORAGE_CHANGE: TopicId = TopicId([0xfa; 16]);
+use crate::catalog::{Catalog, PartitionChanges, Record, Topic};
 
 /// A change to [`Storage`], or a request for one. This is version 1 of its record: the type must not change once it is released.
 #[derive(Clone, Debug, PartialEq, Eq, Archive, Serialize, Deserialize)]
@@ -29,7 +21,7 @@ pub enum StorageChange {
         /// When it was deleted.
         at: TimestampMs,
     },
-    /// Deletes a topic for good, whether or not it is hidden. Only a request: it is logged as [`Change::DeleteTopic`].
+    /// Deletes a topic for good, whether or not it is hidden. Only a request: it is logged as [`Record::DeleteTopic`].
     Purge(TopicId),
     /// Gives a hidden topic a name.
     Reveal {
@@ -62,7 +54,7 @@ pub enum StorageChange {
         /// Its name from now on.
         name: String,
     },
-    /// Deletes a topic in the trash for good, unless it has been undeleted since. Only a request: it is logged as [`Change::DeleteTopic`].
+    /// Deletes a topic in the trash for good, unless it has been undeleted since. Only a request: it is logged as [`Record::DeleteTopic`].
     PurgeTrashed {
         /// The topic.
         id: TopicId,
@@ -179,29 +171,6 @@ impl Storage {
     }
 }
 
-impl StorageChange {
-    /// Wraps the change for the metadata log.
-    pub fn into_change(self) -> Change {
-        Change::AlterTopic { id: STORAGE_CHANGE, configs: self.wrap() }
-    }
-
-    /// The inverse of [`into_change`](Self::into_change).
-    pub fn of_change(change: &Change) -> Option<Self> {
-        let Change::AlterTopic { id: STORAGE_CHANGE, configs } = change else { return None };
-        frame::decode(&payload(configs)).ok()
-    }
-
-    pub(crate) fn wrap(&self) -> Vec<ConfigEntry> {
-        let bytes = rkyv::to_bytes::<rkyv::rancor::Error>(self).expect("a change is plain data");
-        vec![ConfigEntry { key: String::new(), value: BASE64_STANDARD.encode(bytes) }]
-    }
-}
-
-/// Returns the archived [`StorageChange`] inside a wrapper.
-pub(crate) fn payload(entries: &[ConfigEntry]) -> Vec<u8> {
-    entries.first().and_then(|entry| BASE64_STANDARD.decode(&entry.value).ok()).unwrap_or_default()
-}
-
 #[doc(hidden)]
 impl Catalog {
     /// Returns the hidden topics, the tier and restores.
@@ -259,8 +228,14 @@ impl Catalog {
             StorageChange::CreateRestored(restored) => {
                 let RestoredTopic { id, name, partitions, replication_factor, configs, source } = restored;
                 // The controller has checked that the name is free.
-                let changes =
-                    self.apply(&Change::CreateTopic { id, name, partitions, replication_factor, configs });
+                let changes = self.apply(&Record::CreateTopic {
+                    id,
+                    name,
+                    partitions,
+                    replication_factor,
+                    configs,
+                    assignment: None,
+                });
                 self.hide(id, Hidden::Restoring(source));
                 return changes;
             }

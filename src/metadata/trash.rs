@@ -7,7 +7,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::{NodeId, TimestampMs, TopicId};
 
-use crate::catalog::{Catalog, Change, Topic};
+use crate::catalog::{Catalog, Record, Topic};
 use crate::controller::storage::check_free;
 use crate::controller::{Decided, Refusal};
 use crate::storage::{Hidden, StorageChange};
@@ -56,19 +56,19 @@ impl Catalog {
     /// Returns the topics whose committed offsets are void once `change` is applied. A hidden topic keeps its offsets until it is purged or
     /// renamed, or another topic takes its name.
     #[doc(hidden)]
-    pub fn topics_losing_offsets(&self, change: &Change) -> Vec<&Topic> {
+    pub fn topics_losing_offsets(&self, change: &Record) -> Vec<&Topic> {
         let has_offsets = |id: &TopicId| {
             self.visible(*id).is_some()
                 || self.by_id(*id).is_some_and(|topic| self.hidden_by_name(&topic.name) == Some(*id))
         };
-        let ids = match (change, StorageChange::of_change(change)) {
-            (Change::DeleteTopic { id }, _) => [Some(*id).filter(has_offsets), None],
-            (Change::CreateTopic { name, .. }, _) => [self.hidden_by_name(name), None],
-            (_, Some(StorageChange::CreateRestored(topic))) => [self.hidden_by_name(&topic.name), None],
-            (_, Some(StorageChange::Reveal { id, name })) => {
-                let is_renamed = self.by_id(id).is_some_and(|topic| topic.name != name);
-                let displaced = self.hidden_by_name(&name).filter(|&other| other != id);
-                [Some(id).filter(|id| is_renamed && has_offsets(id)), displaced]
+        let ids = match change {
+            Record::DeleteTopic { id } => [Some(*id).filter(has_offsets), None],
+            Record::CreateTopic { name, .. } => [self.hidden_by_name(name), None],
+            Record::Storage(StorageChange::CreateRestored(topic)) => [self.hidden_by_name(&topic.name), None],
+            Record::Storage(StorageChange::Reveal { id, name }) => {
+                let is_renamed = self.by_id(*id).is_some_and(|topic| topic.name != *name);
+                let displaced = self.hidden_by_name(name).filter(|other| other != id);
+                [Some(*id).filter(|id| is_renamed && has_offsets(id)), displaced]
             }
             _ => [None, None],
         };
@@ -81,39 +81,39 @@ impl Catalog {
 }
 
 /// Returns the change that deletes a topic. `trash_at` is the current time, or `None` if the trash is not to be used.
-pub(crate) fn deletion(catalog: &Catalog, topic: &Topic, trash_at: Option<TimestampMs>) -> Change {
+pub(crate) fn deletion(catalog: &Catalog, topic: &Topic, trash_at: Option<TimestampMs>) -> Record {
     // Under another name, the gateway's keys would lose their protection.
     let Some(now) = trash_at.filter(|_| topic.name != KEYS_TOPIC) else {
-        return Change::DeleteTopic { id: topic.id };
+        return Record::DeleteTopic { id: topic.id };
     };
     // The times order the topics of one name, even if the clock was set back.
     let earlier = catalog.trashed().filter(|(_, other)| other.name == topic.name);
     let at = earlier.map(|(at, _)| TimestampMs(at.get().saturating_add(1))).fold(now, TimestampMs::max);
-    StorageChange::Trash { id: topic.id, at }.into_change()
+    Record::Storage(StorageChange::Trash { id: topic.id, at })
 }
 
 pub(super) fn undelete(
     catalog: &Catalog,
     id: TopicId,
     name: String,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     if catalog.by_name(&name).is_some_and(|topic| topic.id == id) {
         return Ok((Decided::Topic(id), None));
     }
     catalog.trashed_at(id).ok_or_else(not_in_trash)?;
     check_free(catalog, &name)?;
-    Ok((Decided::Topic(id), Some(StorageChange::Reveal { id, name }.into_change())))
+    Ok((Decided::Topic(id), Some(Record::Storage(StorageChange::Reveal { id, name }))))
 }
 
 pub(super) fn purge(
     catalog: &Catalog,
     id: TopicId,
     at: TimestampMs,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     match catalog.by_id(id) {
         None => Ok((Decided::Deleted(id), None)),
         Some(_) if catalog.trashed_at(id) == Some(at) => {
-            Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id })))
+            Ok((Decided::Deleted(id), Some(Record::DeleteTopic { id })))
         }
         Some(_) => Err(not_in_trash()),
     }

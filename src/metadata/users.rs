@@ -6,7 +6,7 @@ use ringmain_access::users::{AlterUser, NAME_BYTES_MAX, USERS_MAX, User, is_name
 use ringmain_shard::reason::Reason;
 use ringmain_wire::scram::Mechanism;
 
-use super::catalog::{Catalog, Change};
+use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
 use super::level::Level;
 
@@ -21,7 +21,7 @@ pub(super) fn alter(
     catalog: &Catalog,
     request: &AlterUser,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: String| Err(Refusal { reason, message });
     let (name, users) = (&request.name, catalog.users());
     if level < Level::USERS {
@@ -71,7 +71,7 @@ pub(super) fn alter(
     }
     warn_of_side_effects(catalog, request, &user);
     let secret = users.secret_with(&request.chance);
-    Ok((Decided::Valid, Some(Change::SetUser { name: name.clone(), user, secret })))
+    Ok((Decided::Valid, Some(Record::SetUser { name: name.clone(), user, secret })))
 }
 
 /// Logs the side effects of a change. Kafka's protocol has no way to report them to the client.
@@ -115,7 +115,7 @@ mod tests {
                 alter(&catalog, request, Level::USERS).map_err(|refusal| refusal.reason)?;
             assert_eq!(decided, Decided::Valid);
             if let Some(change) = &change {
-                catalog.apply(&Change::decode(&change.encode()).unwrap());
+                catalog.apply(&Record::decode(&change.encode()).unwrap());
             }
             Ok(change.is_some())
         };
@@ -136,7 +136,7 @@ mod tests {
     #[test]
     fn the_last_who_may_do_everything_goes_last() {
         let mut catalog = Catalog::default();
-        let set = |name: &str, is_super| Change::SetUser {
+        let set = |name: &str, is_super| Record::SetUser {
             name: name.to_owned(),
             user: User {
                 is_super,

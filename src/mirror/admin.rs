@@ -200,6 +200,7 @@ impl Service<'_> {
             replication_factor: 0,
             configs: vec![ConfigEntry { key: ENCRYPTION.to_owned(), value: "on".to_owned() }],
             validate_only: true,
+            assignment: None,
         };
         self.host.submit(Command::Create(request)).await
     }

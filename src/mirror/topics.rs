@@ -196,7 +196,7 @@ impl Service<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::{Catalog, Change};
+    use ringmain_metadata::catalog::{Catalog, Record};
 
     use super::*;
 
@@ -208,7 +208,14 @@ mod tests {
         {
             let (mut catalog, id, name) = (Catalog::default(), TopicId([1; 16]), "orders".to_owned());
             let configs = entries(local);
-            catalog.apply(&Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs });
+            catalog.apply(&Record::CreateTopic {
+                id,
+                name,
+                partitions: 1,
+                replication_factor: 1,
+                configs,
+                assignment: None,
+            });
             source.extend(one("retention.ms", "7"));
             let Some(Command::Alter(change)) = alter(catalog.by_id(id).unwrap(), source) else {
                 panic!("no change")

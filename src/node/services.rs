@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::Refusal;
 use ringmain_peer::{Kind, Peer, encode};
 use ringmain_service::port::{CatalogUpdate, Event, LocalRecords, Request, Role, Sender};
@@ -85,7 +85,7 @@ impl Services {
 }
 
 /// Handles a change that the catalog has applied.
-pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
+pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
     state.service_port().inspect(|port| port.update_catalog(|| CatalogUpdate::Apply(change.clone())));
     tier::handle_change(state, change);
 }

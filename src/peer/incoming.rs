@@ -214,12 +214,17 @@ impl Data<'_> {
 impl Arrived<'_> {
     /// Returns the next complete frame. Kinds that this version does not know are skipped.
     pub fn next_frame(&mut self) -> Option<PeerFrame<'_>> {
+        self.next_frame_if(|_| true)
+    }
+
+    /// Returns the next complete frame of a kind that is `wanted`, and skips the others.
+    pub fn next_frame_if(&mut self, wanted: impl Fn(Kind) -> bool) -> Option<PeerFrame<'_>> {
         let from = self.from?;
         loop {
             let (data, consumed, error) = (&self.data, &mut self.consumed, &mut self.error);
             let Frame { header, body, payload } = split(data, consumed, error, FRAME_BYTES_MAX_DEFAULT)?;
             match Kind::from_number(header.api) {
-                Some(kind) if !kind.is_greeting() => {
+                Some(kind) if !kind.is_greeting() && wanted(kind) => {
                     let owned_buffer =
                         if let Data::Owned(owned_buffer) = data { Some(owned_buffer) } else { None };
                     return Some(PeerFrame { from, kind, body, payload, owned_buffer });

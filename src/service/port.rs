@@ -5,7 +5,7 @@
 use bytes::Bytes;
 pub use futures_channel::oneshot::Sender;
 use ringmain_coordinators::groups::{Answer, CommitOffsets};
-use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::controller::{Command, Decision, Refusal};
 use ringmain_metadata::level::Level;
 use ringmain_shard::encryption::Keyring;
@@ -65,7 +65,7 @@ pub enum Event {
 /// A change of the catalog, from shard 0.
 #[derive(Debug)]
 pub enum CatalogUpdate {
-    Apply(Change),
+    Apply(Record),
     Replace(Box<Catalog>),
 }
 

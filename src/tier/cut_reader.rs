@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use ringmain_metadata::catalog::{Catalog, Change};
-use ringmain_wire::batch::{Batches, Record, RecordReader};
+use ringmain_metadata::catalog::{Catalog, Record};
+use ringmain_wire::batch::{Batches, Record as BatchRecord, RecordReader};
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId};
 
 use crate::cut::{Cut, Entry, Location};
@@ -104,7 +104,7 @@ async fn visit(
     remote: &Remote,
     cut: &Cut,
     id: PartitionId,
-    mut visit: impl FnMut(Record<'_>) -> Result<()>,
+    mut visit: impl FnMut(BatchRecord<'_>) -> Result<()>,
 ) -> Result<()> {
     let Some(entry) = cut.entry(id) else { return Ok(()) };
     let unusable =
@@ -129,14 +129,14 @@ async fn visit(
 }
 
 /// Replays the metadata log of a cut. Also returns its changes to users, ACLs and quotas.
-pub(crate) async fn read_metadata(remote: &Remote, cut: &Cut) -> Result<(Catalog, Vec<Change>)> {
+pub(crate) async fn read_metadata(remote: &Remote, cut: &Cut) -> Result<(Catalog, Vec<Record>)> {
     let (mut catalog, mut access) = (Catalog::default(), Vec::new());
     visit(remote, cut, PartitionId::METADATA, |record| {
-        let change = Change::decode(record.value.unwrap_or_default());
+        let change = Record::decode(record.value.unwrap_or_default());
         let change = change.map_err(|error| Error::Invalid(format!("the backup holds {error}")))?;
         catalog.apply(&change);
         access.extend(
-            matches!(change, Change::SetUser { .. } | Change::AlterAcls(_) | Change::AlterQuota(_))
+            matches!(change, Record::SetUser { .. } | Record::AlterAcls(_) | Record::AlterQuota(_))
                 .then_some(change),
         );
         Ok(())

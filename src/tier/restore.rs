@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
-use ringmain_metadata::catalog::{Change, Topic};
+use ringmain_metadata::catalog::{Record, Topic};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
@@ -109,7 +109,7 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
     topics.sort_by_key(|topic| topic.name == OFFSETS_TOPIC);
     let time = cut::format_time(cut.at);
     tracing::info!("restoring {} topics from the backup of {time} in {}", topics.len(), source.bucket.url());
-    let producers = Change::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) };
+    let producers = Record::ProducerIds { next: ProducerId(catalog.producer_next().get() + PRODUCER_ID_GAP) };
     for change in access.iter().chain([&producers]) {
         service.submit(StorageChange::Replay(change.encode())).await?;
     }

@@ -11,7 +11,7 @@ use futures_channel::mpsc::{UnboundedReceiver, unbounded};
 use futures_channel::oneshot;
 use futures_util::future::{LocalBoxFuture, pending, select, select_all};
 use futures_util::{FutureExt, StreamExt};
-use ringmain_metadata::controller::{Decided, Refusal};
+use ringmain_metadata::controller::{Command, Decided, Refusal};
 use ringmain_metadata::storage::StorageChange;
 use ringmain_service::Node;
 use ringmain_service::rpc::{self, Rpc, encode};
@@ -260,7 +260,7 @@ impl Service {
 
     /// Has the controller decide on a change. When this returns, the catalog has it.
     pub(crate) async fn submit(&self, change: StorageChange) -> Result<Decided> {
-        self.node.submit(change.into_command()).await.map_err(|Refusal { reason, message }| match reason {
+        self.node.submit(Command::Storage(change)).await.map_err(|Refusal { reason, message }| match reason {
             Reason::TopicExists | Reason::InvalidTopicName | Reason::InvalidRequest => {
                 Error::Invalid(message)
             }

@@ -3,8 +3,9 @@
 use clap::Args;
 use ringmain_admin::documents::{DeletedDocument, TopicDocument, durability};
 use ringmain_client::{Client, ClientError};
+use ringmain_metadata::codec::assignment;
 use ringmain_metadata::controller::PARTITIONS_MAX;
-use ringmain_metadata::layout::assignment::{self, Assignment};
+use ringmain_metadata::layout::assignment::Assignment;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::messages::{AlterTopicRequest, CreateTopicRequest, TopicDescription};
 
@@ -92,7 +93,7 @@ pub(super) fn create(arguments: CreateArguments, format: Format) -> Result<(), F
         arguments;
     let assigned = replica_assignment.as_ref();
     let configs =
-        config.into_iter().map(Setting::into_entry).chain(assigned.map(Assignment::to_entry)).collect();
+        config.into_iter().map(Setting::into_entry).chain(assigned.map(assignment::to_setting)).collect();
     let partitions = assigned.map_or(partitions, Assignment::partitions);
     // Zero selects the cluster's default.
     let replication_factor = replication_factor.unwrap_or(0);

@@ -1,11 +1,10 @@
-//! Reads and validates the replica assignments in commands.
+//! Validates the replica assignments in commands.
 
 use ringmain_shard::reason::Reason;
-use ringmain_wire::native::messages::ConfigEntry;
 
-use super::{AddPartitions, Refusal};
+use super::Refusal;
 use crate::catalog::{Catalog, Topic};
-use crate::layout::assignment::{Assignment, AssignmentError, KEY, REPLICAS_MAX};
+use crate::layout::assignment::{Assignment, AssignmentError, REPLICAS_MAX};
 use crate::level::Level;
 
 impl From<AssignmentError> for Refusal {
@@ -28,7 +27,7 @@ impl From<AssignmentError> for Refusal {
     }
 }
 
-fn invalid(problem: &str) -> Refusal {
+pub(crate) fn invalid(problem: &str) -> Refusal {
     Refusal {
         reason: Reason::InvalidPartitions,
         message: format!("the replica assignment is refused: {problem}"),
@@ -36,15 +35,6 @@ fn invalid(problem: &str) -> Refusal {
 }
 
 impl Assignment {
-    /// Removes the assignment from the settings of a new topic.
-    ///
-    /// # Errors
-    /// Returns an error if it is malformed.
-    pub fn take(configs: &mut Vec<ConfigEntry>) -> Result<Option<Self>, Refusal> {
-        let entry = configs.extract_if(.., |entry| entry.key == KEY).last();
-        entry.map(|entry| entry.value.parse().map_err(invalid)).transpose()
-    }
-
     /// Validates the assignment on the controller, whose cluster reads `level`.
     pub(crate) fn decide(
         &self,
@@ -57,25 +47,5 @@ impl Assignment {
             return Err(AssignmentError::Unsupported.into());
         }
         Ok(self.check(catalog, None, topic, total)?)
-    }
-}
-
-#[doc(hidden)]
-impl AddPartitions {
-    /// Creates a command, with the assignment of the new partitions if there is one.
-    pub fn new(topic: &str, partitions: u32, assignment: Option<&Assignment>) -> Self {
-        Self {
-            name: assignment.map_or_else(|| topic.to_owned(), |assignment| format!("{topic}/{assignment}")),
-            partitions,
-        }
-    }
-
-    /// Returns the topic's name.
-    pub fn topic(&self) -> &str {
-        self.name.split_once('/').map_or(&self.name, |(topic, _)| topic)
-    }
-
-    pub(crate) fn assignment(&self) -> Result<Option<Assignment>, Refusal> {
-        self.name.split_once('/').map(|(_, text)| text.parse().map_err(invalid)).transpose()
     }
 }

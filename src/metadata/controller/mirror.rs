@@ -6,7 +6,7 @@ use ringmain_wire::native::mirror::{MirrorSpec, TopicState};
 
 use super::storage::check_free;
 use super::{Command, Decided, Refusal, check_partitions};
-use crate::catalog::{Catalog, Change};
+use crate::catalog::{Catalog, Record};
 use crate::config::READ_ONLY;
 use crate::mirror::{MirrorChange, Mirrors, unknown_mirror};
 use crate::storage::StorageChange;
@@ -14,12 +14,12 @@ use crate::storage::StorageChange;
 impl MirrorChange {
     /// Wraps the change as a request to the controller.
     pub fn into_command(self) -> Command {
-        StorageChange::Mirror(Box::new(self)).into_command()
+        Command::Storage(StorageChange::Mirror(Box::new(self)))
     }
 }
 
 /// Decides on a change. Its sender may have had older metadata.
-pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided, Option<Change>), Refusal> {
+pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |message: String| Err(Refusal { reason: Reason::InvalidRequest, message });
     let Mirrors { by_name, topics } = catalog.mirrors();
     let is_in = |id: &TopicId, state| topics.get(id).is_some_and(|topic| topic.state == state);
@@ -58,7 +58,7 @@ pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided
         &MirrorChange::AddPartitions(id, partitions) => {
             check_partitions(partitions)?;
             let change =
-                is_in(&id, TopicState::Mirroring).then_some(Change::AddPartitions { id, partitions });
+                is_in(&id, TopicState::Mirroring).then_some(Record::AddPartitions { id, partitions });
             return Ok((Decided::Valid, change));
         }
         MirrorChange::Stop(id, _) => {
@@ -73,5 +73,5 @@ pub(crate) fn decide(catalog: &Catalog, change: MirrorChange) -> Result<(Decided
             by_name.contains_key(mirror) || return refuse(unknown_mirror(mirror))
         }
     };
-    Ok((Decided::Valid, is_needed.then(|| StorageChange::Mirror(Box::new(change)).into_change())))
+    Ok((Decided::Valid, is_needed.then(|| Record::Storage(StorageChange::Mirror(Box::new(change))))))
 }

@@ -2,30 +2,10 @@
 
 use ringmain_shard::reason::Reason;
 
-use super::{AlterTopic, Command, Decided, Refusal};
-use crate::catalog::{Catalog, Change};
+use super::{Decided, Refusal};
+use crate::catalog::{Catalog, Record};
 use crate::level::Level;
-use crate::runtime_settings::{RUNTIME_SETTINGS, Update};
-
-/// The name in the command, which no topic can have.
-const COMMAND_NAME: &str = "/settings";
-
-/// Returns the command for these updates. Requests about topics cannot imitate it: they set `replaces_all` only for an existing topic.
-pub fn command(updates: &[Update]) -> Command {
-    let set = updates.iter().map(Update::encode).collect();
-    Command::Alter(AlterTopic {
-        name: COMMAND_NAME.to_owned(),
-        set,
-        replaces_all: true,
-        ..AlterTopic::default()
-    })
-}
-
-/// The inverse of [`command`]; `None` for any other command.
-pub fn updates(command: &Command) -> Option<Vec<Update>> {
-    let Command::Alter(AlterTopic { name, set, replaces_all: true, .. }) = command else { return None };
-    (name == COMMAND_NAME).then(|| set.iter().map(Update::decode).collect())?
-}
+use crate::runtime_settings::Update;
 
 /// Returns the error for a cluster in which some node would ignore overrides.
 pub fn too_early() -> Refusal {
@@ -37,17 +17,14 @@ pub(crate) fn decide(
     catalog: &Catalog,
     updates: &[Update],
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     if level < Level::SETTINGS && updates.iter().any(|update| update.value.is_some()) {
         return Err(too_early());
     }
     let is_new =
         |update: &&Update| catalog.overrides().get(update.setting, update.node) != update.value.as_deref();
-    let configs: Vec<_> = updates.iter().filter(is_new).map(Update::encode).collect();
-    Ok((
-        Decided::Valid,
-        (!configs.is_empty()).then_some(Change::AlterTopic { id: RUNTIME_SETTINGS, configs }),
-    ))
+    let updates: Vec<_> = updates.iter().filter(is_new).cloned().collect();
+    Ok((Decided::Valid, (!updates.is_empty()).then_some(Record::Settings(updates))))
 }
 
 #[cfg(test)]
@@ -65,9 +42,9 @@ mod tests {
         node: Option<u32>,
         value: Option<&str>,
     ) -> Result<bool, Refusal> {
-        let command = command(&[Update::new(node.map(NodeId), "log.level", value).unwrap()]);
-        let (_, change) = decide(catalog, &updates(&command).unwrap(), level)?;
-        Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
+        let update = Update::new(node.map(NodeId), "log.level", value).unwrap();
+        let (_, change) = decide(catalog, &[update], level)?;
+        Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
     }
 
     #[test]
@@ -81,7 +58,7 @@ mod tests {
             })
         };
         assert_eq!(levels(catalog), ["warn", "debug"]);
-        catalog.apply(&Change::Layout(LayoutChange::Forget(NodeId(2))));
+        catalog.apply(&Record::Layout(LayoutChange::Forget(NodeId(2))));
         assert_eq!(levels(catalog), ["warn", "warn"]);
     }
 

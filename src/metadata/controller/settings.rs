@@ -9,7 +9,7 @@ use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::ListChange;
 
 use super::{AlterTopic, Decided, Refusal, known};
-use crate::catalog::{Catalog, Change, Topic};
+use crate::catalog::{Catalog, Record, Topic};
 use crate::config::{self, SettingsInForce};
 use crate::group_settings::find_stored;
 use crate::level::Level;
@@ -24,7 +24,7 @@ pub(super) fn alter(
     catalog: &Catalog,
     request: &AlterTopic,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let topic = known(catalog, &request.name)?;
     let configs = altered(topic, request)?;
     check_queues_level(&topic.name, &request.set, level)?;

@@ -5,34 +5,15 @@ use std::collections::BTreeMap;
 use ringmain_shard::reason::Reason;
 use ringmain_wire::ids::TopicId;
 
-use crate::catalog::{Catalog, Change};
+use crate::catalog::{Catalog, Record};
 use crate::config::{SettingsInForce, has_encryption};
-use crate::controller::{AlterTopic, Command, Decided, Refusal, check_name, nodes};
+use crate::controller::{Decided, Refusal, check_name, nodes};
 use crate::level::Level;
 use crate::mirror::MirrorChange;
-use crate::storage::{ClusterRestore, StartUpdate, StorageChange, payload};
+use crate::storage::{ClusterRestore, StartUpdate, StorageChange};
 use crate::trash;
-use ringmain_wire::native::frame;
-
-/// The topic name of a [`Command`] that carries a [`StorageChange`]. No topic can have it.
-const STORAGE_COMMAND: &str = "/storage";
 
 impl StorageChange {
-    /// Wraps the change as a request to the controller.
-    pub fn into_command(self) -> Command {
-        Command::Alter(AlterTopic {
-            name: STORAGE_COMMAND.to_owned(),
-            set: self.wrap(),
-            ..AlterTopic::default()
-        })
-    }
-
-    /// The inverse of [`into_command`](Self::into_command).
-    pub fn of_command(command: &Command) -> Option<Self> {
-        let Command::Alter(AlterTopic { name, set, .. }) = command else { return None };
-        (name == STORAGE_COMMAND).then(|| frame::decode(&payload(set)).ok())?
-    }
-
     /// Returns whether the change creates an encrypted topic, for a restore or a mirror.
     pub(crate) fn creates_encrypted_topic(&self) -> bool {
         match self {
@@ -49,7 +30,7 @@ pub(crate) fn decide(
     catalog: &Catalog,
     change: StorageChange,
     level: Level,
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let refuse = |reason, message: &str| Err(Refusal { reason, message: message.to_owned() });
     let storage = catalog.storage();
     let needed = if change.creates_encrypted_topic() { Level::SECURITY } else { Level::STORAGE };
@@ -64,24 +45,24 @@ pub(crate) fn decide(
         StorageChange::Purge(id) if !storage.hidden.contains_key(&id) => {
             return refuse(Reason::InvalidRequest, "the topic is in use");
         }
-        StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Change::DeleteTopic { id }))),
+        StorageChange::Purge(id) => return Ok((Decided::Deleted(id), Some(Record::DeleteTopic { id }))),
         _ if level < needed => {
             let message =
                 "not every node has reported that it supports this; start all nodes with a release that does";
             return refuse(Reason::Unsupported, message);
         }
-        StorageChange::Trash { id, .. } => return Ok((Decided::Deleted(id), Some(change.into_change()))),
+        StorageChange::Trash { id, .. } => return Ok((Decided::Deleted(id), Some(Record::Storage(change)))),
         StorageChange::Reveal { id, .. } if !storage.hidden.contains_key(&id) => {
             return Ok((Decided::Topic(id), None));
         }
         StorageChange::Reveal { id, ref name } => {
             check_free(catalog, name)?;
-            return Ok((Decided::Topic(id), Some(change.into_change())));
+            return Ok((Decided::Topic(id), Some(Record::Storage(change))));
         }
         StorageChange::Mirror(change) => return super::mirror::decide(catalog, *change),
         StorageChange::SetStarts(mut updates) => {
             updates.retain(|update| is_current(catalog, update));
-            (!updates.is_empty()).then(|| StorageChange::SetStarts(updates).into_change())
+            (!updates.is_empty()).then(|| Record::Storage(StorageChange::SetStarts(updates)))
         }
         StorageChange::BeginRestore(_) if storage.restore != ClusterRestore::None => None,
         StorageChange::BeginRestore(_) if catalog.stored_topics().next().is_some() => {
@@ -94,19 +75,19 @@ pub(crate) fn decide(
         StorageChange::CreateRestored(mut topic) => {
             check_free(catalog, &topic.name)?;
             topic.replication_factor = topic.replication_factor.min(nodes(catalog));
-            Some(StorageChange::CreateRestored(topic).into_change())
+            Some(Record::Storage(StorageChange::CreateRestored(topic)))
         }
-        StorageChange::Replay(encoded) => match Change::decode(&encoded) {
+        StorageChange::Replay(encoded) => match Record::decode(&encoded) {
             Ok(
-                change @ (Change::SetUser { .. }
-                | Change::AlterAcls(_)
-                | Change::AlterQuota(_)
-                | Change::ProducerIds { .. }),
+                change @ (Record::SetUser { .. }
+                | Record::AlterAcls(_)
+                | Record::AlterQuota(_)
+                | Record::ProducerIds { .. }),
             ) if matches!(storage.restore, ClusterRestore::Running(_)) => Some(change),
             _ => return refuse(Reason::InvalidRequest, "this change is not part of a running restore"),
         },
         StorageChange::Claim { .. } | StorageChange::BeginRestore(_) | StorageChange::EndRestore => {
-            Some(change.into_change())
+            Some(Record::Storage(change))
         }
     };
     Ok((Decided::Valid, change))

@@ -1,26 +1,14 @@
 //! Manual replica assignments for new partitions.
-//!
-//! Commands and changes are public and cannot gain fields, so an assignment travels as text, in the syntax of `kafka-topics`:
-//!
-//! - For a new topic, it is the setting [`KEY`] of the command and of the change. The catalog does not keep that setting.
-//! - For added partitions, it follows the topic's name in the command, after a slash. The change has a reserved topic id.
-//!
-//! An older controller rejects both commands, as an unknown setting or an unknown topic.
 
 use core::fmt;
 use core::str::FromStr;
 
 use ringmain_wire::ids::{NodeId, PartitionIndex, TopicId};
-use ringmain_wire::native::messages::ConfigEntry;
 
 use super::deciding::MoveError;
 use super::placements::ReplicaLists;
-use crate::catalog::{Catalog, Change, PartitionChanges, Topic};
+use crate::catalog::{Catalog, PartitionChanges, Topic};
 
-/// The key of the setting that holds a new topic's assignment.
-pub const KEY: &str = "replica.assignment";
-/// A reserved topic id. Its one setting has a topic's name as the key, and the assignment of the partitions to add as the value.
-pub(crate) const ADD_ASSIGNED: TopicId = TopicId([0xf9; 16]);
 /// The most replicas in one assignment, which has to fit into a metadata record.
 pub(crate) const REPLICAS_MAX: usize = 50_000;
 
@@ -69,11 +57,6 @@ impl fmt::Display for Assignment {
 }
 
 impl Assignment {
-    /// Returns the setting that gives a new topic this assignment.
-    pub fn to_entry(&self) -> ConfigEntry {
-        ConfigEntry { key: KEY.to_owned(), value: self.to_string() }
-    }
-
     /// Returns the number of partitions.
     pub fn partitions(&self) -> u32 {
         u32::try_from(self.0.len()).unwrap_or(u32::MAX)
@@ -123,29 +106,13 @@ impl Assignment {
         }
         Ok(())
     }
-
-    /// Returns the change that adds these partitions to a topic.
-    pub(crate) fn add_to(&self, topic: &Topic) -> Change {
-        Change::AlterTopic {
-            id: ADD_ASSIGNED,
-            configs: vec![ConfigEntry { key: topic.name.clone(), value: self.to_string() }],
-        }
-    }
-}
-
-/// Returns whether the settings of a new topic include an assignment.
-pub(crate) fn is_in(configs: &[ConfigEntry]) -> bool {
-    configs.iter().any(|entry| entry.key == KEY)
 }
 
 impl Catalog {
-    /// If `change` adds assigned partitions, returns the topic, its new number of partitions, and the assignment.
-    #[doc(hidden)]
-    pub fn assigned_addition(&self, change: &Change) -> Option<(TopicId, u32, Assignment)> {
-        let Change::AlterTopic { id: ADD_ASSIGNED, configs } = change else { return None };
-        let ConfigEntry { key, value } = configs.first()?;
-        let (topic, assignment) = (self.by_name(key)?, value.parse::<Assignment>().ok()?);
-        Some((topic.id, topic.partitions.checked_add(assignment.partitions())?, assignment))
+    /// Returns the topic with this name, and the number of partitions that it has once those of `assignment` are added.
+    pub fn grown_by(&self, topic: &str, assignment: &Assignment) -> Option<(TopicId, u32)> {
+        let topic = self.by_name(topic)?;
+        Some((topic.id, topic.partitions.checked_add(assignment.partitions())?))
     }
 
     /// Raises a topic's number of partitions.

@@ -7,7 +7,7 @@ use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::plural::counted;
 
 use super::{LayoutChange, Move, Site, Step};
-use crate::catalog::{Catalog, Change};
+use crate::catalog::{Catalog, Record};
 use crate::decision::{Decided, Refusal};
 
 /// The maximum number of members. Every shard communicates with every shard of every other node.
@@ -129,7 +129,7 @@ pub(crate) fn decide(
     catalog: &Catalog,
     requested: LayoutChange,
     outdated: &[NodeId],
-) -> Result<(Decided, Option<Change>), Refusal> {
+) -> Result<(Decided, Option<Record>), Refusal> {
     let change = match requested {
         LayoutChange::Admit { node, disk, site, at } => admit(catalog, node, disk, &site)?
             .map(|node| LayoutChange::Admit { node: Some(node), disk, site, at }),
@@ -167,7 +167,7 @@ pub(crate) fn decide(
         |node: &NodeId| matches!(&change, Some(LayoutChange::Leave { node: leaving, .. }) if leaving == node);
     match outdated.iter().find(|node| !leaves(node)).filter(|_| change.is_some() && !catalog.has_layout()) {
         Some(&node) => Err(too_early(node)),
-        None => Ok((Decided::Valid, change.map(Change::Layout))),
+        None => Ok((Decided::Valid, change.map(Record::Layout))),
     }
 }
 

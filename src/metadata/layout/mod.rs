@@ -59,7 +59,7 @@ pub struct Layout {
     /// The number of partitions placed so far, so that each topic continues the rotation where the previous one ended.
     placed: u64,
     recoveries: Vec<Recovery>,
-    availability: Availability,
+    pub(crate) availability: Availability,
 }
 
 impl Layout {

@@ -5,7 +5,7 @@ use ringmain_wire::ids::{LeaderEpoch, PartitionIndex, TopicId};
 use super::deciding::decide;
 use super::planning::{plan, unplanned};
 use super::*;
-use crate::catalog::Change;
+use crate::catalog::Record;
 
 const ORDERS: TopicId = TopicId([1; 16]);
 const FIRST: PartitionId = PartitionId::new(ORDERS, PartitionIndex(0));
@@ -16,12 +16,19 @@ fn nodes(numbers: &[u32]) -> Vec<NodeId> {
 
 fn create(catalog: &mut Catalog, id: TopicId, partitions: u32, replication_factor: u16) {
     let name = format!("topic-{}", id.0[0]);
-    catalog.apply(&Change::CreateTopic { id, name, partitions, replication_factor, configs: Vec::new() });
+    catalog.apply(&Record::CreateTopic {
+        id,
+        name,
+        partitions,
+        replication_factor,
+        configs: Vec::new(),
+        assignment: None,
+    });
 }
 
 fn found(catalog: &mut Catalog, count: u32) {
     let members = (1..=count).map(|node| ReplicaId { node: NodeId(node), copy: u64::from(node) << 32 });
-    catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members: members.collect() });
+    catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members: members.collect() });
 }
 
 /// Creates a catalog with `count` nodes and one partition on the first three.
@@ -35,7 +42,7 @@ fn cluster(count: u32) -> Catalog {
 /// Decides and applies a layout change. Returns whether anything was logged, or the reason for refusing it.
 fn ask(catalog: &mut Catalog, action: LayoutChange) -> Result<bool, String> {
     let (_, change) = decide(catalog, action, &[]).map_err(|refusal| refusal.message)?;
-    Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
+    Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
 }
 
 fn admission(disk: u64) -> LayoutChange {
@@ -247,7 +254,7 @@ fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
     ask(&mut catalog, admission(40)).unwrap();
     let id = TopicId([2; 16]);
     create(&mut catalog, id, 1, 3);
-    catalog.apply(&Change::AddPartitions { id, partitions: 3 });
+    catalog.apply(&Record::AddPartitions { id, partitions: 3 });
     create(&mut catalog, TopicId([3; 16]), 1, 3);
     let leaders: Vec<NodeId> = catalog.partitions().map(|id| catalog.target(id)[0]).collect();
     assert_eq!(leaders, nodes(&[1, 2, 3, 4, 1]));
@@ -256,11 +263,11 @@ fn small_topics_and_added_partitions_take_the_nodes_in_turns() {
 #[test]
 fn new_and_added_partitions_avoid_the_nodes_that_were_unavailable_when_they_were_created() {
     let mut catalog = cluster(4);
-    let mut log = |change: Change| catalog.apply(&Change::decode(&change.encode()).unwrap());
-    log(availability::unavailable(&nodes(&[2])));
-    log(Change::AddPartitions { id: ORDERS, partitions: 4 });
-    log(availability::unavailable(&[]));
-    log(Change::AddPartitions { id: ORDERS, partitions: 5 });
+    let mut log = |change: Record| catalog.apply(&Record::decode(&change.encode()).unwrap());
+    log(Record::Unavailable(nodes(&[2]).to_vec()));
+    log(Record::AddPartitions { id: ORDERS, partitions: 4 });
+    log(Record::Unavailable(vec![]));
+    log(Record::AddPartitions { id: ORDERS, partitions: 5 });
     let placed: Vec<Vec<NodeId>> = catalog.partitions().map(|id| catalog.target(id)).collect();
     assert_eq!(placed, [[1, 2, 3], [3, 4, 1], [4, 1, 3], [1, 3, 4], [1, 2, 3]].map(|row| nodes(&row)));
     assert_eq!(catalog.level(), Level::SAFEGUARDS, "an older release would place them elsewhere");
@@ -269,8 +276,8 @@ fn new_and_added_partitions_avoid_the_nodes_that_were_unavailable_when_they_were
 #[test]
 fn protocol_versions_are_recorded_compatibly_and_removed_with_their_nodes() {
     let mut catalog = cluster(4);
-    let record = availability::protocols(&[(NodeId(1), 12), (NodeId(4), 13)]);
-    catalog.apply(&Change::decode(&record.encode()).unwrap());
+    let record = Record::Protocols(vec![(NodeId(1), 12), (NodeId(4), 13)]);
+    catalog.apply(&Record::decode(&record.encode()).unwrap());
     let recorded = |catalog: &Catalog| [1, 2, 4].map(|node| catalog.recorded_protocol(NodeId(node)));
     assert_eq!((recorded(&catalog), catalog.level()), ([12, 0, 13], Level::FIRST));
     leave(&mut catalog, 4).unwrap();

@@ -6,13 +6,14 @@ fn id(number: u16) -> TopicId {
     TopicId(id)
 }
 
-fn creation(number: u16, name: &str, partitions: u32) -> Change {
-    Change::CreateTopic {
+fn creation(number: u16, name: &str, partitions: u32) -> Record {
+    Record::CreateTopic {
         id: id(number),
         name: name.to_owned(),
         partitions,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     }
 }
 
@@ -72,10 +73,10 @@ fn offsets_belong_to_the_last_topic_of_a_name() {
     let losing =
         |change| catalog.topics_losing_offsets(&change).iter().map(|topic| topic.id).collect::<Vec<_>>();
     let reveal =
-        |number, name: &str| StorageChange::Reveal { id: id(number), name: name.to_owned() }.into_change();
+        |number, name: &str| Record::Storage(StorageChange::Reveal { id: id(number), name: name.to_owned() });
     assert_eq!(losing(creation(2, "orders", 1)), [id(0)]);
-    assert_eq!(losing(Change::DeleteTopic { id: id(0) }), [id(0)]);
-    assert_eq!(losing(Change::DeleteTopic { id: id(1) }), []);
+    assert_eq!(losing(Record::DeleteTopic { id: id(0) }), [id(0)]);
+    assert_eq!(losing(Record::DeleteTopic { id: id(1) }), []);
     assert_eq!(losing(reveal(0, "orders")), []);
     assert_eq!(losing(reveal(0, "other")), [id(0)]);
     assert_eq!(losing(reveal(1, "orders")), [id(0)]);

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use ringmain_access::login::{Demand, Logins};
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
@@ -104,7 +105,7 @@ impl ShardHost {
         let members: Vec<NodeId> = self.state.catalog.members().iter().map(|member| member.node).collect();
         let updated = self.state.catalog.auth().updated(&members, reported);
         if updated != *self.state.catalog.auth() {
-            self.state.log_automatic_change(&updated.change());
+            self.state.log_automatic_change(&Record::Auth(updated));
         }
     }
 

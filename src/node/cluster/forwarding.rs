@@ -10,14 +10,14 @@ use bytes::Bytes;
 use ringmain_access::permissions::AlterAcls;
 use ringmain_access::quotas::AlterQuota;
 use ringmain_access::users::AlterUser;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
+use ringmain_metadata::codec::command::Forwarded;
 use ringmain_metadata::controller::{
-    AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Origin, Refusal,
-    outcome_unknown, overrides,
+    Command, Decided, Decision, Origin, Refusal, outcome_unknown, overrides,
 };
 use ringmain_metadata::layout::deciding;
 use ringmain_metadata::level::Level;
-use ringmain_metadata::{quotas, users};
+use ringmain_metadata::{codec, quotas, users};
 use ringmain_peer::{Kind, Peer, PeerFrame, Unsent, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Isolation;
@@ -28,7 +28,7 @@ use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{
     Decide, DecideAcls, DecideLayout, DecideQuota, DecideUser, DecidedOn, FindOn, FoundOn, LAYOUT_VERSION,
-    Outcome, ProduceOn, ProducedOn, Question, Sought,
+    Outcome, ProduceOn, ProducedOn, Sought,
 };
 
 use super::metadata::Decided as DecidedThere;
@@ -202,7 +202,7 @@ impl ShardHost {
             return self.send_decision(origin, Err(quotas::too_early()), effects);
         }
         let (Some(cluster), Some(links)) = (&mut self.state.cluster, &mut self.state.links) else { return };
-        if overrides::updates(&command).is_some() && links.version(to.node) < Level::SETTINGS.protocol() {
+        if matches!(command, Command::Settings(_)) && links.version(to.node) < Level::SETTINGS.protocol() {
             return self.send_decision(origin, Err(overrides::too_early()), effects);
         }
         if matches!(command, Command::Layout(_)) && links.version(to.node) < LAYOUT_VERSION {
@@ -211,6 +211,10 @@ impl ShardHost {
         let request = cluster.remote.next_number();
         let due = cluster.now + FORWARDING_TIMEOUT;
         let sent = RemoteRequest::Decide { origin, is_repeatable: command.is_repeatable() };
+        let command = match codec::command::encode(command) {
+            Ok(command) => command,
+            Err(refusal) => return self.send_decision(origin, Err(refusal), effects),
+        };
         if links.send(to, frame_of(request, command)).is_ok() {
             cluster.remote.insert(request, to, due, sent);
         } else {
@@ -221,7 +225,7 @@ impl ShardHost {
     /// Handles a command that another node has forwarded to this node's controller.
     pub(super) fn handle_decide(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(Decide { request, question }) = frame::decode(frame.body) else { return };
-        self.decide_for(from, request, command_of(question));
+        self.decide_for(from, request, codec::command::decode(question));
     }
 
     /// Handles a forwarded command that alters a user.
@@ -246,8 +250,8 @@ impl ShardHost {
     /// Handles a forwarded command that changes the layout.
     pub(super) fn handle_decide_layout(&mut self, from: Peer, frame: &PeerFrame<'_>) {
         let Ok(DecideLayout { request }) = frame::decode(frame.body) else { return };
-        let command = match Change::decode(frame.payload) {
-            Ok(Change::Layout(change)) => Ok(Command::Layout(change)),
+        let command = match Record::decode(frame.payload) {
+            Ok(Record::Layout(change)) => Ok(Command::Layout(change)),
             _ => Err("the controller does not understand that; run the same release on all nodes".to_owned()),
         };
         self.decide_if_parsed(from, request, command);
@@ -471,55 +475,22 @@ fn position_of(sought: Sought) -> Position {
 }
 
 /// Encodes a command for the controller of another node.
-fn frame_of(request: u64, command: Command) -> Vec<Bytes> {
-    let question = match command {
-        Command::AlterUser(alter) => {
+fn frame_of(request: u64, command: Forwarded) -> Vec<Bytes> {
+    match command {
+        Forwarded::Topics(question) => encode(Kind::Decide, &Decide { request, question }, []),
+        Forwarded::User(alter) => {
             let chance = alter.chance.clone();
-            return encode(Kind::DecideUser, &DecideUser { request, user: alter.request(), chance }, []);
+            encode(Kind::DecideUser, &DecideUser { request, user: alter.request(), chance }, [])
         }
-        Command::AlterAcls(alter) => {
-            return encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, []);
+        Forwarded::Acls(alter) => {
+            encode(Kind::DecideAcls, &DecideAcls { request, acls: alter.request() }, [])
         }
-        Command::Layout(change) => {
-            return encode(
-                Kind::DecideLayout,
-                &DecideLayout { request },
-                [Change::Layout(change).encode().into()],
-            );
+        Forwarded::Quota(alter) => {
+            encode(Kind::DecideQuota, &DecideQuota { request, quota: alter.request() }, [])
         }
-        Command::AlterQuota(alter) => {
-            return encode(Kind::DecideQuota, &DecideQuota { request, quota: alter.request() }, []);
+        Forwarded::Layout(change) => {
+            encode(Kind::DecideLayout, &DecideLayout { request }, [Record::Layout(change).encode().into()])
         }
-        Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only }) => {
-            Question::Create { name, partitions, replication_factor, configs, validate_only }
-        }
-        Command::Alter(AlterTopic { name, set, unset, lists, replaces_all }) => {
-            Question::Alter { name, set, unset, lists, replaces_all }
-        }
-        Command::AddPartitions(AddPartitions { name, partitions }) => {
-            Question::AddPartitions { name, partitions }
-        }
-        Command::Delete(DeleteTopic { name, id: None }) => Question::Delete { name },
-        Command::Delete(DeleteTopic { name, id: Some(id) }) => Question::DeleteById { name, id },
-        Command::ProducerIds { count } => Question::ProducerIds { count },
-    };
-    encode(Kind::Decide, &Decide { request, question }, [])
-}
-
-fn command_of(request: Question) -> Command {
-    match request {
-        Question::Create { name, partitions, replication_factor, configs, validate_only } => {
-            Command::Create(CreateTopic { name, partitions, replication_factor, configs, validate_only })
-        }
-        Question::Alter { name, set, unset, lists, replaces_all } => {
-            Command::Alter(AlterTopic { name, set, unset, lists, replaces_all })
-        }
-        Question::AddPartitions { name, partitions } => {
-            Command::AddPartitions(AddPartitions { name, partitions })
-        }
-        Question::Delete { name } => Command::Delete(DeleteTopic { name, id: None }),
-        Question::DeleteById { name, id } => Command::Delete(DeleteTopic { name, id: Some(id) }),
-        Question::ProducerIds { count } => Command::ProducerIds { count },
     }
 }
 

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
@@ -281,7 +281,7 @@ impl ShardState {
         }
         let Some(members) = founding.members(self.catalog.members()) else { return };
         let cluster = self.catalog.cluster().unwrap_or(self.identity.cluster_id);
-        self.log_automatic_change(&Change::Members { cluster, founder: me.node, members: members.clone() });
+        self.log_automatic_change(&Record::Members { cluster, founder: me.node, members: members.clone() });
         if self.cluster.as_ref().is_some_and(|cluster| cluster.is_changing) {
             self.log_lost_sole_replicas(&members);
         }
@@ -362,7 +362,7 @@ mod tests {
         assert_eq!(host.state.extra_nodes(), None, "there is no cluster yet");
         assert!(host.founding_problem().is_some(), "without a problem the node counts as ready");
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
-        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Record::Members { cluster: [7; 16], founder: NodeId(1), members });
         let reported = host.state.extra_nodes().unwrap();
         assert!(
             reported.starts_with("this cluster has the nodes 1, 2, 3, and --peers also names 4: "),

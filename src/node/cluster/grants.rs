@@ -8,8 +8,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use ringmain_metadata::auth::AUTH_SETTINGS;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
@@ -71,15 +70,15 @@ impl LeaseGrants {
 
 /// Whether a node that lacks this change would serve a deleted topic or a client that has lost a right, or start a share group at the
 /// wrong offset.
-pub(super) fn is_revocation(change: &Change) -> bool {
+pub(super) fn is_revocation(change: &Record) -> bool {
     matches!(
         change,
-        Change::DeleteTopic { .. }
-            | Change::SetUser { .. }
-            | Change::AlterAcls(_)
-            | Change::AlterTopic { id: AUTH_SETTINGS, .. }
-    ) || matches!(StorageChange::of_change(change), Some(StorageChange::Trash { .. }))
-        || change.alters_groups()
+        Record::DeleteTopic { .. }
+            | Record::SetUser { .. }
+            | Record::AlterAcls(_)
+            | Record::Auth(_)
+            | Record::Storage(StorageChange::Trash { .. })
+    ) || change.alters_groups()
 }
 
 /// Returns the other members that may hold a lease. Older releases hold none; version 0 means that the node has not been heard from yet.
@@ -136,7 +135,7 @@ impl ShardState {
     }
 
     /// Records that this node's controller has committed and applied a change that ends at `end`.
-    pub(crate) fn note_applied(&mut self, change: &Change, end: Offset) {
+    pub(crate) fn note_applied(&mut self, change: &Record, end: Offset) {
         let Some(cluster) = &mut self.cluster else { return };
         cluster.applied = cluster.applied.max(end);
         if is_revocation(change) {

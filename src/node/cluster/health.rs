@@ -398,7 +398,7 @@ fn unrecorded_address_problem(catalog: &Catalog) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_wire::ids::TopicId;
     use ringmain_wire::native::messages::ConfigEntry;
 
@@ -423,7 +423,7 @@ mod tests {
     fn unwritable_topic_is_named_and_further_ones_are_counted() {
         let mut catalog = Catalog::default();
         let mut told = |id, name: &str, needed: &str| {
-            catalog.apply(&Change::CreateTopic {
+            catalog.apply(&Record::CreateTopic {
                 id: TopicId([id; 16]),
                 name: name.to_owned(),
                 partitions: 1,
@@ -432,6 +432,7 @@ mod tests {
                     key: "min.insync.replicas".to_owned(),
                     value: needed.to_owned(),
                 }],
+                assignment: None,
             });
             min_in_sync_message(&catalog)
         };

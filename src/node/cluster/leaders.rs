@@ -231,7 +231,7 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::effect::Effect;
     use ringmain_shard::event::Event;
@@ -309,12 +309,13 @@ mod tests {
         let this = Introduction { node: NodeId(1), ..Introduction::default() };
         let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));
-        let create = Change::CreateTopic {
+        let create = Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         };
         host.state.catalog.apply(&create);
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
@@ -338,7 +339,7 @@ mod tests {
         let nobodys = Reason::NotLeader;
         assert_eq!(serves(&host), (Err(nobodys), Err(nobodys)), "the topic may be another node's");
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Record::Members { cluster: [7; 16], founder: NodeId(1), members });
         assert_eq!(serves(&host), (Ok(None), Ok(partition)), "it is this one's");
     }
 }

@@ -251,7 +251,7 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::{Introduction, Links, Peer, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_shard::replica::message::{Body, Message};
@@ -272,8 +272,8 @@ mod tests {
         vec![copy(1, 0), copy(2, 5), copy(3, 5)]
     }
 
-    fn founded() -> Change {
-        Change::Members { cluster: [1; 16], founder: NodeId(1), members: members() }
+    fn founded() -> Record {
+        Record::Members { cluster: [1; 16], founder: NodeId(1), members: members() }
     }
 
     fn this() -> Introduction {
@@ -335,19 +335,20 @@ mod tests {
             let host = host.linked(Links::new(this(), Vec::new()));
             host.in_cluster(cluster).with_loss_accepted(accepts_loss)
         });
-        let members = |disk| Change::Members {
+        let members = |disk| Record::Members {
             cluster: [1; 16],
             founder: NodeId(1),
             members: vec![copy(1, 0), copy(2, disk)],
         };
         node.apply(&members(5));
         let id = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: id.topic,
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 2,
             configs: Vec::new(),
+            assignment: None,
         });
         if is_replaced {
             node.apply(&members(7));
@@ -403,7 +404,7 @@ mod tests {
         );
         let mut host = ShardHost::new(config(ShardId(0), 1)).linked(Links::new(this(), vec![peer(2)]));
         let members = vec![copy(1, 0), copy(2, 5)];
-        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         let outcomes = problems(&host);
         assert!(outcomes.contains(" until node 2 can be reached again"), "{outcomes}");
     }

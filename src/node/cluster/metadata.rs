@@ -1,6 +1,6 @@
 //! Applies the committed entries of the cluster's metadata log, in order, on every node.
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Decision, Origin};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::Partition;
@@ -119,7 +119,7 @@ impl ShardHost {
             applied = batch.next_offset;
             let Ok(mut records) = RecordReader::new(&batch.bytes, DECOMPRESSED_BYTES_MAX) else { continue };
             while let Some(Ok(record)) = records.next() {
-                match Change::decode(record.value.unwrap_or_default()) {
+                match Record::decode(record.value.unwrap_or_default()) {
                     Ok(change) => {
                         if is_revocation(&change) {
                             cluster.grants.inherit(applied, cluster.now);
@@ -221,7 +221,7 @@ impl ShardState {
     }
 
     /// Appends an automatic change to the metadata log. It is applied like any other once committed.
-    pub(super) fn log_automatic_change(&mut self, change: &Change) {
+    pub(super) fn log_automatic_change(&mut self, change: &Record) {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(TimestampMs(0), None, Some(&change.encode()), &[]);
         let batch = builder.finish().expect("a change is small");
@@ -290,20 +290,21 @@ mod tests {
             vec![ConfigEntry { key: "consumer.session.timeout.ms:a".to_owned(), value: value.to_owned() }]
         };
         let id = TopicId([1; 16]);
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id,
             name: OFFSETS_TOPIC.to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: setting("50000"),
+            assignment: None,
         });
         let end =
             |node: &TestNode| node.shard(0).store().partition(PartitionId::METADATA).map(Partition::end);
         let before = end(&node);
         node.shard_mut(0).state.log_group_settings();
         assert_eq!(end(&node), before, "every version reads what it was created with");
-        node.apply(&Change::AlterGroups { configs: setting("60000"), level: Level::FIRST });
-        let all = Change::AlterTopic { id, configs: setting("60000") };
+        node.apply(&Record::AlterGroups { configs: setting("60000"), level: Level::FIRST });
+        let all = Record::AlterTopic { id, configs: setting("60000") };
         assert_eq!(node.shard(0).catalog().group_settings(), Some(all));
         for _ in 0..2 {
             node.shard_mut(0).state.log_group_settings();
@@ -321,15 +322,16 @@ mod tests {
             host.in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         for replicas in [1, 2] {
             let id = TopicId([replicas; 16]);
-            node.apply(&Change::CreateTopic {
+            node.apply(&Record::CreateTopic {
                 id,
                 name: format!("topic-{replicas}"),
                 partitions: 1,
                 replication_factor: replicas.into(),
                 configs: Vec::new(),
+                assignment: None,
             });
             let partition = node.shard(0).store().partition(PartitionId::new(id, PartitionIndex(0)));
             assert!(

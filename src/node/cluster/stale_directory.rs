@@ -101,7 +101,7 @@ impl ShardState {
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::reason::Reason;
     use ringmain_shard::replica::message::{Entry, Restart};
     use ringmain_shard::replica::position::Position;
@@ -118,12 +118,13 @@ mod tests {
     /// Gives the node a topic with one record on each shard, from a leader whose epoch starts with `begun`.
     fn write_records(node: &mut TestNode, begun: &Entry) -> [PartitionId; 2] {
         let topic = TopicId([2; 16]);
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: topic,
             name: "sales".to_owned(),
             partitions: 2,
             replication_factor: 2,
             configs: Vec::new(),
+            assignment: None,
         });
         let partitions = [0, 1].map(|index| PartitionId::new(topic, PartitionIndex(index)));
         for id in partitions {

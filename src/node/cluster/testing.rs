@@ -1,7 +1,7 @@
 //! Test fixture: one node of a two-node cluster whose controller is on the other node.
 
 use bytes::Bytes;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_peer::{Introduction, Links, Peer};
 use ringmain_shard::replica::HEARTBEAT_EVERY;
 use ringmain_shard::replica::message::{Append, Body, Entry, Message};
@@ -31,7 +31,7 @@ pub(crate) fn follower_with(prepare: impl Fn(ShardHost) -> ShardHost) -> (TestNo
         host.linked(Links::new(this, Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-    node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members: members.clone() });
+    node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members: members.clone() });
     let (now, host) = (node.now.mono, node.shard_mut(0));
     host.state.store.create_replica(PartitionId::METADATA);
     let cluster = host.state.cluster.as_mut().unwrap();
@@ -46,13 +46,14 @@ pub(crate) fn grant_lease(host: &mut ShardHost) {
 }
 
 /// Returns the change that creates the topic `orders`.
-pub(crate) fn orders() -> Change {
-    Change::CreateTopic {
+pub(crate) fn orders() -> Record {
+    Record::CreateTopic {
         id: TopicId([1; 16]),
         name: "orders".to_owned(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     }
 }
 

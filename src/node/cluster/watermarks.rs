@@ -101,7 +101,7 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::{Introduction, Links, PeerAddress, Proof};
     use ringmain_shard::effect::{Effect, Effects};
     use ringmain_shard::event::{ConnectionId, Received};
@@ -156,12 +156,13 @@ mod tests {
         let (mut node, voters) = follower();
         connect(&mut node);
         (0..2).for_each(|shard| grant_lease(node.shard_mut(shard)));
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: ID.topic,
             name: "sales".to_owned(),
             partitions: 1,
             replication_factor: 2,
             configs: Vec::new(),
+            assignment: None,
         });
         let begun = Entry::EpochStart { epoch: LeaderEpoch(4), voters };
         let record = append(Position::default(), vec![begun, orders_entry()], Offset::ZERO);

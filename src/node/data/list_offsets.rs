@@ -479,7 +479,7 @@ fn epoch_end(partition: &Partition, epoch: LeaderEpoch) -> OffsetFound {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::replica::LeaderChange;
     use ringmain_wal::state::ReplicaId;
@@ -494,13 +494,14 @@ mod tests {
         let peer = PeerAddress { node: NodeId(2), host: "node-2".to_owned(), port: 33_092 };
         let mut host = ShardHost::new(testing::config(ShardId(0), 1)).linked(Links::new(this, vec![peer]));
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 7 }).to_vec();
-        host.state.catalog.apply(&Change::Members { cluster: [7; 16], founder: NodeId(1), members });
-        host.state.catalog.apply(&Change::CreateTopic {
+        host.state.catalog.apply(&Record::Members { cluster: [7; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 2,
             configs: Vec::new(),
+            assignment: None,
         });
         let partition = PartitionId::new(TopicId([1; 16]), PartitionIndex(0));
         host.state.store.create_replica(partition);

@@ -80,7 +80,7 @@ fn producers_of(partition: &Partition) -> Vec<ActiveProducerState> {
 }
 
 /// The result of a task, or the reason why it failed.
-pub(crate) type TaskResult = Result<TaskDone, Reason>;
+pub type TaskResult = Result<TaskDone, Reason>;
 
 /// Tasks of one request, gathered from the shards that own their partitions.
 #[derive(Debug)]

@@ -190,7 +190,7 @@ impl ShardState {
 mod tests {
     use std::time::Duration;
 
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_metadata::placement::owner;
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::partition::Partition;
@@ -267,12 +267,13 @@ mod tests {
         of_shards[usize::from(owner(id, shards).get())].partitions.push(partition);
         let mut node = TestNode::of(of_shards.into_iter().map(ShardHost::new).collect());
         node.files = files;
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: TOPIC,
             name: "orders".to_owned(),
             partitions,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         node
     }

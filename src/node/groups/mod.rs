@@ -32,7 +32,7 @@ use self::confirmed_offsets::HeldOffsets;
 pub(crate) use self::forwarding::ForwardedGroupRequest;
 use ringmain_coordinators::groups::member_ids::{MemberIds, SEED_STEP};
 use ringmain_coordinators::groups::{Allowance, AppendNumber, Coordinator, GroupError, Ticket, TopicChange};
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_peer::Peer;
 use ringmain_scheduling::outbox::Outbox;
@@ -290,7 +290,7 @@ impl ShardHost {
 
     /// Notifies the coordinators of a metadata change that is about to be applied, if it affects committed offsets. `at` is the time of the
     /// decision: `None` for now, and 0 if it was not logged, as in earlier versions.
-    pub(crate) fn notify_groups(&mut self, change: &Change, at: Option<TimestampMs>) {
+    pub(crate) fn notify_groups(&mut self, change: &Record, at: Option<TimestampMs>) {
         for topic in self.state.catalog.topics_losing_offsets(change) {
             let deleted = TopicChange::Deleted {
                 topic: topic.name.clone(),
@@ -299,41 +299,40 @@ impl ShardHost {
             };
             self.groups.topic_changes.push((deleted, at));
         }
-        let added = self.state.catalog.assigned_addition(change);
-        let added = added.map(|(id, partitions, _)| Change::AddPartitions { id, partitions });
-        let change = match added.as_ref().unwrap_or(change) {
-            Change::AlterTopic { .. } => match StorageChange::of_change(change) {
-                Some(StorageChange::Reveal { id, name }) => {
-                    // If the name was used in between, later coordinators would take the topic's new offsets for stale ones.
-                    self.groups
-                        .deletions
-                        .entry(name.clone())
-                        .and_modify(|(ids, _)| ids.retain(|&other| other != id));
-                    self.groups.slots.has_leadership_changed = true;
-                    self.transactions.note_moved();
-                    Some(TopicChange::Created { topic: name })
-                }
-                Some(StorageChange::Trash { .. }) => {
-                    // Members lose the topic as if they were no longer permitted to see it, and keep their offsets.
-                    self.groups.handle_permissions();
-                    None
-                }
-                _ => None,
-            },
-            Change::AddPartitions { id, partitions } => self.state.catalog.by_id(*id).map(|topic| {
-                let partitions = topic.partitions..*partitions;
-                TopicChange::Grown { topic: topic.name.clone(), id: *id, partitions }
-            }),
-            Change::CreateTopic { name, .. } => {
+        let grown = |(id, total): (TopicId, u32)| {
+            let topic = self.state.catalog.by_id(id)?;
+            Some(TopicChange::Grown { topic: topic.name.clone(), id, partitions: topic.partitions..total })
+        };
+        let change = match change {
+            Record::Storage(StorageChange::Reveal { id, name }) => {
+                // If the name was used in between, later coordinators would take the topic's new offsets for stale ones.
+                self.groups
+                    .deletions
+                    .entry(name.clone())
+                    .and_modify(|(ids, _)| ids.retain(|other| other != id));
                 self.groups.slots.has_leadership_changed = true;
                 self.transactions.note_moved();
                 Some(TopicChange::Created { topic: name.clone() })
             }
-            Change::AlterAcls(_) => {
+            Record::Storage(StorageChange::Trash { .. }) => {
+                // Members lose the topic as if they were no longer permitted to see it, and keep their offsets.
                 self.groups.handle_permissions();
                 None
             }
-            Change::SetUser { name, user, .. } => {
+            Record::AddPartitions { id, partitions } => grown((*id, *partitions)),
+            Record::AddAssignedPartitions { topic, assignment } => {
+                self.state.catalog.grown_by(topic, assignment).and_then(grown)
+            }
+            Record::CreateTopic { name, .. } => {
+                self.groups.slots.has_leadership_changed = true;
+                self.transactions.note_moved();
+                Some(TopicChange::Created { topic: name.clone() })
+            }
+            Record::AlterAcls(_) => {
+                self.groups.handle_permissions();
+                None
+            }
+            Record::SetUser { name, user, .. } => {
                 // Whether a super user has a password decides what a token of that name may see.
                 if user.is_super || self.state.catalog.users().get(name).is_some_and(|known| known.is_super) {
                     self.groups.handle_permissions();

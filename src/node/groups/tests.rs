@@ -5,7 +5,7 @@ use core::time::Duration;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_coordinators::groups::record::{Generation, Record};
 use ringmain_coordinators::groups::{AppendNumber, Committed};
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record as MetadataRecord;
 use ringmain_metadata::controller::{Decided, Refusal};
 use ringmain_peer::Introduction;
 use ringmain_shard::event::{Event, Listener};
@@ -31,13 +31,14 @@ use crate::coordinator_runtime::SlotId;
 use crate::host::{ShardHost, testing};
 
 /// Returns the change that creates a topic with one partition.
-fn create(id: u8, name: &str) -> Change {
-    Change::CreateTopic {
+fn create(id: u8, name: &str) -> MetadataRecord {
+    MetadataRecord::CreateTopic {
         id: TopicId([id; 16]),
         name: name.to_owned(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     }
 }
 
@@ -123,7 +124,7 @@ fn offsets_of_a_topic_deleted_during_loading_do_not_apply_to_its_successor() {
     let mut node = testing::TestNode::new(1, |host| {
         let mut host = begin(host, &record);
         host.state.catalog.apply(&create(2, "orders"));
-        for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+        for change in [MetadataRecord::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.notify_groups(&change, None);
             host.state.catalog.apply(&change);
         }
@@ -140,7 +141,7 @@ fn offsets_of_a_topic_deleted_before_the_coordinator_started_do_not_apply_to_its
         let record = offset();
         let mut node = testing::TestNode::new(1, |mut host| {
             host.state.catalog.apply(&create(2, "orders"));
-            for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+            for change in [MetadataRecord::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
                 host.notify_groups(&change, None);
                 host.state.catalog.apply(&change);
             }
@@ -158,7 +159,7 @@ fn all_topics_of_a_name_that_were_deleted_are_remembered() {
     let mut host = ShardHost::new(testing::config(ShardId(0), 1));
     let now = Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) };
     for id in 2..4 {
-        for change in [create(id, "orders"), Change::DeleteTopic { id: TopicId([id; 16]) }] {
+        for change in [create(id, "orders"), MetadataRecord::DeleteTopic { id: TopicId([id; 16]) }] {
             host.notify_groups(&change, None);
             host.state.catalog.apply(&change);
         }
@@ -174,7 +175,7 @@ fn offsets_are_kept_if_the_deletion_time_of_a_same_named_topic_is_unknown() {
     let mut node = testing::TestNode::new(1, |mut host| {
         host.state.catalog.apply(&create(2, "orders"));
         // As when a node joins a cluster whose founding node predates cluster support.
-        for change in [Change::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
+        for change in [MetadataRecord::DeleteTopic { id: TopicId([2; 16]) }, create(3, "orders")] {
             host.apply_late(&change, TimestampMs(0), &mut Vec::new());
         }
         host.deliver_to_coordinators(Now { mono: Mono(1), wall: TimestampMs(1_800_000_000_000) });
@@ -194,7 +195,7 @@ fn partitions_that_were_added_just_before_their_coordinator_began_are_read_from_
         let at = TimestampMs(now.wall.get() - minutes_ago * 60_000);
         let mut node = testing::TestNode::new(1, |mut host| {
             host.state.catalog.apply(&create(2, "orders"));
-            let grown = Change::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
+            let grown = MetadataRecord::AddPartitions { id: TopicId([2; 16]), partitions: 2 };
             host.notify_groups(&grown, Some(at));
             host.state.catalog.apply(&grown);
             // Another node was the coordinator until now.
@@ -221,7 +222,7 @@ fn isolated_node_keeps_offsets_of_topics_it_does_not_know() {
         begin(host.in_cluster(cluster), &offset())
     });
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-    let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
+    let members = MetadataRecord::Members { cluster: [1; 16], founder: NodeId(1), members };
     let pass_minutes = |node: &mut testing::TestNode| {
         for _ in 0..4 {
             node.now.mono = node.now.mono + Duration::from_secs(61);

@@ -59,7 +59,7 @@ impl Clients {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::effect::{Effect, FileOperation};
     use ringmain_shard::event::{Event, FileOutcome, Received};
     use ringmain_shard::host::Host;
@@ -74,12 +74,13 @@ mod tests {
     fn a_record_is_written_and_answered_without_the_rest_of_any_turn() {
         let topic = TopicId([1; 16]);
         let mut node = TestNode::new(1, |host| host);
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: topic,
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         let connection = node.greet(0);
 

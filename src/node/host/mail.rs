@@ -16,8 +16,8 @@ use ringmain_wire::native::messages::{ShardStages, ShardStats};
 use ringmain_wire::peer::ShardStatus;
 
 use crate::data::fetch_messages::FetchMail;
-use crate::data::partition_tasks::{PartitionTask, TaskResult};
-use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
+pub use crate::data::partition_tasks::{PartitionTask, TaskResult};
+pub use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
 use crate::groups::GroupPost;
 use crate::metadata::messages::MetadataMessage;
 use crate::transactions::TransactionPost;

@@ -92,7 +92,7 @@ fn partitions_of(catalog: &Catalog, command: &Command) -> u32 {
             create.partitions
         }
         Command::AddPartitions(add) => {
-            known(add.topic()).map_or(0, |known| add.partitions.saturating_sub(known))
+            known(&add.name).map_or(0, |known| add.partitions.saturating_sub(known))
         }
         Command::Delete(delete) => known(&delete.name).unwrap_or(0),
         _ => 0,

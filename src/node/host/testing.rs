@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_peer::{Introduction, Kind, encode};
 use ringmain_shard::effect::{Effect, FileId, FileOperation};
 use ringmain_shard::event::{ConnectionId, Encryption, Ends, Event, FileOutcome, Listener, Received};
@@ -199,7 +199,7 @@ impl TestNode {
     }
 
     /// Applies a metadata change on every shard.
-    pub(crate) fn apply(&mut self, change: &Change) {
+    pub(crate) fn apply(&mut self, change: &Record) {
         for shard in 0..self.shards.len() {
             let mut effects = Vec::new();
             self.shards[shard].apply(change, &mut effects);

@@ -5,7 +5,7 @@ use core::time::Duration;
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::{ANONYMOUS, Acl, AlterAcls, Operation, Resource, USER};
 use ringmain_hot::watch::HOT_SAMPLE_INTERVAL;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::effect::Effect;
 use ringmain_shard::event::{ConnectionId, Event, Received};
 use ringmain_shard::host::Host;
@@ -33,9 +33,16 @@ fn default_node() -> TestNode {
     let mut node = TestNode::new(2, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", ORDERS), ("others", OTHERS)] {
         let (name, configs) = (name.to_owned(), Vec::new());
-        node.apply(&Change::CreateTopic { id, name, partitions: 2, replication_factor: 1, configs });
+        node.apply(&Record::CreateTopic {
+            id,
+            name,
+            partitions: 2,
+            replication_factor: 1,
+            configs,
+            assignment: None,
+        });
     }
-    node.apply(&Change::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
+    node.apply(&Record::AlterAcls(AlterAcls { trial: Some(false), ..AlterAcls::default() }));
     permit(&mut node, Operation::Write, "orders", true);
     permit(&mut node, Operation::Write, "others", true);
     node
@@ -45,7 +52,7 @@ fn permit(node: &mut TestNode, operation: Operation, topic: &str, is_allowed: bo
     let (principal, host) = (format!("{USER}{ANONYMOUS}"), "*".to_owned());
     let (kind, name) = (Resource::topic(topic).kind, topic.to_owned());
     let acl = Acl { principal, kind, name, is_prefix: false, operation, is_allowed, host };
-    node.apply(&Change::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
+    node.apply(&Record::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
 }
 
 fn greet(node: &mut TestNode, shard: usize) -> ConnectionId {

@@ -2,7 +2,7 @@
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::config_descriptions::{DescribedSetting, Kind, Source};
-use ringmain_metadata::controller::{Command, overrides};
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::runtime_settings::{Setting, Update};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
@@ -50,14 +50,13 @@ pub(super) fn commands(catalog: &Catalog, wanted: &Wanted<'_>) -> Result<Vec<Com
         _ => Err(format!("Config value append or subtract is not allowed for config key: {key}")),
     });
     let updates = updates.collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-    let settings = (!updates.is_empty()).then(|| overrides::command(&updates));
+    let settings = (!updates.is_empty()).then_some(Command::Settings(updates));
     Ok(settings.into_iter().chain(throttles::change(wanted, node)?.map(Command::Layout)).collect())
 }
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change as Record;
-    use ringmain_metadata::runtime_settings::RUNTIME_SETTINGS;
+    use ringmain_metadata::catalog::Record;
 
     use super::*;
     use crate::kafka::describe_configs::BROKER;
@@ -67,7 +66,7 @@ mod tests {
         let changes = changes.iter().map(|&(key, value)| (key, Change::Set(value))).collect();
         for command in commands(catalog, &Wanted { kind: BROKER, name: "1", changes, replaces_all }).ok()? {
             catalog.apply(&match command {
-                Command::Alter(alter) => Record::AlterTopic { id: RUNTIME_SETTINGS, configs: alter.set },
+                Command::Settings(updates) => Record::Settings(updates),
                 Command::Layout(change) => Record::Layout(change),
                 other => panic!("{other:?}"),
             });

@@ -276,7 +276,7 @@ fn refuse(code: KafkaError, message: impl Into<String>) -> Refused {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change as Decided;
+    use ringmain_metadata::catalog::Record;
     use ringmain_metadata::controller::{Controller, Origin, Step};
     use ringmain_wire::ids::{ShardId, TopicId};
 
@@ -288,7 +288,8 @@ mod tests {
         let entry =
             |&(key, value): &(&str, &str)| ConfigEntry { key: key.to_owned(), value: value.to_owned() };
         let mut catalog = Catalog::default();
-        catalog.apply(&Decided::CreateTopic {
+        catalog.apply(&Record::CreateTopic {
+            assignment: None,
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,

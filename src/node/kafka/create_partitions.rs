@@ -92,12 +92,12 @@ fn requested_partitions(
         return Err(Refused::new(KafkaError::InvalidPartitions, message));
     }
     let Some(assignments) = &topic.assignments else {
-        return Ok(AddPartitions::new(topic.name, wanted, None));
+        return Ok(AddPartitions { name: topic.name.to_owned(), partitions: wanted, assignment: None });
     };
     let assigned = assignment::of_brokers(assignments.iter().map(|assigned| &assigned.broker_ids));
     let assigned =
         validate(state, assigned, Some(known), wanted).map_err(|error| assignment::refuse(state, error))?;
-    Ok(AddPartitions::new(topic.name, wanted, assigned.as_ref()))
+    Ok(AddPartitions { name: topic.name.to_owned(), partitions: wanted, assignment: assigned })
 }
 
 impl PartitionIncreases {

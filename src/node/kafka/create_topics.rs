@@ -146,7 +146,8 @@ fn requested_topic(
         name: topic.name.to_owned(),
         partitions,
         replication_factor: replication_factor.cast_unsigned(),
-        configs: configs.into_iter().map(config).chain(assigned.as_ref().map(Assignment::to_entry)).collect(),
+        configs: configs.into_iter().map(config).collect(),
+        assignment: assigned,
         validate_only,
     })
 }

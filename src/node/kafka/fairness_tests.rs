@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use ringmain_access::quotas::testing::change;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::ids::{LeaderEpoch, PartitionIndex};
 use ringmain_wire::kafka::Records;
@@ -91,7 +91,7 @@ fn consume(shards: u16, protocol: Protocol, caps: Caps, step: usize) -> [usize; 
     let sent = batch(5, &[&"x".repeat(VALUE_BYTES)]);
     (0..6 * PARTITIONS)
         .for_each(|number| client.produce("orders", (number % PARTITIONS).cast_signed(), &sent));
-    client.node.apply(&Change::AlterQuota(change("user", "consumer_byte_rate", caps.quota).unwrap()));
+    client.node.apply(&Record::AlterQuota(change("user", "consumer_byte_rate", caps.quota).unwrap()));
     let connection = match protocol {
         Protocol::Kafka(_) => client.node.connect(0, Listener::Kafka),
         Protocol::Native => client.node.greet(0),

@@ -88,7 +88,7 @@ pub(super) fn complete_with_list(
 mod tests {
     use core::time::Duration;
 
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::{ConnectionId, Event, Listener};
     use ringmain_shard::host::Host;
     use ringmain_wire::ids::TopicId;
@@ -109,12 +109,13 @@ mod tests {
         let mut client = Client::new(1);
         let catalog = &mut client.node.shard_mut(0).state.catalog;
         for number in 0..TOPICS {
-            catalog.apply(&Change::CreateTopic {
+            catalog.apply(&Record::CreateTopic {
                 id: topic_id(number),
                 name: format!("topic-{number:05}"),
                 partitions: 1,
                 replication_factor: 1,
                 configs: Vec::new(),
+                assignment: None,
             });
         }
         client
@@ -141,7 +142,7 @@ mod tests {
         client.send(other, VERSION, &one());
         assert_eq!(names(&mut client, other), Some(vec!["topic-00007".to_owned()]));
 
-        client.node.shard_mut(0).state.catalog.apply(&Change::DeleteTopic { id: topic_id(TOPICS - 1) });
+        client.node.shard_mut(0).state.catalog.apply(&Record::DeleteTopic { id: topic_id(TOPICS - 1) });
         client.node.pass(Duration::ZERO);
         let encoded = names(&mut client, patient).expect("all of it is made");
         assert!(encoded.is_sorted() && encoded.len() == TOPICS as usize - 1, "one has gone meanwhile");

@@ -151,7 +151,7 @@ mod tests {
     use std::borrow::Cow;
 
     use ringmain_coordinators::groups::Allowance;
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::{Introduction, Links, PeerAddress};
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::replica::LeaderChange;
@@ -256,7 +256,7 @@ mod tests {
             host.in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        client.node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         client
     }
 
@@ -363,12 +363,13 @@ mod tests {
         }
         assert_eq!(brokers_told(&host, Some(&["orders"])), [2, 3]);
         assert_eq!(brokers_told(&host, None), [0; 0], "it does not know that there are no topics");
-        host.state.catalog.apply(&Change::CreateTopic {
+        host.state.catalog.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         assert_eq!(brokers_told(&host, None), [1], "it has that from running alone");
     }
@@ -377,7 +378,7 @@ mod tests {
     fn all_topics_request_gets_no_empty_list_before_metadata_is_known() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         assert_eq!(brokers_told(&host, None), [0; 0], "no controller is heard");
         let (partition, epoch) = (PartitionId::METADATA, LeaderEpoch(4));
         host.note_leaders(&[LeaderChange { partition, epoch, leader: Some(NodeId(2)) }]);
@@ -396,7 +397,7 @@ mod tests {
             host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
         });
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-        client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        client.node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         let hear = |client: &mut Client, epoch, leader| {
             let change = LeaderChange { partition: PartitionId::METADATA, epoch: LeaderEpoch(epoch), leader };
             client.node.shard_mut(0).note_leaders(&[change]);
@@ -407,12 +408,13 @@ mod tests {
         hear(&mut client, 4, Some(NodeId(2)));
         client.node.pass(Duration::from_secs(1));
         assert!(client.answer(connection, 12).is_none(), "what was created is still to come");
-        client.node.apply(&Change::CreateTopic {
+        client.node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         client.node.shard_mut(0).state.note_current();
         client.node.pass(Duration::from_secs(1));
@@ -435,13 +437,14 @@ mod tests {
     fn isolated_node_sends_clients_to_the_others() {
         let mut host = one_of_three();
         let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-        host.state.catalog.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
-        let create = |id, name: &str, replication_factor| Change::CreateTopic {
+        host.state.catalog.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
+        let create = |id, name: &str, replication_factor| Record::CreateTopic {
             id: TopicId([id; 16]),
             name: name.to_owned(),
             partitions: 1,
             replication_factor,
             configs: Vec::new(),
+            assignment: None,
         };
         host.state.catalog.apply(&create(1, "orders", 3));
         host.state.catalog.apply(&create(2, "only-here", 1));

@@ -144,7 +144,7 @@ pub(super) fn look_up_offsets(
 mod tests {
     use core::time::Duration;
 
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_wire::kafka::list_offsets::{
         ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -173,12 +173,13 @@ mod tests {
         let mut client = Client::new(1);
         let mut names: Vec<String> = (0..TOPICS).map(|number| format!("topic-{number:05}")).collect();
         for (number, name) in (1..).zip(&names) {
-            client.node.apply(&Change::CreateTopic {
+            client.node.apply(&Record::CreateTopic {
                 id: TopicId(u128::to_be_bytes(number)),
                 name: name.clone(),
                 partitions: 1,
                 replication_factor: 1,
                 configs: Vec::new(),
+                assignment: None,
             });
         }
         names.extend(["topic-00007", "missing"].map(str::to_owned));

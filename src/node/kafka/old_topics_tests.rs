@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_peer::{Introduction, LinkEvent, Links, Loss, Peer};
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
@@ -40,13 +40,14 @@ fn client() -> Client {
         host.linked(Links::new(this.clone(), Vec::new())).in_cluster(cluster)
     });
     let members = [1, 2, 3].map(|node| ReplicaId { node: NodeId(node), copy: 0 }).to_vec();
-    client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
-    client.node.apply(&Change::CreateTopic {
+    client.node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
+    client.node.apply(&Record::CreateTopic {
         id: ORDERS,
         name: "orders".to_owned(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     });
     client
 }

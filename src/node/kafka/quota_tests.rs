@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use ringmain_access::quotas::testing::change;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::{ConnectionId, Ends, Listener};
 use ringmain_wire::kafka::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntry, EntityData, OpData,
@@ -23,7 +23,7 @@ use super::testing::{Client, batch};
 const STEP: Duration = Duration::from_millis(50);
 
 fn set(client: &mut Client, entity: &str, key: &str, value: Option<f64>) {
-    client.node.apply(&Change::AlterQuota(change(entity, key, value).unwrap()));
+    client.node.apply(&Record::AlterQuota(change(entity, key, value).unwrap()));
 }
 
 fn produce(batch: &[u8]) -> ProduceRequest<'_> {

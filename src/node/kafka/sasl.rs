@@ -247,7 +247,7 @@ mod tests {
     use ringmain_access::scram::Credentials;
     use ringmain_access::tokens::testing::Signer;
     use ringmain_access::users::{Secret, User};
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::{Encryption, Ends, Listener};
     use ringmain_tls::issue::{Authority, Holder};
     use ringmain_wire::ids::TimestampMs;
@@ -269,7 +269,7 @@ mod tests {
         let mechanism = Mechanism::Sha512;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
         let user = User { is_super: true, logins: [(mechanism, kept)].into() };
-        client.node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+        client.node.apply(&Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
         client
     }
 
@@ -382,7 +382,7 @@ mod tests {
         let mut client = client();
         let connection = client.node.connect(1, Listener::Kafka);
         assert_eq!(scram(&mut client, connection, "ann", "pencil"), Ok(()));
-        let set = |user| Change::SetUser { name: "ann".to_owned(), user, secret: Secret::default() };
+        let set = |user| Record::SetUser { name: "ann".to_owned(), user, secret: Secret::default() };
         let ann = client.node.shard(0).state.catalog.users().get("ann").unwrap().clone();
         client.node.apply(&set(User { is_super: false, ..ann }));
         assert!(is_served(&mut client, connection));
@@ -435,7 +435,7 @@ mod tests {
             logins: client.node.shard(0).state.catalog.users().get("ann").unwrap().logins.clone(),
             ..User::default()
         };
-        client.node.apply(&Change::SetUser {
+        client.node.apply(&Record::SetUser {
             name: "bob".to_owned(),
             user: other,
             secret: Secret::default(),
@@ -490,7 +490,7 @@ mod tests {
                 assert!(is_served(&mut client, connection));
             }
             let gone =
-                Change::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
+                Record::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
             client.node.apply(&gone);
             client.node.pass(Duration::from_secs(1));
             assert!(client.node.is_closed(bob));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::{ANONYMOUS, ANY, Acl, AlterAcls, Operation, Resource, USER};
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::TimestampMs;
@@ -59,7 +59,7 @@ impl Client {
             host: ANY.to_owned(),
         };
         let add = permitted.iter().map(acl).collect();
-        self.node.apply(&Change::AlterAcls(AlterAcls { add, remove: Vec::new(), trial }));
+        self.node.apply(&Record::AlterAcls(AlterAcls { add, remove: Vec::new(), trial }));
     }
 
     /// Returns the connection to a shard.

@@ -1,7 +1,7 @@
 //! Cross-shard messages about topics and partition leaders. They are batched in envelopes, because when a node is lost, one shard learns of
 //! thousands of new leaders one by one while another shard may be busy.
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::Decision;
 use ringmain_scheduling::outbox::MailEnvelope;
 use ringmain_shard::effect::{Effect, Effects};
@@ -23,12 +23,12 @@ pub enum MetadataMessage {
     /// From the controller: apply this decided change. Acknowledged with [`Mail::Applied`].
     Apply {
         /// The change.
-        change: Change,
+        change: Record,
     },
     /// From shard 0: changes that were decided in the cluster, to be applied on arrival.
     Follow {
         /// The changes in order, each with the time at which it was decided.
-        changes: Vec<(TimestampMs, Change)>,
+        changes: Vec<(TimestampMs, Record)>,
     },
     /// The response to [`Mail::Command`], sent once every shard knows of the decision.
     Decided {

@@ -67,7 +67,7 @@ impl ShardHost {
 mod tests {
     use core::time::Duration;
 
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_wire::ids::TopicId;
 
     use crate::host::testing::TestNode;
@@ -78,16 +78,17 @@ mod tests {
         let mut node = TestNode::new(1, |host| host);
         let before = node.shard(0).store().partitions().count();
         let id = TopicId([1; 16]);
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id,
             name: "wide".to_owned(),
             partitions: PARTITIONS as u32,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         node.pass(Duration::ZERO);
         assert_eq!(node.shard(0).store().partitions().count(), before + PARTITIONS);
-        node.shard_mut(0).apply(&Change::DeleteTopic { id }, &mut Vec::new());
+        node.shard_mut(0).apply(&Record::DeleteTopic { id }, &mut Vec::new());
         assert!(node.shard(0).catalog().by_id(id).is_none());
         let left = node.shard(0).store().partitions().count() - before;
         assert!((PARTITIONS / 2..PARTITIONS).contains(&left), "{left} are left after one turn");

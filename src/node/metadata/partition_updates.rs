@@ -5,7 +5,7 @@ use core::ops::Range;
 use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::catalog::{Change, Topic};
+use ringmain_metadata::catalog::{Record, Topic};
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::time::Mono;
@@ -80,13 +80,13 @@ impl PendingAdjustments {
 
 impl ShardHost {
     /// Queues the partitions affected by a change that the catalog has applied, and adjusts as many as this iteration has time for.
-    pub(super) fn adjust_partitions(&mut self, change: &Change, created: &[PartitionId]) {
+    pub(super) fn adjust_partitions(&mut self, change: &Record, created: &[PartitionId]) {
         match change {
-            Change::AlterTopic { id, .. } => {
+            Record::AlterTopic { id, .. } => {
                 let partitions = self.state.catalog.by_id(*id).map_or(0, |topic| topic.partitions);
                 self.metadata_work.adjustments.push(*id, 0..partitions, false);
             }
-            Change::DeleteTopic { id } => {
+            Record::DeleteTopic { id } => {
                 self.metadata_work.adjustments.left.retain(|part| part.topic != *id);
             }
             _ => {}

@@ -1,16 +1,16 @@
 //! Ends the sessions and waiting fetches that rely on rights which a metadata change revokes.
 
 use ringmain_access::login::Demand;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::effect::Effects;
 
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
 /// Call this just before `change` is applied to the catalog.
-pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effects<Mail>) {
+pub(super) fn revoke(host: &mut ShardHost, change: &Record, effects: &mut Effects<Mail>) {
     match change {
-        Change::SetUser { name, user, .. } => {
+        Record::SetUser { name, user, .. } => {
             let Some(before) = host.state.catalog.users().get(name) else { return };
             let has_other_password = before.logins != user.logins;
             cancel_fetches(host, Some(name), effects);
@@ -18,7 +18,7 @@ pub(super) fn revoke(host: &mut ShardHost, change: &Change, effects: &mut Effect
                 host.disconnect_user(name, effects);
             }
         }
-        Change::AlterAcls(alter) => {
+        Record::AlterAcls(alter) => {
             let only_permits = alter.remove.is_empty()
                 && alter.trial.is_none()
                 // A role may be denied something.

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::Allowance;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Command, Controller, Decision, Origin, Step};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::placement;
@@ -43,32 +43,6 @@ pub(crate) struct PendingCommands {
     decided: Vec<Decision>,
     /// The audit line of the command that is being decided on.
     change: PendingChange,
-    /// Whether a handler has built and authorized the commands itself, so that they may be storage changes.
-    is_authorized: bool,
-}
-
-/// Submits a client's commands. Set `is_authorized` only for commands that the handler has built from checked parts.
-pub(crate) fn submit_commands(
-    host: &mut ShardHost,
-    from: &Requester,
-    form: ResponseContext,
-    commands: VecDeque<Command>,
-    is_authorized: bool,
-    effects: &mut Effects<Mail>,
-) -> Flow {
-    let is_elsewhere = host.state.identity.shard != ShardId(0) && !commands.is_empty();
-    if is_elsewhere && !host.peers.has_room(ShardId(0), RequestKind::Request) {
-        host.peers.stall(ShardId(0), RequestKind::Request, from.connection);
-        return Flow::Wait;
-    }
-    let Some(connection) = host.clients.connections.get_mut(&from.connection) else { return Flow::Next };
-    let reply = Reply { key: connection.reserve_answer(), form };
-    let (from, change) = (from.clone(), PendingChange::default());
-    host.submit_next_command(
-        PendingCommands { reply, from, left: commands, decided: Vec::new(), change, is_authorized },
-        effects,
-    );
-    Flow::Next
 }
 
 impl ShardHost {
@@ -80,14 +54,24 @@ impl ShardHost {
         commands: VecDeque<Command>,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        submit_commands(self, from, form, commands, false, effects)
+        let is_elsewhere = self.state.identity.shard != ShardId(0) && !commands.is_empty();
+        if is_elsewhere && !self.peers.has_room(ShardId(0), RequestKind::Request) {
+            self.peers.stall(ShardId(0), RequestKind::Request, from.connection);
+            return Flow::Wait;
+        }
+        let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
+        let reply = Reply { key: connection.reserve_answer(), form };
+        let (from, change) = (from.clone(), PendingChange::default());
+        self.submit_next_command(
+            PendingCommands { reply, from, left: commands, decided: Vec::new(), change },
+            effects,
+        );
+        Flow::Next
     }
 
     fn submit_next_command(&mut self, mut pending: PendingCommands, effects: &mut Effects<Mail>) {
         while let Some(command) = pending.left.pop_front() {
-            if !pending.is_authorized
-                && let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command)
-            {
+            if let Some(refusal) = refuse_command(self.authorizer(), &pending.from, &command) {
                 pending.decided.push(Err(refusal));
                 continue;
             }
@@ -211,18 +195,18 @@ impl ShardHost {
     }
 
     /// Applies a decided change to this shard's catalog and partitions.
-    pub(crate) fn apply(&mut self, change: &Change, effects: &mut Effects<Mail>) {
+    pub(crate) fn apply(&mut self, change: &Record, effects: &mut Effects<Mail>) {
         self.notify_groups(change, None);
         self.follow(change, effects);
     }
 
     /// Applies a change that this node has read from the cluster's metadata log. `at` is the time at which it was decided.
-    pub(crate) fn apply_late(&mut self, change: &Change, at: TimestampMs, effects: &mut Effects<Mail>) {
+    pub(crate) fn apply_late(&mut self, change: &Record, at: TimestampMs, effects: &mut Effects<Mail>) {
         self.notify_groups(change, Some(at));
         self.follow(change, effects);
     }
 
-    fn follow(&mut self, change: &Change, effects: &mut Effects<Mail>) {
+    fn follow(&mut self, change: &Record, effects: &mut Effects<Mail>) {
         if self.state.is_given_up() {
             // The change was already in flight when this node gave up its data.
             return;
@@ -236,13 +220,13 @@ impl ShardHost {
         crate::services::handle_change(&mut self.state, change);
         self.adjust_partitions(change, &changes.created);
         self.queue_partition_removal(changes.removed, effects);
-        if matches!(change, Change::Members { .. }) {
+        if matches!(change, Record::Members { .. }) {
             self.state.remove_founder_partitions(effects);
             self.state.update_desired_replicas();
             self.groups.note_moved();
             self.transactions.note_moved();
         }
-        if let Change::Layout(change) = change {
+        if let Record::Layout(change) = change {
             self.handle_layout_change(change, changes.moved, effects);
         }
     }
@@ -263,7 +247,7 @@ impl ShardHost {
         }
     }
 
-    fn log_change(&mut self, now: TimestampMs, change: &Change, effects: &mut Effects<Mail>) {
+    fn log_change(&mut self, now: TimestampMs, change: &Record, effects: &mut Effects<Mail>) {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.append(now, None, Some(&change.encode()), &[]);
         let batch = builder.finish().expect("a change is small");
@@ -330,7 +314,7 @@ mod tests {
     fn the_metadata_log_says_when_a_change_was_decided() {
         let mut node = TestNode::new(1, |host| host);
         node.shard_mut(0).groups.request_topic();
-        node.apply(&Change::DeleteTopic { id: TopicId([1; 16]) });
+        node.apply(&Record::DeleteTopic { id: TopicId([1; 16]) });
         let shard = node.shard(0);
         assert!(shard.catalog().topics().next().is_some(), "that of groups was created");
         let log = shard.store().partition(PartitionId::METADATA).unwrap();

@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use ringmain_metadata::catalog::Change;
-use ringmain_metadata::controller::Decision;
+use ringmain_metadata::catalog::Record;
+use ringmain_metadata::controller::{Command, Decision};
 use ringmain_metadata::storage::StorageChange;
 use ringmain_metadata::trash::DiskSpace;
 use ringmain_shard::effect::Effects;
@@ -60,7 +60,7 @@ pub(crate) fn poll(host: &mut ShardHost, now: Now, effects: &mut Effects<Mail>) 
         if is_first || host.peers.has_room(ShardId(0), RequestKind::Request) {
             host.metadata_work.purger.pending += 1;
             let number = host.requests.insert(Waiting::Purge(line));
-            host.send_command(number, purge.into_command(), effects);
+            host.send_command(number, Command::Storage(purge), effects);
         }
     }
 }
@@ -74,8 +74,8 @@ pub(super) fn handle_purged(host: &mut ShardHost, line: &str, decision: &Decisio
 }
 
 /// Completes the fetches that wait for a topic which `change` has just moved to the trash.
-pub(super) fn end_waiting_fetches(host: &mut ShardHost, change: &Change, effects: &mut Effects<Mail>) {
-    if let Some(StorageChange::Trash { id, .. }) = StorageChange::of_change(change) {
+pub(super) fn end_waiting_fetches(host: &mut ShardHost, change: &Record, effects: &mut Effects<Mail>) {
+    if let &Record::Storage(StorageChange::Trash { id, .. }) = change {
         host.requests.fetches_of(id).into_iter().for_each(|fetch| host.finish_local_fetch(fetch, effects));
     }
 }

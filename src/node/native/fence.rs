@@ -230,7 +230,7 @@ mod tests {
             let mut node = started(|| Logins::default().with_bypass(is_bypassed));
             follow(&mut node, Some(NodeId(2)));
             let anonymous = greet(&mut node);
-            node.apply(&required.change());
+            node.apply(&ringmain_metadata::catalog::Record::Auth(required.clone()));
             node.pass(Duration::from_secs(1));
             assert_eq!(node.is_closed(anonymous), !is_bypassed);
             let expected = if is_bypassed { 0 } else { ErrorCode::Unsupported.number() };

@@ -30,7 +30,7 @@ fn shard_on(state: &ShardState, node: NodeId, partition: PartitionId) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::Listener;
     use ringmain_wire::ids::LeaderEpoch;
     use ringmain_wire::native::frame::{self, Api, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
@@ -43,12 +43,13 @@ mod tests {
     #[test]
     fn a_node_alone_leads_everything_on_the_shards_that_own_it() {
         let mut node = TestNode::new(2, |host| host);
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 2,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         let connection = node.connect(0, Listener::Native);
         let (version_min, version_max) = (PROTOCOL_VERSION, PROTOCOL_VERSION);

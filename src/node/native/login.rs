@@ -103,7 +103,7 @@ mod tests {
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::ConnectionId;
     use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT};
     use ringmain_wire::native::messages::ListTopicsRequest;
@@ -118,7 +118,7 @@ mod tests {
         let mechanism = Mechanism::Sha256;
         let kept = Credentials::of_password(mechanism, "pencil", b"salt".to_vec(), 4_096).unwrap();
         let user = User { is_super: true, logins: [(mechanism, kept)].into() };
-        node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+        node.apply(&Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
         node
     }
 
@@ -193,7 +193,7 @@ mod tests {
         assert_eq!([silent, known].map(|connection| node.is_closed(connection)), [true, false]);
 
         let gone =
-            Change::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
+            Record::SetUser { name: "ann".to_owned(), user: User::default(), secret: Secret::default() };
         node.apply(&gone);
         node.pass(core::time::Duration::from_secs(1));
         assert!(node.is_closed(known), "its user is gone");

@@ -5,7 +5,7 @@ use ringmain_access::internal_topics::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::{ANONYMOUS, Acl, USER};
 use ringmain_access::users::{Secret, User};
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
@@ -50,15 +50,16 @@ fn node(trial: bool) -> TestNode {
     let mut node = TestNode::new(1, |host| host.with_logins(Logins::new(Demand::Optional, &[7; 32])));
     for (name, id) in [("orders", TOPIC), ("salaries", TopicId([2; 16]))] {
         let configs = Vec::new();
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id,
             name: name.to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs,
+            assignment: None,
         });
     }
-    node.apply(&Change::AlterAcls(AlterAcls { trial: Some(trial), ..AlterAcls::default() }));
+    node.apply(&Record::AlterAcls(AlterAcls { trial: Some(trial), ..AlterAcls::default() }));
     node
 }
 
@@ -72,7 +73,7 @@ fn permit(node: &mut TestNode, operation: Operation, resource: Resource<'_>) {
         is_allowed: true,
         host: "*".to_owned(),
     };
-    node.apply(&Change::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
+    node.apply(&Record::AlterAcls(AlterAcls { add: vec![acl], ..AlterAcls::default() }));
 }
 
 fn greet(node: &mut TestNode) -> ConnectionId {
@@ -433,7 +434,7 @@ fn lists_leave_out_what_may_not_be_seen() {
 fn superuser_needs_no_acl() {
     let mut node = node(false);
     let user = User { is_super: true, ..User::default() };
-    node.apply(&Change::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
+    node.apply(&Record::SetUser { name: "root".to_owned(), user, secret: Secret::default() });
     for name in ["root", "ann"] {
         let connection = greet(&mut node);
         let client = node.shard_mut(0).clients.connections.get_mut(&connection).unwrap();
@@ -452,7 +453,14 @@ fn node_with_internal_topics() -> TestNode {
         let key = if name == OFFSETS_TOPIC { GROUP_KEY } else { "retention.ms" };
         let configs = vec![ConfigEntry { key: key.to_owned(), value: "50000".to_owned() }];
         let (id, name) = (TopicId([id; 16]), name.to_owned());
-        node.apply(&Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs });
+        node.apply(&Record::CreateTopic {
+            id,
+            name,
+            partitions: 1,
+            replication_factor: 1,
+            configs,
+            assignment: None,
+        });
     }
     node
 }
@@ -520,7 +528,7 @@ fn a_queue_is_described_without_hidden_topics() {
     let seek = queue_request(QueueAction::AlterOffsets(vec![(PARTITION, Offset(0))]));
     assert!([&seek, &seek, &join_queue()].iter().all(|request| !is_refused(&mut node, request)));
     for is_trial in [true, false] {
-        node.apply(&Change::AlterAcls(AlterAcls { trial: Some(is_trial), ..AlterAcls::default() }));
+        node.apply(&Record::AlterAcls(AlterAcls { trial: Some(is_trial), ..AlterAcls::default() }));
         let connection = greet(&mut node);
         node.send(connection, &queue_request(QueueAction::Describe));
         let sent = node.take_sent(connection);
@@ -540,7 +548,7 @@ fn a_queue_is_described_without_hidden_topics() {
 fn adding_partitions_shows_settings_only_with_describe_configs() {
     let mut node = node(false);
     let configs = vec![ConfigEntry { key: "retention.ms".to_owned(), value: "5000".to_owned() }];
-    node.apply(&Change::AlterTopic { id: TOPIC, configs });
+    node.apply(&Record::AlterTopic { id: TOPIC, configs });
     let add = |partitions| {
         request(Api::AddPartitions, &AddPartitionsRequest { name: "orders".to_owned(), partitions }, &[])
     };

@@ -1,6 +1,6 @@
 //! The native APIs that list and change runtime settings.
 
-use ringmain_metadata::controller::overrides::command;
+use ringmain_metadata::controller::Command;
 use ringmain_metadata::runtime_settings::{Setting, Update};
 use ringmain_shard::effect::Effects;
 use ringmain_wire::native::errors::ErrorCode;
@@ -41,7 +41,7 @@ pub(super) fn alter(
         Ok(update) => host.submit_to_controller(
             from,
             NativeHeader::of(frame).into(),
-            [command(&[update])].into(),
+            [Command::Settings(vec![update])].into(),
             effects,
         ),
         Err(problem) => {
@@ -61,9 +61,8 @@ pub(super) fn alter(
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::controller::Command;
     use ringmain_wire::native::frame::Api;
-    use ringmain_wire::native::messages::AlterTopicRequest;
+    use ringmain_wire::native::messages::{AlterTopicRequest, ConfigEntry};
 
     use super::*;
     use crate::host::testing::{TestNode, request};
@@ -72,10 +71,8 @@ mod tests {
     fn the_api_for_topics_cannot_change_broker_settings() {
         let mut node = TestNode::new(2, |host| host);
         let connection = node.greet(1);
-        let Command::Alter(alter) = command(&[Update::new(None, "log.level", Some("warn")).unwrap()]) else {
-            unreachable!()
-        };
-        let as_topic = AlterTopicRequest { name: alter.name, set: alter.set, unset: Vec::new() };
+        let set = vec![ConfigEntry { key: "log.level".to_owned(), value: "warn".to_owned() }];
+        let as_topic = AlterTopicRequest { name: "/settings".to_owned(), set, unset: Vec::new() };
         node.send(connection, &request(Api::AlterTopic, &as_topic, &[]));
         assert_eq!(node.shard(1).catalog().overrides().list(), []);
         let level =

@@ -4,9 +4,10 @@ use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::{Kind, Operation, Resource};
 use ringmain_metadata::catalog::Topic;
+use ringmain_metadata::codec;
 use ringmain_metadata::controller::{
     AddPartitions, AlterTopic, Command, CreateTopic, Decided, Decision, DeleteTopic, Refusal,
-    default_replication_factor, unknown_topic,
+    default_replication_factor,
 };
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::layout::assignment::Assignment;
@@ -104,9 +105,10 @@ pub(super) fn native_create_topic(
     if !may_create(&mut host.context(), from, frame, &request.name) {
         return Flow::Next;
     }
-    if let Err(refusal) = check_assignment(&host.state, &mut request) {
-        return reject(host, from, frame, &refusal);
-    }
+    let assignment = match take_assignment(&host.state, &mut request) {
+        Ok(assignment) => assignment,
+        Err(refusal) => return reject(host, from, frame, &refusal),
+    };
     // Clients that predate clusters send 1 when no replication factor was specified, so it means the cluster's default.
     let is_default =
         request.replication_factor == 1 && frame.header.api != Api::CreateTopicWithReplicas.number();
@@ -115,17 +117,19 @@ pub(super) fn native_create_topic(
         partitions: request.partitions,
         replication_factor: if is_default { 0 } else { request.replication_factor },
         configs: request.configs,
+        assignment,
         validate_only: request.validate_only,
     });
     change_partitions(host, now, from, frame, command, effects)
 }
 
-fn check_assignment(state: &ShardState, request: &mut CreateTopicRequest) -> Result<(), Refusal> {
-    let Some(assignment) = Assignment::take(&mut request.configs)? else { return Ok(()) };
-    let assignment = validate(state, assignment, None, request.partitions)
-        .map_err(|error| state.refuse_if_metadata_stale().unwrap_or_else(|| error.into()))?;
-    request.configs.extend(assignment.as_ref().map(Assignment::to_entry));
-    Ok(())
+fn take_assignment(
+    state: &ShardState,
+    request: &mut CreateTopicRequest,
+) -> Result<Option<Assignment>, Refusal> {
+    let Some(assignment) = codec::assignment::take_setting(&mut request.configs)? else { return Ok(None) };
+    validate(state, assignment, None, request.partitions)
+        .map_err(|error| state.refuse_if_metadata_stale().unwrap_or_else(|| error.into()))
 }
 
 fn reject(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, refusal: &Refusal) -> Flow {
@@ -168,11 +172,7 @@ pub(super) fn native_add_partitions(
     if !may(&mut host.context(), from, frame, Operation::Alter, Resource::topic(&request.name)) {
         return Flow::Next;
     }
-    let add = AddPartitions { name: request.name, partitions: request.partitions };
-    // The controller would read this name as another topic's, with an assignment.
-    if add.topic() != add.name {
-        return reject(host, from, frame, &unknown_topic(&add.name));
-    }
+    let add = AddPartitions { name: request.name, partitions: request.partitions, assignment: None };
     change_partitions(host, now, from, frame, Command::AddPartitions(add), effects)
 }
 
@@ -333,7 +333,7 @@ fn partition_metadata(state: &ShardState, topic: &Topic) -> Vec<PartitionMetadat
 mod tests {
     use core::time::Duration;
 
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_peer::Introduction;
     use ringmain_shard::event::{ConnectionId, Listener};
     use ringmain_shard::replica::LeaderChange;
@@ -381,7 +381,7 @@ mod tests {
         });
         if has_joined {
             let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-            node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+            node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         }
         node
     }
@@ -448,12 +448,13 @@ mod tests {
         let prompt_leader_resend = [ErrorCode::NotLeader, ErrorCode::NotLeader, ErrorCode::None].map(Some);
         let listed = [Some(ErrorCode::None); 3];
         assert_eq!(told(&mut node), prompt_leader_resend, "its peers may have topics");
-        node.apply(&Change::CreateTopic {
+        node.apply(&Record::CreateTopic {
             id: TopicId([1; 16]),
             name: "orders".to_owned(),
             partitions: 1,
             replication_factor: 1,
             configs: Vec::new(),
+            assignment: None,
         });
         grant_lease(node.shard_mut(0));
         assert_eq!(
@@ -464,7 +465,7 @@ mod tests {
         hear(&mut node, Some(NodeId(2)));
         assert_eq!(told(&mut node), prompt_leader_resend, "others are in a cluster already");
         let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+        node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
         assert_eq!(told(&mut node), prompt_leader_resend, "what was created is still to come");
         node.shard_mut(0).state.note_current();
         assert_eq!(told(&mut node), listed);
@@ -477,7 +478,7 @@ mod tests {
     #[test]
     fn validate_only_reports_the_default_replication_factor() {
         let members = [1, 2, 3, 4].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-        let members = Change::Members { cluster: [1; 16], founder: NodeId(1), members };
+        let members = Record::Members { cluster: [1; 16], founder: NodeId(1), members };
         let mut node = TestNode::new(1, |mut host| {
             host.state.catalog.apply(&members);
             host

@@ -20,7 +20,6 @@ use crate::host::permissions::internal_topics::refuse_command;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
 use crate::host::views::RequestContext;
-use crate::metadata::topics::submit_commands;
 
 pub(super) fn native_list_deleted(
     context: &mut RequestContext<'_>,
@@ -92,7 +91,9 @@ fn submit(
 ) -> Flow {
     let form = NativeHeader::of(frame);
     match change {
-        Ok(change) => submit_commands(host, from, form.into(), [change.into_command()].into(), true, effects),
+        Ok(change) => {
+            host.submit_to_controller(from, form.into(), [Command::Storage(change)].into(), effects)
+        }
         Err(refusal) => {
             host.clients.respond_immediately(from.connection, encode_refusal(form, &refusal));
             Flow::Next

@@ -177,7 +177,7 @@ mod tests {
     use ringmain_access::login::Logins;
     use ringmain_access::scram::Credentials;
     use ringmain_access::users::{Secret, User};
-    use ringmain_metadata::catalog::Change;
+    use ringmain_metadata::catalog::Record;
     use ringmain_shard::event::ConnectionId;
     use ringmain_wire::native::frame::{Api, Body, FRAME_BYTES_MAX_DEFAULT};
     use ringmain_wire::native::messages::{CreateTopicRequest, ListTopicsRequest};
@@ -201,7 +201,7 @@ mod tests {
     }
 
     fn set(node: &mut TestNode, user: User) {
-        node.apply(&Change::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
+        node.apply(&Record::SetUser { name: "ann".to_owned(), user, secret: Secret(vec![7; 32]) });
     }
 
     fn ask<T: Body>(node: &mut TestNode, from: ConnectionId, api: Api, body: &T) -> Result<(), ErrorCode> {
@@ -290,7 +290,7 @@ mod tests {
         let connection = vouch(&mut node, SECRET, Some(Some("CN=eve"))).unwrap();
         assert_eq!(node.shard(0).clients.connections[&connection].client().user.as_deref(), Some("CN=eve"));
         let change =
-            Change::SetUser { name: "CN=eve".to_owned(), user: User::default(), secret: Secret(vec![7; 32]) };
+            Record::SetUser { name: "CN=eve".to_owned(), user: User::default(), secret: Secret(vec![7; 32]) };
         node.apply(&change);
         assert!(!node.is_closed(connection));
     }

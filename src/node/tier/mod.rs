@@ -5,7 +5,7 @@ pub(crate) mod reads;
 
 use std::collections::BTreeMap;
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
@@ -57,11 +57,9 @@ pub(crate) fn reset_limits(state: &mut ShardState) {
 }
 
 /// Handles a change that the catalog has applied.
-pub(crate) fn handle_change(state: &mut ShardState, change: &Change) {
+pub(crate) fn handle_change(state: &mut ShardState, change: &Record) {
     // A node that was started without a tier must not delete what the tier lacks.
-    if state.tier_port().is_none()
-        && matches!(StorageChange::of_change(change), Some(StorageChange::SetStarts(_)))
-    {
+    if state.tier_port().is_none() && matches!(change, Record::Storage(StorageChange::SetStarts(_))) {
         reset_limits(state);
     }
 }

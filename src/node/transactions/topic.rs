@@ -86,5 +86,6 @@ fn transactions_topic() -> CreateTopic {
             config("segment.bytes", SEGMENT_BYTES.to_string()),
         ],
         validate_only: false,
+        assignment: None,
     }
 }

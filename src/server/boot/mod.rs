@@ -34,7 +34,7 @@ pub use identity::name_disk;
 pub use membership::Claim;
 pub(crate) use membership::{load_seeds, store_seeds};
 
-use ringmain_metadata::catalog::{Catalog, Change, UnreadableChange};
+use ringmain_metadata::catalog::{Catalog, Record, UnreadableChange};
 use ringmain_metadata::placement;
 use ringmain_node::host::FormerLogs;
 
@@ -88,10 +88,15 @@ pub struct Booted {
 }
 
 impl Booted {
-    /// Returns the epoch under which this run leads its partitions. The generation increases durably with every boot.
+    /// Returns the epoch under which this run leads its partitions.
     pub fn leader_epoch(&self) -> LeaderEpoch {
-        LeaderEpoch(i32::try_from(self.superblock.generation.0).unwrap_or(i32::MAX))
+        leader_epoch(&self.superblock)
     }
+}
+
+/// Returns the leader epoch of the run that wrote `superblock`. The generation increases durably with every boot.
+pub fn leader_epoch(superblock: &Superblock) -> LeaderEpoch {
+    LeaderEpoch(i32::try_from(superblock.generation.0).unwrap_or(i32::MAX))
 }
 
 /// The findings of a boot.
@@ -313,7 +318,7 @@ fn read_catalog(
             RecordReader::new(batch, DECOMPRESSED_BYTES_MAX).map_err(BootError::MetadataBatch)?;
         while let Some(record) = records.next() {
             let record = record.map_err(BootError::MetadataBatch)?;
-            let change = Change::decode(record.value.unwrap_or_default()).map_err(BootError::Metadata)?;
+            let change = Record::decode(record.value.unwrap_or_default()).map_err(BootError::Metadata)?;
             let changes = catalog.apply(&change);
             let epoch = if catalog.cluster().is_some() { LeaderEpoch(0) } else { epoch };
             created.extend(changes.created.into_iter().map(|id| (id, epoch)));

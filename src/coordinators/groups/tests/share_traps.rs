@@ -1,6 +1,6 @@
 //! Defects that Kafka's share groups have had at the coordinator, and their state in deletions and restores.
 
-use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupResponse, QueueHeartbeat};
 use ringmain_wire::peer::queues::{CoordinatorOperation, ShareReply, ShareSnapshot};
@@ -12,12 +12,13 @@ const TOPIC_ID: TopicId = TopicId([7; 16]);
 
 fn send(world: &mut World, operation: CoordinatorOperation) -> ShareReply {
     let (mut catalog, name) = (Catalog::default(), TOPIC.to_owned());
-    catalog.apply(&Change::CreateTopic {
+    catalog.apply(&Record::CreateTopic {
         id: TOPIC_ID,
         name,
         partitions: 2,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     });
     let metadata = ShareMetadata { catalog: &catalog, leader: &|_| None };
     world.asked += 1;

@@ -20,7 +20,14 @@ fn entries(configs: &[(&str, &str)]) -> Vec<ConfigEntry> {
 
 fn with_topic(configs: &[(&str, &str)]) -> Catalog {
     let (mut catalog, name, configs) = (Catalog::default(), "orders".to_owned(), entries(configs));
-    catalog.apply(&Change::CreateTopic { id: TOPIC, name, partitions: 2, replication_factor: 1, configs });
+    catalog.apply(&Record::CreateTopic {
+        id: TOPIC,
+        name,
+        partitions: 2,
+        replication_factor: 1,
+        configs,
+        assignment: None,
+    });
     catalog
 }
 
@@ -33,7 +40,7 @@ fn tiered() -> Catalog {
 /// Decides on a change and applies it as it would be read from the log. Returns whether anything was logged.
 fn request(catalog: &mut Catalog, change: StorageChange) -> Result<bool, Reason> {
     let (_, change) = decide(catalog, change, Level::STORAGE).map_err(|refusal| refusal.reason)?;
-    Ok(change.map(|change| catalog.apply(&Change::decode(&change.encode()).unwrap())).is_some())
+    Ok(change.map(|change| catalog.apply(&Record::decode(&change.encode()).unwrap())).is_some())
 }
 
 fn claim(token: u64) -> StorageChange {
@@ -77,12 +84,11 @@ fn every_change_survives_the_log_and_a_command() {
         StorageChange::Replay(vec![0, 255]),
         StorageChange::EndRestore,
     ] {
-        let logged = change.clone().into_change();
+        let logged = Record::Storage(change);
         let encoded = logged.encode();
         assert_eq!(logged.level(), Level::STORAGE);
-        assert_eq!(StorageChange::of_change(&Change::decode(&encoded).unwrap()).as_ref(), Some(&change));
-        assert!(Change::decode(&encoded[..4]).is_err());
-        assert_eq!(StorageChange::of_command(&change.clone().into_command()), Some(change));
+        assert_eq!(Record::decode(&encoded), Ok(logged));
+        assert!(Record::decode(&encoded[..4]).is_err());
     }
 }
 
@@ -125,7 +131,7 @@ fn only_a_current_leader_that_knows_the_start_moves_it() {
 
 #[test]
 fn starts_end_with_the_topic_or_its_setting() {
-    for change in [Change::DeleteTopic { id: TOPIC }, Change::AlterTopic { id: TOPIC, configs: Vec::new() }] {
+    for change in [Record::DeleteTopic { id: TOPIC }, Record::AlterTopic { id: TOPIC, configs: Vec::new() }] {
         let mut catalog = tiered();
         assert_eq!(request(&mut catalog, set_start(None, 0, 0)), Ok(true));
         assert!(catalog.storage().has_starts(TOPIC) && !catalog.storage().has_starts(TopicId([0; 16])));
@@ -159,13 +165,13 @@ fn settings_follow_kafkas_rules_only_in_a_cluster_with_a_tier() {
 fn only_an_empty_cluster_is_restored_and_only_once() {
     assert_eq!(request(&mut with_topic(&[]), begin()), Err(Reason::TopicExists));
     let mut catalog = Catalog::default();
-    let replay = |change: &Change| StorageChange::Replay(change.encode());
-    let producers = Change::ProducerIds { next: ProducerId(1000) };
+    let replay = |change: &Record| StorageChange::Replay(change.encode());
+    let producers = Record::ProducerIds { next: ProducerId(1000) };
     assert_eq!(request(&mut catalog, replay(&producers)), Err(Reason::InvalidRequest));
     assert_eq!([(); 2].map(|()| request(&mut catalog, begin())), [Ok(true), Ok(false)]);
     assert_eq!(request(&mut catalog, replay(&producers)), Ok(true));
     assert_eq!(
-        request(&mut catalog, replay(&Change::DeleteTopic { id: TOPIC })),
+        request(&mut catalog, replay(&Record::DeleteTopic { id: TOPIC })),
         Err(Reason::InvalidRequest)
     );
     assert_eq!(request(&mut catalog, StorageChange::EndRestore), Ok(true));

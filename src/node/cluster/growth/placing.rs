@@ -1,8 +1,7 @@
 //! The controller's part in keeping new partitions off nodes that are down: it writes the records of
 //! [`availability`](ringmain_metadata::layout::availability).
 
-use ringmain_metadata::catalog::Change;
-use ringmain_metadata::layout::availability;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::level::Level;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex};
 use ringmain_wire::peer::VERSION;
@@ -12,10 +11,10 @@ use crate::cluster::founding::named;
 use crate::host::ShardHost;
 
 /// Called before the controller logs `change`. If it creates partitions, first logs the nodes that they are to avoid.
-pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
+pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Record) {
     let replicas = match change {
-        Change::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
-        Change::AddPartitions { id, .. } => {
+        Record::CreateTopic { replication_factor, .. } => usize::from(*replication_factor),
+        Record::AddPartitions { id, .. } => {
             host.state.catalog.target(PartitionId::new(*id, PartitionIndex(0))).len()
         }
         _ => return,
@@ -32,7 +31,7 @@ pub(crate) fn log_unavailable_nodes(host: &mut ShardHost, change: &Change) {
         return;
     }
     if host.state.metadata_level() >= Level::SAFEGUARDS {
-        host.state.log_automatic_change(&availability::unavailable(&unavailable));
+        host.state.log_automatic_change(&Record::Unavailable(unavailable));
     } else {
         warn!(
             "new partitions cannot avoid {}, and may take no records while that is unavailable: finish the upgrade of {}",
@@ -53,6 +52,6 @@ pub(super) fn log_protocol_versions(host: &mut ShardHost) {
         .filter(|&(node, version)| version != 0 && version != host.state.catalog.recorded_protocol(node))
         .collect();
     if !changed.is_empty() {
-        host.state.log_automatic_change(&availability::protocols(&changed));
+        host.state.log_automatic_change(&Record::Protocols(changed));
     }
 }

@@ -66,7 +66,7 @@ impl ShardState {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_metadata::catalog::{Catalog, Change};
+    use ringmain_metadata::catalog::{Catalog, Record};
     use ringmain_metadata::layout::LayoutChange;
 
     use super::*;
@@ -78,7 +78,7 @@ mod tests {
         let streams = [stream(1, 0, 4), stream(1, 1, 4), stream(2, 0, 4), stream(3, 1, 5)];
         assert_eq!(share(catalog.layout(), NodeId(1), &streams), None);
         let rates = vec![(Rate::Sent, Some(900)), (Rate::Received, Some(1_000))];
-        catalog.apply(&Change::Layout(LayoutChange::Rates { node: None, rates }));
+        catalog.apply(&Record::Layout(LayoutChange::Rates { node: None, rates }));
         let shares = [1, 2, 3].map(|node| share(catalog.layout(), NodeId(node), &streams));
         assert_eq!(shares, [250, 500, 900].map(Some));
     }

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Once;
 
 use ringmain_access::login::{Demand, Logins};
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, TopicId};
@@ -52,9 +52,16 @@ pub(crate) fn node(shards: u16) -> TestNode {
 /// Makes the node a member of a two-node cluster with the topic `shared`, which has one partition on each node.
 pub(crate) fn add_second_node(node: &mut TestNode) {
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-    node.apply(&Change::Members { cluster: CLUSTER, founder: NodeId(1), members });
+    node.apply(&Record::Members { cluster: CLUSTER, founder: NodeId(1), members });
     let (id, name) = (TopicId([2; 16]), "shared".to_owned());
-    node.apply(&Change::CreateTopic { id, name, partitions: 2, replication_factor: 1, configs: Vec::new() });
+    node.apply(&Record::CreateTopic {
+        id,
+        name,
+        partitions: 2,
+        replication_factor: 1,
+        configs: Vec::new(),
+        assignment: None,
+    });
 }
 
 /// The audit lines that this thread has written since the last call.

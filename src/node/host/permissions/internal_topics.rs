@@ -3,11 +3,9 @@
 
 use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::permissions::{Operation, Resource};
-use ringmain_metadata::controller::unknown_topic;
-use ringmain_metadata::controller::{Command, Refusal, overrides};
+use ringmain_metadata::controller::{Command, Refusal};
 use ringmain_metadata::group_settings::group_of_key;
 use ringmain_metadata::runtime_settings::Update;
-use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::reason::Reason;
 
 use super::{AclEvaluator, words};
@@ -23,11 +21,7 @@ pub(crate) fn refuse_command(
     if let Some(refusal) = command.reject_if_internal() {
         return Some(refusal);
     }
-    if StorageChange::of_command(command).is_some() {
-        // Only the broker's own code builds these. A client could otherwise smuggle one in as a topic's settings.
-        return Some(unknown_topic("/storage"));
-    }
-    if let Some(updates) = overrides::updates(command) {
+    if let Command::Settings(updates) = command {
         // The controller cannot check this: the catalog of a standalone node lists no members.
         let state = authorizer.state;
         let mut nodes = updates.iter().filter_map(Update::overridden_node);

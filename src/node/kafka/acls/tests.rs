@@ -1,5 +1,5 @@
 use ringmain_access::permissions::Resource;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::{Decided, Refusal};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::kafka::Records;
@@ -202,7 +202,7 @@ fn a_fetch_that_waits_gets_no_records_after_its_permission_is_removed() {
 
     let acls = client.node.shard(0).catalog().permissions().iter();
     let remove = acls.filter(|acl| acl.operation == Operation::Read).cloned().collect();
-    client.node.apply(&Change::AlterAcls(AlterAcls { remove, ..AlterAcls::default() }));
+    client.node.apply(&Record::AlterAcls(AlterAcls { remove, ..AlterAcls::default() }));
     client.produce("orders", 1, &batch(5, &[&"after".repeat(1_000)]));
     let mut next_response = |resend: bool| {
         if resend {

@@ -1,7 +1,7 @@
 use core::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_peer::Introduction;
 use ringmain_wal::state::ReplicaId;
 use ringmain_wire::ids::{NodeId, TopicId};
@@ -223,7 +223,7 @@ fn node_out_of_contact_with_its_cluster_does_not_report_no_committed_offsets() {
     assert_eq!(fetch(&mut client), KafkaError::NotCoordinator);
     // The node is in a cluster, where groups may have been created while it was away.
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-    client.node.apply(&Change::Members { cluster: [1; 16], founder: NodeId(1), members });
+    client.node.apply(&Record::Members { cluster: [1; 16], founder: NodeId(1), members });
     assert_eq!(fetch(&mut client), KafkaError::NotCoordinator);
 }
 
@@ -236,12 +236,13 @@ fn topic_that_the_coordinator_does_not_know_yet_is_not_reported_missing() {
         host.in_cluster(cluster)
     });
     grant_lease(client.node.shard_mut(0));
-    let create = |id, name: &str| Change::CreateTopic {
+    let create = |id, name: &str| Record::CreateTopic {
         id: TopicId([id; 16]),
         name: name.to_owned(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     };
     client.node.apply(&create(1, OFFSETS_TOPIC));
     let committed = commit(&mut client, "billing", "orders", 0, 42);

@@ -2,7 +2,7 @@ use ringmain_access::gateway_auth::KEYS_TOPIC;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::AlterAcls;
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::{
@@ -25,7 +25,7 @@ impl Broker for Node {
     fn ask(&mut self, is_admin: bool, request: &[u8]) -> Vec<u8> {
         // In trial mode, denied requests are carried out anyway.
         let trial = AlterAcls { trial: Some(is_admin), ..AlterAcls::default() };
-        self.node.apply(&Change::AlterAcls(trial));
+        self.node.apply(&Record::AlterAcls(trial));
         self.node.send(self.connection, request);
         self.node.pass(core::time::Duration::ZERO);
         let sent = self.node.take_sent(self.connection);
@@ -55,7 +55,14 @@ fn operations_not_listed_in_a_row_are_denied_to_everyone() {
 
 fn add_topic(client: &mut Client, name: &str, configs: Vec<ConfigEntry>) {
     let (id, name) = (TopicId([1; 16]), name.to_owned());
-    client.node.apply(&Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs });
+    client.node.apply(&Record::CreateTopic {
+        id,
+        name,
+        partitions: 1,
+        replication_factor: 1,
+        configs,
+        assignment: None,
+    });
 }
 
 #[test]

@@ -1,6 +1,7 @@
 use core::time::Duration;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_metadata::catalog::Record;
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::{BatchBuilder, Codec};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
@@ -129,10 +130,10 @@ impl Client {
     /// Hides and reveals the offsets topic, as a restore does, which makes the coordinators load it again.
     fn reload_coordinators(&mut self) {
         let id = self.node.shard(0).catalog().by_name(OFFSETS_TOPIC).unwrap().id;
-        self.node.apply(&StorageChange::Trash { id, at: TimestampMs(i64::MAX) }.into_change());
+        self.node.apply(&Record::Storage(StorageChange::Trash { id, at: TimestampMs(i64::MAX) }));
         (0..2).for_each(|shard| self.node.shard_mut(shard).groups.note_moved());
         self.ask::<DeletedTopicsResponse>(Api::ListDeletedTopics, &()).unwrap();
-        self.node.apply(&StorageChange::Reveal { id, name: OFFSETS_TOPIC.to_owned() }.into_change());
+        self.node.apply(&Record::Storage(StorageChange::Reveal { id, name: OFFSETS_TOPIC.to_owned() }));
         self.node.pass(Duration::from_secs(1));
     }
 

@@ -164,12 +164,13 @@ fn missing_log_does_not_invalidate_the_topics_in_previous_logs() {
         }
     }
     memory.0.remove(&log_file_name(Generation(2), LogId::METADATA, 0));
-    let create = Change::CreateTopic {
+    let create = Record::CreateTopic {
         id: TopicId([8; 16]),
         name: "returns".to_owned(),
         partitions: 1,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     };
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(3), LogId::METADATA, SALT));
     let bytes = batch(1, 1, &create.encode());

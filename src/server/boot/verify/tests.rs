@@ -1,6 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_node::host::FormerLogs;
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::commit::{GroupCommit, GroupCommitConfig};
@@ -171,12 +171,13 @@ fn sample_of(shards: u16) -> Memory {
             commit.handle_written(group.sequence);
         }
     };
-    let create = Change::CreateTopic {
+    let create = Record::CreateTopic {
         id: TOPIC,
         name: "orders".to_owned(),
         partitions: 2,
         replication_factor: 1,
         configs: Vec::new(),
+        assignment: None,
     };
     let mut append = |commit: &mut GroupCommit, id, bytes: &[u8]| {
         let header = BatchHeader::parse(bytes).unwrap();
@@ -332,14 +333,15 @@ fn sample_of_cluster(replication_factor: u16) -> Memory {
     memory.write(&log_path(), 0, &[0; 16 * BLOCK_BYTES]).unwrap();
     memory.write(&log_file_name(Generation(1), LogId(1), 0), 0, &[0; BLOCK_BYTES]).unwrap();
     let members = [1, 2].map(|node| ReplicaId { node: NodeId(node), copy: 1 }).to_vec();
-    let create = Change::CreateTopic {
+    let create = Record::CreateTopic {
         id: TOPIC,
         name: "orders".to_owned(),
         partitions: 2,
         replication_factor,
         configs: Vec::new(),
+        assignment: None,
     };
-    let changes = [Change::Members { cluster: [1; 16], founder: NodeId(1), members }, create];
+    let changes = [Record::Members { cluster: [1; 16], founder: NodeId(1), members }, create];
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(1), LogId(0), SALT));
     // There have been more controller elections than restarts of this node.
     let epoch = LeaderEpoch(9);

@@ -8,12 +8,13 @@ use super::*;
 fn replica_of_an_unconfirmed_topic_keeps_its_records() {
     let mut memory = sample_of_cluster(2);
     memory.write(&log_path(), 0, &[0; 16 * BLOCK_BYTES]).unwrap();
-    let create = Change::CreateTopic {
+    let create = Record::CreateTopic {
         id: TOPIC,
         name: "orders".to_owned(),
         partitions: 1,
         replication_factor: 2,
         configs: Vec::new(),
+        assignment: None,
     };
     let mut commit = GroupCommit::new(GroupCommitConfig::new(Generation(1), LogId(0), SALT));
     for (id, value) in [(PartitionId::METADATA, create.encode()), (partition(0), b"in the log".to_vec())] {

@@ -1,6 +1,6 @@
 //! Fuzz targets for changes in the metadata log, and for the topic settings in them.
 
-use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_metadata::config;
 use ringmain_metadata::level::Level;
 use ringmain_wire::ids::{ProducerId, TopicId};
@@ -10,9 +10,9 @@ use crate::fuzz::Verdict;
 
 /// Checks that any change that decodes survives a round trip.
 pub(in crate::fuzz) fn run_change(input: &[u8]) -> Verdict {
-    let decoded = Change::decode(input);
+    let decoded = Record::decode(input);
     match &decoded {
-        Ok(change) => assert_eq!(Change::decode(&change.encode()).as_ref(), Ok(change)),
+        Ok(change) => assert_eq!(Record::decode(&change.encode()).as_ref(), Ok(change)),
         Err(error) => assert!(!error.to_string().is_empty()),
     }
     Verdict::of(&decoded)
@@ -37,22 +37,23 @@ pub(in crate::fuzz) fn change_seeds() -> Vec<Vec<u8>> {
     let id = TopicId([1; 16]);
     let configs = vec![ConfigEntry { key: "max.message.bytes".to_owned(), value: "2000".to_owned() }];
     [
-        Change::CreateTopic {
+        Record::CreateTopic {
             id,
             name: "a-topic-with-a-long-name".to_owned(),
             partitions: 3,
             replication_factor: 1,
             configs: configs.clone(),
+            assignment: None,
         },
-        Change::AlterTopic { id, configs: configs.clone() },
-        Change::AlterGroups { configs: configs.clone(), level: Level::FIRST },
-        Change::AlterGroups { configs, level: Level::GROUPS },
-        Change::AddPartitions { id, partitions: 5 },
-        Change::DeleteTopic { id },
-        Change::ProducerIds { next: ProducerId(2_000) },
+        Record::AlterTopic { id, configs: configs.clone() },
+        Record::AlterGroups { configs: configs.clone(), level: Level::FIRST },
+        Record::AlterGroups { configs, level: Level::GROUPS },
+        Record::AddPartitions { id, partitions: 5 },
+        Record::DeleteTopic { id },
+        Record::ProducerIds { next: ProducerId(2_000) },
     ]
     .iter()
-    .map(Change::encode)
+    .map(Record::encode)
     .collect()
 }
 
@@ -68,7 +69,14 @@ fn assert_settings_hold(entry: ConfigEntry) {
     let id = TopicId([1; 16]);
     let name = "orders".to_owned();
     let mut catalog = Catalog::default();
-    let create = Change::CreateTopic { id, name, partitions: 1, replication_factor: 1, configs: vec![entry] };
+    let create = Record::CreateTopic {
+        id,
+        name,
+        partitions: 1,
+        replication_factor: 1,
+        configs: vec![entry],
+        assignment: None,
+    };
     catalog.apply(&create);
     let topic = catalog.by_id(id).expect("just created");
     assert!(topic.batch_bytes_max() <= config::MAX_MESSAGE_BYTES_LIMIT);

@@ -1,4 +1,4 @@
-use ringmain_metadata::catalog::Change;
+use ringmain_metadata::catalog::Record;
 use ringmain_wire::kafka::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
 use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse};
 
@@ -25,7 +25,7 @@ fn an_added_partition_begins_at_its_first_record() {
     let (epoch, _) = queue.heartbeat("ann", 0).unwrap();
     let mut ann = queue.worker("ann", 0);
     assert_eq!(queue.fetch(&mut ann, 9, &[]), Ok(vec![]));
-    queue.client.node.apply(&Change::AddPartitions { id: queue.topic, partitions: 2 });
+    queue.client.node.apply(&Record::AddPartitions { id: queue.topic, partitions: 2 });
     queue.client.produce(TOPIC, 1, &batch(PRODUCED_AT, &["job"]));
     queue.client.node.pass(Duration::from_secs(5));
     assert_eq!(queue.heartbeat("ann", epoch).unwrap().1, Some(2));

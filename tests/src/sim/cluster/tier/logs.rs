@@ -4,7 +4,7 @@ use core::ops::Range;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use ringmain_metadata::catalog::{Catalog, Change};
+use ringmain_metadata::catalog::{self, Catalog};
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::{BatchHeader, Marker, RecordReader};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId};
@@ -102,7 +102,7 @@ impl Logs {
         assert_eq!(log.end, replica.high_watermark(), "what is committed first is in memory");
         if replica.id() == PartitionId::METADATA {
             for (_, Record { content: (_, value), .. }) in log.records.range(known..) {
-                let change = Change::decode(value.as_deref().unwrap_or_default());
+                let change = catalog::Record::decode(value.as_deref().unwrap_or_default());
                 self.catalog.apply(&change.expect("the metadata log holds changes"));
                 has_changed = true;
             }
