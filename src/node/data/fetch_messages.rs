@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use ringmain_scheduling::outbox::MailEnvelope;
-use ringmain_shard::effect::{Effect, Effects};
+use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_wire::ids::ShardId;
 
@@ -61,18 +61,9 @@ pub enum FetchMail {
         /// Slices that have been sent.
         segments: Vec<Bytes>,
     },
-    /// A message of share groups.
-    Queues(crate::queues::QueueMessage),
 }
 
 impl ShardHost {
-    /// Sends the queued fetch messages. Runs late in an iteration, because the earlier steps may add to them.
-    pub(crate) fn poll_fetch_outbox(&mut self, effects: &mut Effects<Mail>) {
-        for (to, envelope) in self.peers.fetch_outbox.poll_envelopes() {
-            effects.push(Effect::Mail { to, mail: Mail::Fetches { letter: envelope } });
-        }
-    }
-
     /// Handles a received envelope of fetch messages.
     pub(crate) fn handle_fetch_envelope(
         &mut self,
@@ -96,7 +87,6 @@ impl ShardHost {
                 FetchMail::Step { request, step_bytes } => {
                     self.set_fetch_step(from, request, step_bytes, effects);
                 }
-                FetchMail::Queues(message) => self.data.queues.handle_message(message),
                 FetchMail::Cancel { request } => self.cancel_local_fetch(from, request, effects),
                 FetchMail::Answer { request, parts } => self.handle_fetched(from, request, parts, effects),
                 FetchMail::Release { segments } => {

@@ -149,7 +149,7 @@ impl Host for ShardHost {
         }
         self.poll_links(now.mono, effects);
         self.poll_metadata_outbox(effects);
-        self.poll_fetch_outbox(effects);
+        self.peers.poll_outboxes(effects);
         self.poll_quota_outbox(now.mono, effects);
         self.stages.finish_turn();
         debug_assert_eq!(tasks::find_unscheduled(self), None, "a task has work but no timer");
@@ -231,6 +231,9 @@ impl ShardHost {
             }
             Mail::Applied => self.handle_applied(effects),
             Mail::Groups { letter: envelope } => self.handle_group_messages(now, from, envelope, effects),
+            Mail::Queues { letter } => {
+                self.data.queues.handle_messages(self.peers.queue_outbox.open(from, letter))
+            }
             Mail::Transactions { letter: envelope } => self.handle_transaction_messages(from, envelope),
             Mail::Quotas { letter: envelope } => self.throttling.handle_messages(now.mono, from, envelope),
             Mail::FormerLogsSettled => self.handle_old_logs_released(effects),

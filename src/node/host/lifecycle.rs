@@ -101,7 +101,7 @@ impl ShardHost {
                 replicated.into_iter().for_each(|id| self.state.store.step_down(id));
             }
             // First return the memory borrowed from other shards.
-            self.poll_fetch_outbox(effects);
+            self.peers.poll_outboxes(effects);
             let is_idle = self.peers.is_idle() && self.transactions.is_idle() && self.data.queues.is_idle();
             if self.clients.connections.is_empty() && self.requests.are_for_other_nodes() && is_idle {
                 self.life = Lifecycle::Drained;

@@ -20,6 +20,7 @@ pub use crate::data::partition_tasks::{PartitionTask, TaskResult};
 pub use crate::data::{Acks, ForwardedBatch, OffsetFound, OffsetLookup, ProducedPart};
 use crate::groups::GroupPost;
 use crate::metadata::messages::MetadataMessage;
+use crate::queues::QueueMessage;
 use crate::transactions::TransactionPost;
 
 /// Maximum number of produce requests in flight from one shard to another, where they may wait for store capacity. At the limit, the
@@ -28,8 +29,8 @@ pub const PRODUCES_MAX: usize = 256;
 /// Maximum number of other requests in flight, excluding fetches. These need no store capacity, so waiting batches do not block them.
 pub const REQUESTS_MAX: usize = 128;
 
-/// The number of envelope kinds: fetches, groups, transactions, metadata and quotas.
-const ENVELOPE_KINDS: usize = 5;
+/// The number of envelope kinds: fetches, groups, queues, transactions, metadata and quotas.
+const ENVELOPE_KINDS: usize = 6;
 /// The number of message kinds of which at most one is in flight: `Applied`, `FormerLogsSettled` and `Drained`.
 const SINGLE_KINDS: usize = 3;
 
@@ -213,6 +214,11 @@ pub enum Mail {
     Groups {
         /// The envelope with the messages.
         letter: MailEnvelope<GroupPost>,
+    },
+    /// Requests to share groups, and their responses.
+    Queues {
+        /// The envelope with the messages.
+        letter: MailEnvelope<QueueMessage>,
     },
     /// Transaction requests and responses.
     Transactions {

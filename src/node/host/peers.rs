@@ -3,12 +3,14 @@
 use std::collections::{BTreeSet, VecDeque};
 
 use ringmain_scheduling::outbox::Outbox;
+use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::ids::ShardId;
 
-use super::mail::{PRODUCES_MAX, REQUESTS_MAX};
+use super::mail::{Mail, PRODUCES_MAX, REQUESTS_MAX};
 use crate::data::fetch_messages::FetchMail;
 use crate::metadata::messages::MetadataMessage;
+use crate::queues::QueueMessage;
 
 /// The kinds of requests that are limited separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +46,8 @@ pub(crate) struct Peers {
     is_admitting: bool,
     /// The outbox for fetch messages.
     pub(crate) fetch_outbox: Outbox<FetchMail>,
+    /// The outbox for the messages of share groups.
+    pub(crate) queue_outbox: Outbox<QueueMessage>,
     /// The outbox for metadata messages.
     pub(crate) metadata_outbox: Outbox<MetadataMessage>,
 }
@@ -76,6 +80,7 @@ impl Peers {
             peers,
             is_admitting: false,
             fetch_outbox: Outbox::new(shards),
+            queue_outbox: Outbox::new(shards),
             metadata_outbox: Outbox::new(shards),
         }
     }
@@ -129,10 +134,20 @@ impl Peers {
         admitted
     }
 
-    /// Whether no requests are outstanding and no fetch messages remain to be sent.
+    /// Sends the queued messages of fetches and share groups. Runs late in an iteration, because the earlier steps may add to them.
+    pub(crate) fn poll_outboxes(&mut self, effects: &mut Effects<Mail>) {
+        for (to, letter) in self.fetch_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Fetches { letter } });
+        }
+        for (to, letter) in self.queue_outbox.poll_envelopes() {
+            effects.push(Effect::Mail { to, mail: Mail::Queues { letter } });
+        }
+    }
+
+    /// Whether no requests are outstanding and no messages of fetches or share groups remain to be sent.
     pub(crate) fn is_idle(&self) -> bool {
         let mut lanes = self.peers.iter().flat_map(|peer| &peer.lanes);
-        lanes.all(|lane| lane.open == 0) && self.fetch_outbox.is_empty()
+        lanes.all(|lane| lane.open == 0) && self.fetch_outbox.is_empty() && self.queue_outbox.is_empty()
     }
 
     /// Records that a shard will send no more requests.

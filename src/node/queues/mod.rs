@@ -28,7 +28,6 @@ use self::partitions::{Held, Partitions};
 pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
 pub(crate) use self::routing::{handle_peer_request, handle_peer_response};
 use crate::cluster::leader_confirmation::AwaitingConfirmation;
-use crate::data::fetch_messages::FetchMail;
 use crate::host::ShardHost;
 use crate::host::mail::Mail;
 
@@ -74,7 +73,7 @@ enum Task {
 
 /// A task for the share groups of another shard.
 #[derive(Debug)]
-pub struct QueueMessage(Box<Task>);
+pub struct QueueMessage(Task);
 
 /// The share group state of one shard.
 #[derive(Debug)]
@@ -147,8 +146,8 @@ impl Queues {
         }
     }
 
-    pub(crate) fn handle_message(&mut self, message: QueueMessage) {
-        self.tasks.push_back(*message.0);
+    pub(crate) fn handle_messages(&mut self, messages: Vec<QueueMessage>) {
+        self.tasks.extend(messages.into_iter().map(|message| message.0));
     }
 
     /// Responds to the request with this ticket.
@@ -244,6 +243,6 @@ fn run_on(host: &mut ShardHost, shard: ShardId, task: Task) {
     if shard == host.state.identity.shard {
         host.data.queues.tasks.push_back(task);
     } else {
-        host.peers.fetch_outbox.push(shard, FetchMail::Queues(QueueMessage(Box::new(task))));
+        host.peers.queue_outbox.push(shard, QueueMessage(task));
     }
 }
