@@ -211,6 +211,7 @@ fn with_moved_modules(targets: Targets) -> Targets {
     const CRATES: &[&str] = &[
         "ringmain_",
         "ringmain_node::",
+        "ringmain_protocols::",
         "ringmain_coordinators::",
         "ringmain_server::",
         "ringmain_admin::",
@@ -222,7 +223,19 @@ fn with_moved_modules(targets: Targets) -> Targets {
     let moved: Vec<_> = modules
         .flat_map(|(module, level)| CRATES.iter().map(move |prefix| (format!("{prefix}{module}"), level)))
         .collect();
-    targets.with_targets(moved)
+    // Crates and modules of release 0.3.0, and where parts of them are now.
+    const MOVED: &[(&str, &str)] = &[
+        ("ringmain_node", "ringmain_protocols"),
+        ("ringmain_node::tier", "ringmain_node::services"),
+        ("ringmain_tier", "ringmain_service"),
+    ];
+    let split = targets.iter().flat_map(|(target, level)| {
+        MOVED
+            .iter()
+            .filter_map(move |(old, new)| Some((format!("{new}{}", target.strip_prefix(old)?), level)))
+    });
+    let split: Vec<_> = split.collect();
+    targets.with_targets(moved).with_targets(split)
 }
 
 #[cfg(test)]
@@ -247,5 +260,9 @@ mod tests {
             enabled.map(|target| targets.would_enable(target, &Level::INFO)),
             [true, true, true, false]
         );
+        for directive in ["ringmain::kafka", "ringmain_node", "ringmain_node::kafka"] {
+            let targets = parse_log_level(&format!("error,{directive}=info")).unwrap();
+            assert!(targets.would_enable("ringmain_protocols::kafka::sasl", &Level::INFO), "{directive}");
+        }
     }
 }

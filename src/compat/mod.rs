@@ -69,7 +69,7 @@ pub mod groups {
 
 /// Settings of the Kafka listener.
 pub mod kafka {
-    pub use ringmain_node::kafka::KafkaSettings;
+    pub use ringmain_node::host::KafkaSettings;
 }
 
 /// Starts and stops a broker.

@@ -1,18 +1,27 @@
-//! The logic of one shard of a broker: connections, both client protocols, replication and coordinators. No IO.
+//! The logic of one shard of a broker: connections, the data path, replication and coordinators. No IO.
 //!
-//! [`host::ShardHost`] takes events and returns effects. The event loop drives it in production, and the simulator in tests.
+//! [`host::ShardHost`] takes events and returns effects. The event loop drives it in production, and the simulator in tests. The client protocols
+//! are in `ringmain-protocols`, and use only what is public here.
 
-mod cluster;
+pub mod cluster;
 mod coordinator_runtime;
-mod data;
+pub mod data;
 mod event_loop;
 pub mod groups;
 pub mod host;
-mod hot;
-pub mod kafka;
-mod metadata;
-mod native;
-mod queues;
+pub mod hot;
+pub mod metadata;
+pub mod queues;
 pub mod services;
 mod tier;
 pub mod transactions;
+
+// The unit tests need the client protocols, built against this build of the crate.
+#[cfg(test)]
+extern crate self as ringmain_node;
+#[cfg(test)]
+#[path = "../protocols/kafka/mod.rs"]
+mod kafka;
+#[cfg(test)]
+#[path = "../protocols/native/mod.rs"]
+mod native;

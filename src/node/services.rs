@@ -32,7 +32,7 @@ pub type Ports = (ShardPort, ringmain_tier::shard::ShardPort);
 
 /// A shard's state for the services.
 #[derive(Debug)]
-pub(crate) struct Services {
+pub struct Services {
     pub(crate) port: ShardPort,
     pub(crate) tier: Tier,
     /// The administrative requests that the services are carrying out.
@@ -67,7 +67,7 @@ impl ShardState {
 
 impl Services {
     /// Passes a client's administrative request from `shard` to the services.
-    pub(crate) fn submit(
+    pub fn submit(
         &mut self,
         shard: ShardId,
         request: StorageRequest,

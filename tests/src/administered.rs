@@ -9,7 +9,7 @@ use ringmain_buckets::Credentials;
 use ringmain_client::blocking::{Client, TransactionalProducer};
 use ringmain_client::protocol::AlterUserRequest;
 use ringmain_client::{ClientConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Security};
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tier::settings::Settings;
 use ringmain_wire::native::mirror::{MirrorRequest, MirrorSpec, Secret, Source, SourceLogin};

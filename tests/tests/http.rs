@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::{Answer, Http};
 use ringmain_tests::skip::skip;

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_peer::PeerAddress;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_wire::batch::{BatchBuilder, Codec};

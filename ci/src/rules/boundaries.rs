@@ -27,6 +27,7 @@ const LOGIC: &[&str] = &[
     "src/tier/",
     "src/traces/",
     "src/node/",
+    "src/protocols/",
 ];
 
 /// Folders that execute the effects.

@@ -11,7 +11,7 @@ use super::{Finding, Rule};
 pub(super) const RULE: Rule =
     Rule { text: "no cycle between the top-level folders of a crate in src/ (ci/src/rules/cycles.rs)", find };
 
-/// The folders of `node` that share one `ShardHost`, and may form a cycle among themselves. The client protocols may not be part of it.
+/// The folders of `node` that share one `ShardHost`, and may form a cycle among themselves.
 const EXEMPT: (&str, &[&str]) = (
     "src/node/",
     &[

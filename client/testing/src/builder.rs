@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ringmain_client::CreateTopicRequest;
 use ringmain_metadata::coordinator_settings::GroupSettings;
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{LoopbackPorts, ServeOptions, Setup};
 
 use crate::{TestBroker, TestBrokerError};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use ringmain_access::published::{Published, PublishedPort, default_gateway};
 use ringmain_commands::failure::Failure;
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::Setup;
 
 use super::{cluster, tls};

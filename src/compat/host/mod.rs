@@ -63,6 +63,7 @@ impl ShardHost {
             former_logs,
         } = config;
         Self(internal::ShardHost::new(internal::HostConfig {
+            protocols: ringmain_protocols::PROTOCOLS,
             identity,
             store,
             lent_bytes_max,

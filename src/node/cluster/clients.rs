@@ -132,7 +132,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the native endpoints of the other nodes, whether or not they are reachable from here.
-    pub(crate) fn native_endpoints(&self) -> Vec<NodeEndpoints> {
+    pub fn native_endpoints(&self) -> Vec<NodeEndpoints> {
         let told = self.cluster.iter().flat_map(|cluster| &cluster.announcements.native);
         let endpoints = told.map(|(&node, ShardPorts { host, ports })| NodeEndpoints {
             node,
@@ -143,28 +143,24 @@ impl ShardState {
     }
 
     /// Returns another node's Kafka address; `None` while the node is unreachable, or if it serves no Kafka clients.
-    pub(crate) fn kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
+    pub fn kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
         let is_reached = self.links.as_ref()?.reaches(node);
         self.last_kafka_address(node, listener).filter(|_| is_reached)
     }
 
     /// Returns another node's last announced Kafka address, whether or not the node is reachable from here.
-    pub(crate) fn last_kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
+    pub fn last_kafka_address(&self, node: NodeId, listener: Listener) -> Option<(&str, u16)> {
         let (host, port) = self.cluster.as_ref()?.announcements.kafka.get(&(node, listener))?;
         (*port > 0).then_some((host, *port))
     }
 
     /// Returns a partition's leader and epoch for clients that connect to leaders; no leader if it is not known for certain.
-    pub(crate) fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
+    pub fn known_leader(&self, id: PartitionId) -> (Option<NodeId>, LeaderEpoch) {
         self.known_leader_among(id, &self.catalog.copies(id))
     }
 
     /// Like `known_leader`, for a partition whose replicas are already known.
-    pub(crate) fn known_leader_among(
-        &self,
-        id: PartitionId,
-        replicas: &[NodeId],
-    ) -> (Option<NodeId>, LeaderEpoch) {
+    pub fn known_leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let (leader, epoch) = self.leader_among(id, replicas);
         let is_certain = epoch >= LeaderEpoch(0) || replicas.len() == 1 && self.catalog.placed(id).is_none();
         (leader.filter(|_| is_certain), epoch)

@@ -21,7 +21,7 @@ use crate::host::views::Authorizer;
 
 impl Authorizer<'_> {
     /// Whether this node cannot make authorization decisions.
-    pub(crate) fn is_fenced(self) -> bool {
+    pub fn is_fenced(self) -> bool {
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| !self.state.has_lease()) else {
             return false;
         };
@@ -30,7 +30,7 @@ impl Authorizer<'_> {
     }
 
     /// Returns why a client is not served now, if so. The gateway's own requests, for metrics and probes, need no permission.
-    pub(crate) fn refuse_while_fenced(self, from: &Requester) -> Option<Refusal> {
+    pub fn refuse_while_fenced(self, from: &Requester) -> Option<Refusal> {
         if from.is_node_itself || !self.is_fenced() {
             return None;
         }
@@ -54,14 +54,14 @@ impl Authorizer<'_> {
 
 impl ShardState {
     /// Updates the lease before a request is handled, since it may have expired since the last iteration.
-    pub(crate) fn note_request_time(&mut self, now: Mono) {
+    pub fn note_request_time(&mut self, now: Mono) {
         if let Some(cluster) = &mut self.cluster {
             cluster.lease.handle_time(now);
         }
     }
 
     /// Whether another node is the controller, as far as this one knows.
-    pub(crate) fn follows_controller(&self) -> bool {
+    pub fn follows_controller(&self) -> bool {
         let controller = self.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
         controller.is_some_and(|node| node != self.identity.node)
     }

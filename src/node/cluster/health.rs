@@ -274,7 +274,7 @@ impl ShardState {
     }
 
     /// Whether this shard hears from too few nodes for a quorum.
-    pub(crate) fn is_without_quorum(&self) -> bool {
+    pub fn is_without_quorum(&self) -> bool {
         self.quorum_problem().is_some()
     }
 
@@ -353,7 +353,7 @@ impl ShardState {
     }
 
     /// Returns the ID of this node's cluster. A node that never had a peer is its own cluster.
-    pub(crate) fn cluster_id(&self) -> [u8; 16] {
+    pub fn cluster_id(&self) -> [u8; 16] {
         self.catalog.cluster().unwrap_or(self.identity.cluster_id)
     }
 }

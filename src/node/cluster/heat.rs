@@ -61,7 +61,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the other nodes that have shards missing from the reports in `heard`.
-    pub(crate) fn unreported_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
+    pub fn unreported_nodes(&self, heard: &[ShardHeat]) -> Vec<NodeId> {
         let Some(links) = &self.links else { return Vec::new() };
         let count = |node| heard.iter().filter(|heat| heat.node == node).count();
         links.others().filter(|&node| count(node) < usize::from(links.shards(node).unwrap_or(1))).collect()

@@ -18,7 +18,7 @@ const DELETED_MAX: usize = 1_000;
 
 /// Leaders by partition.
 #[derive(Debug, Default)]
-pub(crate) struct Leaders {
+pub struct Leaders {
     known: BTreeMap<PartitionId, (LeaderEpoch, Option<NodeId>)>,
     /// The most recently deleted topics. Other shards and nodes may announce their leaders before learning of the deletion.
     deleted: VecDeque<TopicId>,
@@ -45,7 +45,7 @@ impl Leaders {
     }
 
     /// Returns the leader of a replicated partition.
-    pub(crate) fn of(&self, id: PartitionId) -> Option<NodeId> {
+    pub fn of(&self, id: PartitionId) -> Option<NodeId> {
         self.known.get(&id)?.1
     }
 
@@ -117,7 +117,7 @@ impl ShardState {
     }
 
     /// Like `leader`, for a partition whose replicas are already known.
-    pub(crate) fn leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
+    pub fn leader_among(&self, id: PartitionId, replicas: &[NodeId]) -> (Option<NodeId>, LeaderEpoch) {
         let here = (Some(self.identity.node), self.leader_epoch);
         let Some(cluster) = &self.cluster else { return here };
         match replicas {
@@ -167,24 +167,24 @@ impl ShardState {
 
     /// Whether other nodes may know topics that this shard does not: it has no controller, has not caught up with it, has no lease, or was
     /// just paused.
-    pub(crate) fn may_lack_topics(&self) -> bool {
+    pub fn may_lack_topics(&self) -> bool {
         let is_behind =
             |cluster: &Cluster| !cluster.leaders.is_current || cluster.replicas.was_recently_paused();
         self.is_outside_cluster() || self.cluster.as_ref().is_some_and(is_behind) || !self.has_lease()
     }
 
     /// Returns the error for an unknown topic.
-    pub(crate) fn unknown_topic_error(&self) -> Reason {
+    pub fn unknown_topic_error(&self) -> Reason {
         if self.may_lack_topics() { Reason::NotLeader } else { Reason::UnknownTopicOrPartition }
     }
 
     /// Returns the error for an unknown topic, with a message.
-    pub(crate) fn refuse_unknown_topic(&self, name: &str) -> Refusal {
+    pub fn refuse_unknown_topic(&self, name: &str) -> Refusal {
         self.refuse_if_metadata_stale().unwrap_or_else(|| unknown_topic(name))
     }
 
     /// Returns why this node cannot confirm that a topic does not exist; `None` if it can.
-    pub(crate) fn refuse_if_metadata_stale(&self) -> Option<Refusal> {
+    pub fn refuse_if_metadata_stale(&self) -> Option<Refusal> {
         let has_controller = |cluster: &Cluster| cluster.leaders.of(PartitionId::METADATA).is_some();
         let message = if !self.is_outside_cluster() && self.cluster.as_ref().is_some_and(has_controller) {
             "this node is still learning the topics of its cluster, and may not know all of them; try again"
@@ -198,7 +198,7 @@ impl ShardState {
     }
 
     /// Whether this node has peers but is not in a cluster with them yet.
-    pub(crate) fn is_outside_cluster(&self) -> bool {
+    pub fn is_outside_cluster(&self) -> bool {
         self.cluster.is_some() && self.catalog.cluster().is_none()
     }
 

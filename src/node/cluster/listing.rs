@@ -50,7 +50,7 @@ impl ShardHost {
 impl ShardState {
     /// Returns why this node cannot list the topics; `None` if it can. A node that is left alone lists those as of its last controller, and
     /// a standalone node that waits for its first peers has them all.
-    pub(crate) fn refuse_to_list(&self) -> Option<Refusal> {
+    pub fn refuse_to_list(&self) -> Option<Refusal> {
         let cluster = self.cluster.as_ref()?;
         let knows_all = if self.is_outside_cluster() {
             !self.awaits_founder() && self.catalog.stored_topics().next().is_some()
@@ -62,7 +62,7 @@ impl ShardState {
 
     /// Whether a Kafka request for all topics must wait, along with the connection's later requests. No error makes all clients retry, and
     /// clients that subscribe by pattern would drop the topics that are not listed.
-    pub(crate) fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
+    pub fn must_wait_for_topics(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let must_wait = self.refuse_to_list().is_some();
         // If this node is cut off, its client should switch to another node immediately.
         let due = if self.knowledge() == MetadataFreshness::Isolated { now } else { now + TOPIC_WAIT_MAX };
@@ -74,7 +74,7 @@ impl ShardState {
 
     /// Whether a Kafka request that names topics must wait for fresher metadata. If the node does not catch up in time, it responds anyway,
     /// since it may be the only one left.
-    pub(crate) fn must_wait_for_names(&mut self, now: Mono, connection: ConnectionId) -> bool {
+    pub fn must_wait_for_names(&mut self, now: Mono, connection: ConnectionId) -> bool {
         let due = self.catch_up_deadline(now, TOPIC_WAIT_MAX);
         if let Some((cluster, due)) = self.cluster.as_mut().zip(due) {
             cluster.topic_waiters.insert(connection, due);

@@ -13,7 +13,7 @@ use crate::host::requester::Requester;
 
 /// How fresh this node's mapping from names to topics is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MetadataFreshness {
+pub enum MetadataFreshness {
     /// The node has a [lease](super::lease), so it has no topic whose deletion was acknowledged.
     Recent,
     /// The node has lost its lease and its controller, while a majority may still be making changes. Clients should use another node.
@@ -26,25 +26,25 @@ pub(crate) enum MetadataFreshness {
 
 impl MetadataFreshness {
     /// Whether other nodes may know that one of this node's topics was deleted.
-    pub(crate) const fn is_stale(self) -> bool {
+    pub const fn is_stale(self) -> bool {
         matches!(self, Self::Isolated | Self::Behind)
     }
 }
 
 impl ShardState {
     /// Looks up a topic by name. Returns `None` while the name may refer to a different topic elsewhere; the client is then told to retry.
-    pub(crate) fn topic_named(&self, name: &str) -> Option<&Topic> {
+    pub fn topic_named(&self, name: &str) -> Option<&Topic> {
         self.catalog.by_name(name).filter(|_| !self.knowledge().is_stale())
     }
 
     /// [`topic_named`](Self::topic_named) for a native client. The gateway's own requests use the local metadata regardless, so that
     /// metrics keep working.
-    pub(crate) fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
+    pub fn topic_named_for(&self, from: &Requester, name: &str) -> Option<&Topic> {
         if from.is_node_itself { self.catalog.by_name(name) } else { self.topic_named(name) }
     }
 
     /// Returns how far the local topic metadata can be trusted.
-    pub(crate) fn knowledge(&self) -> MetadataFreshness {
+    pub fn knowledge(&self) -> MetadataFreshness {
         let Some(cluster) = &self.cluster else { return MetadataFreshness::Recent };
         if cluster.replicas.was_recently_paused() && self.catalog.members().len() > 1 {
             MetadataFreshness::Behind

@@ -35,7 +35,7 @@ pub(crate) mod lease;
 mod listing;
 mod loss;
 mod metadata;
-pub(crate) mod metadata_freshness;
+pub mod metadata_freshness;
 mod reasons;
 pub(crate) mod relay;
 pub(crate) mod remote;
@@ -43,7 +43,7 @@ mod remote_reads;
 mod replica_status;
 mod replication;
 pub(crate) mod rollout;
-pub(crate) mod shard_status;
+pub mod shard_status;
 mod stale_directory;
 #[cfg(test)]
 pub(crate) mod testing;
@@ -83,13 +83,15 @@ use watermarks::Watermarks;
 
 /// The cluster state of one shard.
 #[derive(Debug)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// The ID of the replicas on this node's disk.
     me: ReplicaId,
-    pub(crate) replicas: Replicas,
+    /// The shard's replicas and their elections.
+    pub replicas: Replicas,
     /// Messages that did not fit into their connection's queue yet.
     backlog: Backlog,
-    pub(crate) leaders: Leaders,
+    /// The known leader of each partition.
+    pub leaders: Leaders,
     /// Outstanding requests to other nodes.
     pub(crate) remote: RemoteRequests,
     forwarded: QueuedCommands,
@@ -416,7 +418,7 @@ impl ShardState {
     }
 
     /// Returns the shard of another node that owns a partition there.
-    pub(crate) fn counterpart(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
+    pub fn counterpart(&self, node: NodeId, partition: PartitionId) -> Option<Peer> {
         let shards = self.links.as_ref()?.shards(node)?;
         Some(Peer { node, shard: placement::owner(partition, shards) })
     }

@@ -94,7 +94,7 @@ impl ShardState {
     }
 
     /// Merges the leaders' reports for all partitions of a topic. If two nodes claim to lead, the newer epoch wins.
-    pub(crate) fn topic_replicas(&self, topic: &Topic, reported: Vec<PartitionReplicas>) -> TopicReplicas {
+    pub fn topic_replicas(&self, topic: &Topic, reported: Vec<PartitionReplicas>) -> TopicReplicas {
         let mut known: BTreeMap<_, PartitionReplicas> = BTreeMap::new();
         for partition in reported {
             let is_newer =
@@ -123,7 +123,7 @@ impl ShardState {
     }
 
     /// Returns the nodes with a replica of a partition. All members have the metadata log.
-    pub(crate) fn replica_nodes(&self, id: PartitionId) -> Vec<NodeId> {
+    pub fn replica_nodes(&self, id: PartitionId) -> Vec<NodeId> {
         if id == PartitionId::METADATA {
             return self.catalog.members().iter().map(|member| member.node).collect();
         }

@@ -18,7 +18,7 @@ use crate::host::mail::{RequestNumber, ShardReport};
 const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns whether `node` is this node, or is connected and has been heard from recently.
-pub(crate) fn is_up(state: &ShardState, node: NodeId) -> bool {
+pub fn is_up(state: &ShardState, node: NodeId) -> bool {
     let peers = state.links.as_ref().zip(state.cluster.as_ref());
     node == state.identity.node
         || peers.is_some_and(|(links, cluster)| links.reaches(node) && cluster.replicas.is_heard(node))

@@ -70,7 +70,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns why this node has discarded its metadata for good, if it has. That is more useful to a client than what the node lacks.
-    pub(crate) fn out_of_service_reason(&self) -> Option<String> {
+    pub fn out_of_service_reason(&self) -> Option<String> {
         self.dismissed_problem().or_else(|| self.is_given_up().then(|| ABANDONED_MESSAGE.to_owned()))
     }
 

@@ -14,19 +14,22 @@ const CAPACITY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// The chunked produce requests in progress on one shard.
 #[derive(Debug, Default)]
-pub(crate) struct ChunkedProduces {
-    pub(crate) requests: BTreeMap<ConnectionId, Progress>,
+pub struct ChunkedProduces {
+    /// The request of each connection that has one.
+    pub requests: BTreeMap<ConnectionId, Progress>,
     /// Connections whose current chunk has completed, with the completion time. An entry stays until the next chunk starts.
     ready: VecDeque<(Mono, ConnectionId)>,
 }
 
 /// The progress of a chunked request.
 #[derive(Debug)]
-pub(crate) struct Progress {
-    pub(crate) began: Mono,
+pub struct Progress {
+    /// When the request began.
+    pub began: Mono,
     /// The results of the completed chunks.
-    pub(crate) results: Vec<ProducedPart>,
-    pub(crate) is_in_flight: bool,
+    pub results: Vec<ProducedPart>,
+    /// Whether a chunk has been submitted and has not completed.
+    pub is_in_flight: bool,
 }
 
 impl ChunkedProduces {

@@ -43,7 +43,7 @@ const SUB_FETCH_BYTES_MIN: usize = 32 * 1024;
 impl ShardHost {
     /// Fetches from at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them. Only for connections
     /// that [may fetch](Clients::can_fetch).
-    pub(crate) fn fetch(
+    pub fn fetch(
         &mut self,
         now: Mono,
         from: &Requester,
@@ -515,7 +515,7 @@ impl ShardHost {
 
 impl Clients {
     /// Whether a fetch can start on a connection. It cannot until all earlier responses are sent, at which point the connection is resumed.
-    pub(crate) fn can_fetch(&self, id: ConnectionId) -> bool {
+    pub fn can_fetch(&self, id: ConnectionId) -> bool {
         self.connections.get(&id).is_none_or(Connection::is_idle)
     }
 }

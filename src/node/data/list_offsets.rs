@@ -33,7 +33,7 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 * 1024 * 1024;
 const TIME_SEARCH_STEPS: usize = 250;
 
 /// The result of an offset lookup in one partition.
-pub(crate) type Listed = Result<OffsetFound, Reason>;
+pub type Listed = Result<OffsetFound, Reason>;
 
 /// An offset lookup for a client of this shard.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ pub(crate) struct TimeSearch {
 
 impl ShardHost {
     /// Looks up offsets in at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX) partitions, on whichever shards own them.
-    pub(crate) fn list_offsets(
+    pub fn list_offsets(
         &mut self,
         from: &Requester,
         form: ResponseContext,

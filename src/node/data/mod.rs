@@ -3,16 +3,16 @@
 //!
 //! Requests and results are protocol-independent; the client's protocol decodes and encodes them, see [`ResponseContext`](crate::host::reply::ResponseContext).
 
-pub(crate) mod chunks;
+pub mod chunks;
 pub(crate) mod fetch;
 pub(crate) mod fetch_messages;
 pub(crate) mod fetch_order;
 pub(crate) mod gathering;
-pub(crate) mod list_offsets;
+pub mod list_offsets;
 pub(crate) mod order;
-pub(crate) mod partition_tasks;
-pub(crate) mod permissions;
-pub(crate) mod produce;
+pub mod partition_tasks;
+pub mod permissions;
+pub mod produce;
 mod readable;
 pub(crate) mod records;
 pub(crate) mod segment_reads;
@@ -29,7 +29,7 @@ use ringmain_wal::state::AbortedTransaction;
 use ringmain_wire::batch::CoordinatorPosition;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
-pub(crate) use order::Order;
+pub use order::Order;
 
 use crate::transactions::Sender;
 
@@ -114,12 +114,15 @@ pub(crate) enum Within {
 
 /// One batch for one partition, as its client sent it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ProducePart<'a> {
-    pub(crate) partition: PartitionId,
-    pub(crate) order: Order,
+pub struct ProducePart<'a> {
+    /// The partition.
+    pub partition: PartitionId,
+    /// Which earlier refusals the batch must not overtake.
+    pub order: Order,
     /// Set if the request has a transactional ID.
-    pub(crate) sender: Option<&'a Sender>,
-    pub(crate) batch: &'a [u8],
+    pub sender: Option<&'a Sender>,
+    /// The batch, borrowed from the request.
+    pub batch: &'a [u8],
 }
 
 /// A batch being forwarded to the shard that owns its partition.
@@ -153,7 +156,7 @@ pub struct ProducedPart {
 
 impl ProducedPart {
     /// The placeholder before a result is known.
-    pub(crate) const PENDING: Self = Self {
+    pub const PENDING: Self = Self {
         result: Err(PartError { reason: Reason::TimedOut, message: None, records: Vec::new() }),
         append_time: None,
         log_start: Offset(-1),
@@ -162,14 +165,15 @@ impl ProducedPart {
 
 /// What to read, and how long to wait for it.
 #[derive(Clone, Debug)]
-pub(crate) struct FetchRequest {
-    pub(crate) wait_max: Duration,
+pub struct FetchRequest {
+    /// How long to wait for records.
+    pub wait_max: Duration,
     /// Respond as soon as this many bytes are available, or as many as the connection's response limit.
-    pub(crate) bytes_min: usize,
+    pub bytes_min: usize,
     /// The size limit, though at least one whole batch is returned if there is one.
-    pub(crate) bytes_max: usize,
+    pub bytes_max: usize,
     /// Served in this order (KIP-74), except for partitions that were just served: see [`fetch_order`].
-    pub(crate) parts: Vec<FetchPart>,
+    pub parts: Vec<FetchPart>,
 }
 
 /// Where to read one partition.

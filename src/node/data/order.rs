@@ -54,7 +54,7 @@ impl Order {
 
 /// Batches that were rejected and have not been resent.
 #[derive(Debug, Default)]
-pub(crate) struct Refusals {
+pub struct Refusals {
     /// Rejected by the shard that owns the partition.
     by_partition: RefusalTable<PartitionId>,
     /// Rejected before the partition was resolved, or because another node leads it. Keyed by the client's name for the partition.
@@ -130,13 +130,7 @@ impl<P: Ord> RefusalTable<P> {
 
 impl Refusals {
     /// Records a client's batch that is rejected before it reaches its partition's shard.
-    pub(crate) fn note(
-        &mut self,
-        now: Mono,
-        client: ConnectionId,
-        (topic, index): (&str, i32),
-        batch: &[u8],
-    ) {
+    pub fn note(&mut self, now: Mono, client: ConnectionId, (topic, index): (&str, i32), batch: &[u8]) {
         // A topic with such a name cannot exist, so no later batch can be stored, and the name may be as long as a request.
         if topic.len() <= NAME_BYTES_MAX
             && let Some(header) = idempotent_header(batch)
@@ -153,7 +147,7 @@ impl Refusals {
     }
 
     /// Whether a client's batch follows one that was rejected before reaching its partition's shard.
-    pub(crate) fn is_behind(
+    pub fn is_behind(
         &mut self,
         now: Mono,
         client: ConnectionId,

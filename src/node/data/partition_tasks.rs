@@ -47,14 +47,16 @@ pub enum TaskDone {
 /// A partition's state for one producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducerState {
-    pub(crate) producer: ProducerId,
-    pub(crate) epoch: ProducerEpoch,
+    /// The producer.
+    pub producer: ProducerId,
+    /// Its current epoch.
+    pub epoch: ProducerEpoch,
     /// The last sequence that it used in that epoch, or -1.
-    pub(crate) sequence: ProducerSequence,
+    pub sequence: ProducerSequence,
     /// The coordinator epoch of its last marker, or -1.
-    pub(crate) coordinator_epoch: LeaderEpoch,
+    pub coordinator_epoch: LeaderEpoch,
     /// The first offset of its open transaction.
-    pub(crate) open_since: Option<Offset>,
+    pub open_since: Option<Offset>,
 }
 
 /// Returns the producers for which a partition remembers batches or an open transaction.
@@ -165,7 +167,7 @@ fn describe(catalog: &Catalog, tasks: &[(PartitionId, PartitionTask)]) -> Option
 
 impl ShardHost {
     /// Runs between one and [`PARTS_MAX`](crate::host::requests::PARTS_MAX) tasks, on whichever shards own their partitions.
-    pub(crate) fn run_partition_tasks(
+    pub fn run_partition_tasks(
         &mut self,
         from: &Requester,
         form: ResponseContext,

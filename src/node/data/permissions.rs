@@ -12,7 +12,7 @@ use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// Returns why a client may not perform an operation on a partition's records, if so. Native requests name topics by ID.
-pub(crate) fn refuse_records(
+pub fn refuse_records(
     authorizer: Authorizer<'_>,
     from: &Requester,
     api: &dyn Display,

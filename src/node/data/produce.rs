@@ -70,7 +70,7 @@ pub(crate) struct Begun {
 impl ShardHost {
     /// Appends or forwards the batches of a request, at most [`PARTS_MAX`](crate::host::requests::PARTS_MAX). Without a `form` they are a
     /// chunk of a larger request, see [`ChunkedProduces`](super::chunks::ChunkedProduces).
-    pub(crate) fn produce<'a>(
+    pub fn produce<'a>(
         &mut self,
         now: Now,
         from: &Requester,
@@ -474,6 +474,6 @@ impl ShardState {
 }
 
 /// Whether a batch is too large for any topic. Any shard may then reject it, so it is never copied to another.
-pub(crate) const fn is_too_large(batch: &[u8]) -> bool {
+pub const fn is_too_large(batch: &[u8]) -> bool {
     batch.len() > MAX_MESSAGE_BYTES_LIMIT as usize
 }

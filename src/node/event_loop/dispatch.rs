@@ -13,8 +13,6 @@ use crate::host::lifecycle::Lifecycle;
 use crate::host::mail::Mail;
 use crate::host::protocol::Flow;
 use crate::host::requester::Requester;
-use crate::kafka::take_kafka_frame;
-use crate::native::take_native_frame;
 
 impl ShardHost {
     pub(crate) fn handle_accepted(
@@ -153,11 +151,11 @@ impl ShardHost {
             connection.set_stalled(false);
             let (frame_bytes_max, rest) = (connection.frame_bytes_max(), &bytes[consumed..]);
             let from = &connection.client().clone();
-            let taken = match connection.protocol() {
-                Protocol::Native => take_native_frame(self, now, from, rest, frame_bytes_max, effects),
-                Protocol::Kafka => take_kafka_frame(self, now, from, rest, frame_bytes_max, effects),
+            let handle_frame = match connection.protocol() {
+                Protocol::Native => self.clients.protocols.handle_native_frame,
+                Protocol::Kafka => self.clients.protocols.handle_kafka_frame,
             };
-            match taken {
+            match handle_frame(self, now, from, rest, frame_bytes_max, effects) {
                 Some((Flow::Next, length)) => consumed += length,
                 Some((Flow::Wait, _)) => {
                     self.clients.connections.entry(id).and_modify(|connection| connection.set_stalled(true));

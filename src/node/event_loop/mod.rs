@@ -26,7 +26,6 @@ use crate::host::peers::RequestKind;
 use crate::host::requester::Requester;
 use crate::host::requests::RequestSender;
 use crate::hot::poll_heat;
-use crate::kafka::chunked_produce::complete_interrupted_produces;
 use crate::metadata::trash;
 
 impl Host for ShardHost {
@@ -125,7 +124,7 @@ impl Host for ShardHost {
         while let Some(id) = self.data.chunked_produces.poll_ready() {
             self.resume_connection(now, id, effects);
         }
-        complete_interrupted_produces(self, now.mono);
+        (self.clients.protocols.finish_iteration)(self, now.mono);
         self.poll_cluster(now.mono, effects);
         self.poll_growth(now, effects);
         trash::poll(self, now, effects);

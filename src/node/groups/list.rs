@@ -68,7 +68,7 @@ pub(super) enum Recipient {
 
 /// A listing in progress.
 #[derive(Debug)]
-pub(crate) struct GroupList {
+pub struct GroupList {
     reader: Recipient,
     prefix: String,
     sources: Vec<Source>,

@@ -48,7 +48,7 @@ use crate::host::ShardHost;
 use crate::host::mail::{Mail, RequestNumber};
 
 pub use self::messages::GroupPost;
-pub(crate) use self::routing::{GroupGather, OriginalRequest};
+pub use self::routing::{GroupGather, OriginalRequest};
 
 /// The memory that the groups of one shard may use, in bytes. At the limit, new members, groups and offsets are rejected.
 const GROUPS_BYTES_MAX: usize = 256 * 1024 * 1024;
@@ -76,7 +76,7 @@ enum RequestSender {
 
 /// The consumer group state of one shard.
 #[derive(Debug)]
-pub(crate) struct Groups {
+pub struct Groups {
     settings: GroupSettings,
     seed: u64,
     slots: Slots<GroupState>,
@@ -152,7 +152,7 @@ impl Groups {
     }
 
     /// Returns the group settings.
-    pub(crate) fn settings(&self) -> &GroupSettings {
+    pub fn settings(&self) -> &GroupSettings {
         &self.settings
     }
 
@@ -178,12 +178,12 @@ impl Groups {
     }
 
     /// Requests the creation of the offsets topic, if it does not exist yet.
-    pub(crate) fn request_topic(&mut self) {
+    pub fn request_topic(&mut self) {
         self.slots.is_topic_wanted = true;
     }
 
     /// Returns whether the offsets topic is about to be created.
-    pub(crate) fn is_topic_wanted(&self) -> bool {
+    pub fn is_topic_wanted(&self) -> bool {
         self.slots.is_topic_wanted || self.slots.is_creating_topic
     }
 
@@ -284,7 +284,7 @@ impl ShardHost {
     }
 
     /// Generates an id for a consumer protocol member that leaves the choice to the broker.
-    pub(crate) fn generate_member_id(&mut self, client: &str) -> String {
+    pub fn generate_member_id(&mut self, client: &str) -> String {
         self.groups.generate_member_id(client)
     }
 

@@ -17,7 +17,7 @@ const IN_FLIGHT_MAX: usize = 256;
 
 /// The coordinator responses that one client request is waiting for.
 #[derive(Debug)]
-pub(crate) struct MultiGroupGather {
+pub struct MultiGroupGather {
     pub(super) from: Requester,
     reply: Reply,
     /// The audit lines of the requests in flight, by position.

@@ -34,9 +34,16 @@ const INITIAL_STEPS: usize = 64;
 
 /// The coordinator responses that a client request is waiting for.
 #[derive(Debug)]
-pub(crate) enum GroupGather {
+pub enum GroupGather {
     /// The response to a single request. From another node it arrives as a complete frame for the client.
-    One { reply: Reply, original: Option<OriginalRequest>, change: PendingChange },
+    One {
+        /// Where the response goes.
+        reply: Reply,
+        /// The request, if it may have to be sent again.
+        original: Option<OriginalRequest>,
+        /// Its entry in the audit log.
+        change: PendingChange,
+    },
     /// One response for each of several groups.
     MultiGroup(MultiGroupGather),
     /// A list, from all coordinators.
@@ -47,9 +54,11 @@ pub(crate) enum GroupGather {
 
 /// A native request as the client sent it.
 #[derive(Clone, Debug)]
-pub(crate) struct OriginalRequest {
-    pub(crate) form: NativeHeader,
-    pub(crate) body: Bytes,
+pub struct OriginalRequest {
+    /// Its header.
+    pub form: NativeHeader,
+    /// Its archived body.
+    pub body: Bytes,
 }
 
 /// Requests that need the offsets topic, which does not exist yet.
@@ -63,7 +72,7 @@ pub(super) struct TopicCreation {
 impl ShardHost {
     /// Sends a request of a client of this shard to its coordinator. It is forwarded to another node only if there is an `original`,
     /// because Kafka clients contact the coordinator's node themselves.
-    pub(crate) fn send_group_request(
+    pub fn send_group_request(
         &mut self,
         now: Now,
         from: &Requester,
@@ -115,7 +124,7 @@ impl ShardHost {
     }
 
     /// Starts a multi-group request for a client of this shard. `form` specifies the groups.
-    pub(crate) fn begin_multi_group_request(
+    pub fn begin_multi_group_request(
         &mut self,
         now: Now,
         from: &Requester,

@@ -1,7 +1,7 @@
 //! The audit log: denied requests (this file) and changes made by clients (`changes`). Repeats are counted instead of logged.
 
 mod changes;
-pub(crate) mod queues;
+pub mod queues;
 #[cfg(test)]
 pub(crate) mod testing;
 
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::time::Mono;
 
-pub(crate) use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
+pub use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
 use ringmain_access::permissions::{ANONYMOUS, Wish};
 
 /// Minimum interval between two log lines about the same denial.
@@ -40,7 +40,7 @@ pub(crate) struct Refused {
 
 /// The audit log state of one shard.
 #[derive(Debug, Default)]
-pub(crate) struct Audit {
+pub struct Audit {
     /// The denials of this iteration. In a `RefCell` because authorization only has a shared reference to the shard.
     pending: RefCell<Vec<Refused>>,
     refused: Cell<u64>,

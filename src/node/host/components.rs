@@ -21,6 +21,7 @@ use super::incremental_responses::IncrementalResponses;
 use super::lending::BorrowedMemory;
 use super::logins::LoginManager;
 use super::node_info::EncryptionStats;
+use super::protocol::Protocols;
 use super::reply::PendingResponse;
 use super::slow_clients::SlowClients;
 use super::{Identity, Truncated};
@@ -40,60 +41,77 @@ use crate::queues::Queues;
 
 /// What a shard stores and knows: its partitions, the metadata, and its view of the cluster. It knows nothing of clients or their requests.
 #[derive(Debug)]
-pub(crate) struct ShardState {
-    pub(crate) identity: Identity,
-    pub(crate) store: Store,
-    pub(crate) catalog: Catalog,
-    pub(crate) damaged: BTreeSet<PartitionId>,
-    pub(crate) leader_epoch: LeaderEpoch,
+pub struct ShardState {
+    /// Identifies the shard, its node and its cluster.
+    pub identity: Identity,
+    /// The shard's partitions and WAL.
+    pub store: Store,
+    /// The metadata, as far as this shard has applied it.
+    pub catalog: Catalog,
+    /// Partitions of the whole node that were found damaged.
+    pub damaged: BTreeSet<PartitionId>,
+    /// The epoch in which this run leads its unreplicated partitions.
+    pub leader_epoch: LeaderEpoch,
     /// Connections to other nodes.
-    pub(crate) links: Option<Links>,
+    pub links: Option<Links>,
     /// Set if the node has peers.
-    pub(crate) cluster: Option<Cluster>,
-    pub(crate) growth: Growth,
+    pub cluster: Option<Cluster>,
+    /// Joins and reassignments in progress.
+    pub growth: Growth,
     pub(crate) drivers: Drivers,
-    pub(crate) settings: RuntimeSettings,
+    /// The broker settings that can change at runtime.
+    pub settings: RuntimeSettings,
     /// Set on shard 0 only.
     pub(crate) controller: Option<Controller>,
     pub(crate) truncated: VecDeque<Truncated>,
     /// Set if background services run beside the shard.
-    pub(crate) services: Option<Box<crate::services::Services>>,
+    pub services: Option<Box<crate::services::Services>>,
     pub(crate) timers: Timers,
 }
 
 /// The client connections of a shard, and the limits on the memory and time that they may take.
 #[derive(Debug)]
-pub(crate) struct Clients {
-    pub(crate) connections: BTreeMap<ConnectionId, Connection>,
+pub struct Clients {
+    pub(crate) protocols: Protocols,
+    /// The open connections.
+    pub connections: BTreeMap<ConnectionId, Connection>,
     /// Connections that may have a send, receive or close to start.
     pub(crate) touched: Vec<ConnectionId>,
     /// Connections whose next frame is no longer blocked.
     pub(crate) resumed: Vec<ConnectionId>,
-    pub(crate) turns: Iterations,
+    /// The work budget of the current iteration.
+    pub turns: Iterations,
     pub(crate) frame_memory_budget: FrameBudget,
-    pub(crate) slow_clients: SlowClients,
-    pub(crate) wrong_ports: WrongPorts,
+    /// Clients that do not read their responses.
+    pub slow_clients: SlowClients,
+    /// Clients that spoke another port's protocol.
+    pub wrong_ports: WrongPorts,
     pub(crate) incremental_responses: IncrementalResponses,
     /// Requests that wait for the leader elections they have asked for.
-    pub(crate) pending_elections: Vec<Box<dyn PendingResponse>>,
+    pub pending_elections: Vec<Box<dyn PendingResponse>>,
     pub(crate) timers: Timers,
 }
 
 /// Authentication, and the audit log.
 #[derive(Debug)]
-pub(crate) struct AccessControl {
-    pub(crate) login_manager: LoginManager,
-    pub(crate) audit: Audit,
+pub struct AccessControl {
+    /// Authentication in progress.
+    pub login_manager: LoginManager,
+    /// The audit log.
+    pub audit: Audit,
     pub(crate) encryption: Option<EncryptionStats>,
 }
 
 /// The state of produce, fetch and offset requests between iterations of the event loop.
 #[derive(Debug)]
-pub(crate) struct DataPath {
-    pub(crate) congestion: Congestion,
-    pub(crate) chunked_produces: ChunkedProduces,
+pub struct DataPath {
+    /// Produce requests that wait for capacity.
+    pub congestion: Congestion,
+    /// Large produce requests, which are handled in chunks.
+    pub chunked_produces: ChunkedProduces,
     pub(crate) record_validator: RecordValidator,
-    pub(crate) refusals: Refusals,
+    /// Refused batches, which later ones must not overtake.
+    pub refusals: Refusals,
     pub(crate) lending: BorrowedMemory,
     pub(crate) offset_lookups: PendingOffsetLookups,
     pub(crate) queues: Queues,

@@ -31,7 +31,7 @@ const OVERTAKEN_MAX: usize = 256;
 
 /// The requests waiting for capacity in one shard's store.
 #[derive(Debug, Default)]
-pub(crate) struct Congestion {
+pub struct Congestion {
     /// In order of arrival.
     waiting: VecDeque<Waiting>,
     /// The connection that was at the head of the queue and is being processed again.
@@ -281,7 +281,7 @@ impl Congestion {
     }
 
     /// Removes `connection` from the queue because it has closed or its request no longer needs capacity. Its next request queues again.
-    pub(crate) fn forget(&mut self, connection: ConnectionId) {
+    pub fn forget(&mut self, connection: ConnectionId) {
         self.waiting.retain(|waiting| !waiting.is_from(connection));
         self.passed.remove(&connection);
         self.admitted =

@@ -104,11 +104,11 @@ pub struct Connection {
     /// Which partitions its fetches serve first.
     pub(crate) fetch_order: FetchOrder,
     /// The Kafka client was sent the API versions that applied before all nodes supported transactions.
-    pub(crate) has_older_versions: bool,
+    pub has_older_versions: bool,
     /// The group and member of the last share fetch for which ACLs kept partitions out of the session, and those partitions.
-    pub(crate) denied_shares: Option<Box<(String, String, Vec<PartitionId>)>>,
+    pub denied_shares: Option<Box<(String, String, Vec<PartitionId>)>>,
     /// The client's authentication progress.
-    pub(crate) admission: Admission,
+    pub admission: Admission,
     /// See [`partial_request`](super::partial_request).
     pub(super) partial_request: Option<Box<dyn core::any::Any + Send + Sync>>,
     /// The connection's quota state.

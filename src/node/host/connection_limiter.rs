@@ -29,7 +29,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One shard's connections with respect to the limits. The permits are shared by the whole node.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionLimiter {
+pub struct ConnectionLimiter {
     permits: Arc<ConnectionPermits>,
     /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
@@ -78,7 +78,7 @@ impl ConnectionLimiter {
     }
 
     /// Returns why a connection has no permit, if it has none, for the error to its client. Also logs it, rate-limited.
-    pub(crate) fn refusal_reason(&mut self, now: Mono, from: &Requester) -> Option<Full> {
+    pub fn refusal_reason(&mut self, now: Mono, from: &Requester) -> Option<Full> {
         let &(full, _) = self.over_limit.get(&from.connection)?;
         self.tell(now, from, full);
         Some(full)
@@ -90,7 +90,7 @@ impl ConnectionLimiter {
     }
 
     /// Exempts a connection from the limits because it is the gateway's.
-    pub(crate) fn handle_gateway_verified(&mut self, id: ConnectionId) {
+    pub fn handle_gateway_verified(&mut self, id: ConnectionId) {
         self.permitted.remove(&id);
         self.opened += u64::from(self.remove_over_limit(id));
     }

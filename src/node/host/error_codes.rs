@@ -5,7 +5,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::native::errors::ErrorCode;
 
 /// Returns the error code sent to native clients.
-pub(crate) const fn code_of(reason: Reason) -> ErrorCode {
+pub const fn code_of(reason: Reason) -> ErrorCode {
     match reason {
         // Released clients have no code for a missing permission. The message has a distinctive prefix instead.
         Reason::Unsupported | Reason::NotPermitted => ErrorCode::Unsupported,

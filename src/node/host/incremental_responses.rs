@@ -16,7 +16,7 @@ use super::protocol::Flow;
 use super::requester::Requester;
 
 /// A response that is built incrementally.
-pub(crate) trait IncrementalResponse: Debug {
+pub trait IncrementalResponse: Debug {
     /// Continues within the allowance, and returns the response once it is complete.
     fn go_on(&mut self, host: &ShardHost, left: &mut Allowance) -> Option<Vec<Segment>>;
 
@@ -47,7 +47,7 @@ impl IncrementalResponses {
 
 impl ShardHost {
     /// Responds incrementally to the request that is being processed.
-    pub(crate) fn respond_incrementally(
+    pub fn respond_incrementally(
         &mut self,
         from: &Requester,
         response: impl IncrementalResponse + 'static,
@@ -60,7 +60,7 @@ impl ShardHost {
     }
 
     /// Builds a response: immediately if this iteration's budget allows, otherwise over the following iterations.
-    pub(crate) fn build_incremental_response(
+    pub fn build_incremental_response(
         &mut self,
         key: AnswerKey,
         mut response: impl IncrementalResponse + 'static,

@@ -62,12 +62,7 @@ impl KafkaSettings {
     }
 
     /// Returns the published address of a node, if the client comes through a published port and one is configured for that node.
-    pub(crate) fn published_endpoint(
-        &self,
-        from: &Requester,
-        node: NodeId,
-        is_this: bool,
-    ) -> Option<(&str, u16)> {
+    pub fn published_endpoint(&self, from: &Requester, node: NodeId, is_this: bool) -> Option<(&str, u16)> {
         let listener = if from.listener == Listener::KafkaTls { self.tls.as_deref()? } else { self };
         let (published, client, broker) =
             (listener.published.as_ref()?, from.address()?, from.broker_address()?);
@@ -77,7 +72,7 @@ impl KafkaSettings {
 
     /// Returns the advertised host and port of a listener. The host is `None` if clients should keep the one they connected to. The port is
     /// 0 if the listener is disabled.
-    pub(crate) fn advertised_endpoint(&self, listener: Listener) -> (Option<&str>, u16) {
+    pub fn advertised_endpoint(&self, listener: Listener) -> (Option<&str>, u16) {
         let found = if listener == Listener::KafkaTls { self.tls.as_deref() } else { Some(self) };
         let Some(Self { port, advertised_host, advertised_port, .. }) = found else { return (None, 0) };
         (advertised_host.as_deref(), if *port == 0 { 0 } else { advertised_port.unwrap_or(*port) })

@@ -38,11 +38,12 @@ const UNAUTHENTICATED_MAX: usize = 4_096;
 
 /// The authentication state of one shard.
 #[derive(Debug, Default)]
-pub(crate) struct LoginManager {
+pub struct LoginManager {
     timers: Timers,
-    pub(crate) logins: Logins,
+    /// How clients authenticate.
+    pub logins: Logins,
     /// Enforces the connection limits.
-    pub(crate) seating: ConnectionLimiter,
+    pub seating: ConnectionLimiter,
     /// Connections that have to log in, with their deadlines.
     awaiting_login: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose clients were rejected, with the times at which they are closed.
@@ -345,7 +346,7 @@ impl RequestContext<'_> {
     ///
     /// # Errors
     /// Returns an error if the login is rejected before the password can be checked.
-    pub(crate) fn check_callers_password(
+    pub fn check_callers_password(
         &mut self,
         now: Mono,
         caller: Requester,
@@ -379,7 +380,7 @@ impl RequestContext<'_> {
     }
 
     /// Checks a password off the event loop. The client's later requests wait for the response.
-    pub(crate) fn check_password(
+    pub fn check_password(
         &mut self,
         from: &Requester,
         form: ResponseContext,
@@ -394,12 +395,7 @@ impl RequestContext<'_> {
     }
 
     /// Handles the next message of a login.
-    pub(crate) fn continue_login(
-        &mut self,
-        now: Mono,
-        from: &Requester,
-        message: &[u8],
-    ) -> Result<Step, Refusal> {
+    pub fn continue_login(&mut self, now: Mono, from: &Requester, message: &[u8]) -> Result<Step, Refusal> {
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else {
             return Err(Refusal::Malformed);
         };
@@ -455,7 +451,7 @@ impl RequestContext<'_> {
 
     /// Closes a client's connection shortly after its rejection was sent. Some clients discard data that arrives together with the close,
     /// and would retry forever.
-    pub(crate) fn dismiss(&mut self, now: Mono, id: ConnectionId) {
+    pub fn dismiss(&mut self, now: Mono, id: ConnectionId) {
         let Some(connection) = self.clients.connections.get_mut(&id) else { return };
         let close_at = now + REJECTION_LINGER;
         connection.close();
@@ -467,13 +463,13 @@ impl RequestContext<'_> {
 
 impl Clients {
     /// Whether the client must log in before it is served anything else.
-    pub(crate) fn is_unauthenticated(&self, from: &Requester) -> bool {
+    pub fn is_unauthenticated(&self, from: &Requester) -> bool {
         self.connections.get(&from.connection).is_some_and(|found| found.phase() == Phase::LoggingIn)
     }
 
     /// Starts a login with the given mechanism. Returns whether that is allowed: not during another login, and again only if
     /// reauthentication is required.
-    pub(crate) fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {
+    pub fn begin_login(&mut self, now: Mono, from: &Requester, way: Way) -> bool {
         let connection = self.connections.get_mut(&from.connection);
         let admission = connection.map(|connection| &mut connection.admission);
         let beginning = admission.filter(|admission| admission.may_begin(now, way));
@@ -483,7 +479,7 @@ impl Clients {
 
 impl AccessControl {
     /// Logs that a client was rejected for not logging in, since many clients only report a timeout to their users.
-    pub(crate) fn log_missing_login(&mut self, now: Mono, from: &Requester) {
+    pub fn log_missing_login(&mut self, now: Mono, from: &Requester) {
         // A client with a certificate needs a more specific reason.
         let has_certificate = from.certificate().is_some();
         let refusal = if has_certificate { Refusal::Nameless } else { Refusal::NotTried };
@@ -514,7 +510,7 @@ const fn words(refusal: Refusal) -> &'static str {
 }
 
 /// Returns a digest of all of a user's current credentials, or `None` if there is no such user.
-pub(crate) fn credentials_digest(authorizer: Authorizer<'_>, name: &str) -> Option<Hidden> {
+pub fn credentials_digest(authorizer: Authorizer<'_>, name: &str) -> Option<Hidden> {
     let user = authorizer.state.catalog.users().get(name).filter(|user| !user.logins.is_empty())?;
     let keys = user.logins.values().map(|kept| kept.keys().0);
     let texts: Vec<&[u8]> = core::iter::once(name.as_bytes()).chain(keys).collect();

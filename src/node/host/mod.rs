@@ -9,39 +9,39 @@
 pub mod connection;
 pub mod mail;
 
-pub(crate) mod audit;
-pub(crate) mod components;
+pub mod audit;
+pub mod components;
 pub(crate) mod congestion;
 pub(crate) mod connection_limiter;
 pub(crate) mod early_submit;
-pub(crate) mod error_codes;
+pub mod error_codes;
 pub(crate) mod faults;
 pub(crate) mod former_logs;
 pub(crate) mod frame_budget;
-pub(crate) mod incremental_responses;
-pub(crate) mod kafka_settings;
+pub mod incremental_responses;
+pub mod kafka_settings;
 pub(crate) mod lending;
 pub(crate) mod lifecycle;
 pub(crate) mod links;
-pub(crate) mod logins;
-pub(crate) mod mutations;
+pub mod logins;
+pub mod mutations;
 pub mod node_info;
 pub(crate) mod partial_request;
 pub(crate) mod peers;
-pub(crate) mod permissions;
+pub mod permissions;
 pub(crate) mod phase;
-pub(crate) mod protocol;
+pub mod protocol;
 pub(crate) mod releasing;
-pub(crate) mod reply;
-pub(crate) mod requester;
-pub(crate) mod requests;
+pub mod reply;
+pub mod requester;
+pub mod requests;
 pub(crate) mod response;
 pub(crate) mod slow_clients;
-pub(crate) mod stats;
+pub mod stats;
 pub(crate) mod throttling;
-pub(crate) mod token_logins;
+pub mod token_logins;
 pub(crate) mod truncation;
-pub(crate) mod views;
+pub mod views;
 
 #[cfg(test)]
 pub(crate) mod testing;
@@ -92,7 +92,7 @@ use faults::Faults;
 pub use former_logs::FormerLogs;
 use former_logs::OldLogRemoval;
 use incremental_responses::IncrementalResponses;
-use kafka_settings::KafkaSettings;
+pub use kafka_settings::KafkaSettings;
 use lending::BorrowedMemory;
 pub use lending::LENT_BYTES_MAX_DEFAULT;
 use ringmain_scheduling::stages::Stages;
@@ -101,6 +101,7 @@ use lifecycle::Lifecycle;
 use logins::LoginManager;
 use mail::Mail;
 use peers::Peers;
+use protocol::Protocols;
 use requests::{Requests, Waiting};
 use ringmain_scheduling::turns::Iterations;
 use slow_clients::SlowClients;
@@ -143,26 +144,37 @@ pub struct HostConfig {
     pub damaged: BTreeSet<PartitionId>,
     /// The WAL files of previous runs. Set on shard 0 only.
     pub former_logs: Option<FormerLogs>,
+    /// The client protocols.
+    pub protocols: Protocols,
 }
 
 /// One shard of a broker.
 #[derive(Debug)]
 pub struct ShardHost {
-    pub(crate) state: ShardState,
-    pub(crate) clients: Clients,
-    pub(crate) access: AccessControl,
-    pub(crate) data: DataPath,
+    /// The shard's partitions and metadata.
+    pub state: ShardState,
+    /// The client connections.
+    pub clients: Clients,
+    /// Authentication, and the audit log.
+    pub access: AccessControl,
+    /// Produce, fetch and offset requests in progress.
+    pub data: DataPath,
     pub(crate) metadata_work: MetadataWork,
     pub(crate) requests: Requests,
     pub(crate) peers: Peers,
-    pub(crate) groups: Groups,
+    /// The group coordinators.
+    pub groups: Groups,
     pub(crate) faults: Faults,
-    pub(crate) stages: Stages,
-    pub(crate) throttling: Throttling,
+    /// The latency of each stage of produce requests.
+    pub stages: Stages,
+    /// The clients' quota usage.
+    pub throttling: Throttling,
     pub(crate) hot: Hot,
     pub(crate) life: Lifecycle,
-    pub(crate) kafka: KafkaSettings,
-    pub(crate) transactions: Transactions,
+    /// The settings of the Kafka listener.
+    pub kafka: KafkaSettings,
+    /// The transaction coordinators.
+    pub transactions: Transactions,
     pub(crate) traces: Option<Box<ringmain_traces::Traces>>,
     /// Set on shard 0 only.
     pub(crate) former_logs: Option<OldLogRemoval>,
@@ -180,8 +192,16 @@ impl ShardHost {
     }
 
     fn of(config: HostConfig) -> Self {
-        let HostConfig { identity, store, lent_bytes_max, catalog, partitions, damaged, former_logs } =
-            config;
+        let HostConfig {
+            identity,
+            store,
+            lent_bytes_max,
+            catalog,
+            partitions,
+            damaged,
+            former_logs,
+            protocols,
+        } = config;
         let timers = ringmain_scheduling::timers::Timers::default();
         let is_first = identity.shard == ShardId(0);
         Self {
@@ -220,6 +240,7 @@ impl ShardHost {
                 audit: Audit::new(timers.clone()),
             },
             clients: Clients {
+                protocols,
                 connections: BTreeMap::new(),
                 frame_memory_budget: FrameBudget::new(
                     Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max),

@@ -18,7 +18,7 @@ use super::requester::Requester;
 
 /// Tracks the partition mutations of one request against its quota.
 #[derive(Debug)]
-pub(crate) struct Mutations {
+pub struct Mutations {
     now: Mono,
     /// `None` if no quota applies.
     account: Option<Account>,
@@ -31,7 +31,7 @@ pub(crate) struct Mutations {
 
 impl Mutations {
     /// Returns whether the quota admits a command, and counts the command if so.
-    pub(crate) fn admit(&mut self, catalog: &Catalog, command: &Command) -> bool {
+    pub fn admit(&mut self, catalog: &Catalog, command: &Command) -> bool {
         let Some(account) = self.account else { return true };
         let partitions = partitions_of(catalog, command) as usize;
         let is_used_up = self.owed.saturating_add(account.cost(self.partitions)) > account.burst();
@@ -46,14 +46,14 @@ impl Mutations {
 
 impl ShardHost {
     /// Starts tracking the mutations of the request that is being processed.
-    pub(crate) fn mutations(&mut self, now: Mono, from: &Requester, may_refuse: bool) -> Mutations {
+    pub fn mutations(&mut self, now: Mono, from: &Requester, may_refuse: bool) -> Mutations {
         let account = self.account(from.connection, Key::Mutations);
         let owed = account.map_or(Duration::ZERO, |account| self.throttling.meters().owed(now, account));
         Mutations { now, account, owed, partitions: 0, may_refuse, has_refused: false }
     }
 
     /// Submits the admitted commands to the controller.
-    pub(crate) fn submit_mutations(
+    pub fn submit_mutations(
         &mut self,
         from: &Requester,
         form: ResponseContext,

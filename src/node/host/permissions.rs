@@ -1,6 +1,6 @@
 //! Authorizes the requests of a shard's clients. Every protocol checks here before it passes a request on.
 
-pub(crate) mod internal_topics;
+pub mod internal_topics;
 
 use core::fmt::Display;
 
@@ -19,7 +19,7 @@ use crate::host::views::Authorizer;
 
 /// Makes authorization decisions from the current ACLs and settings.
 #[derive(Clone, Copy)]
-pub(crate) struct AclEvaluator<'a> {
+pub struct AclEvaluator<'a> {
     catalog: &'a Catalog,
     demand: Demand,
     force: Force,
@@ -31,42 +31,42 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Whether authentication is off.
-    pub(crate) fn is_authentication_off(self) -> bool {
+    pub fn is_authentication_off(self) -> bool {
         self.demand == Demand::Off
     }
 
     /// Whether authorization is off.
-    pub(crate) fn is_open(self) -> bool {
+    pub fn is_open(self) -> bool {
         self.force == Force::Open
     }
 
     /// Whether ACLs are enforced.
-    pub(crate) fn is_strict(self) -> bool {
+    pub fn is_strict(self) -> bool {
         self.force == Force::Enforced
     }
 
     /// Whether the ACLs allow an operation, even if they are only on trial. For callers that have an alternative ACL to check.
-    pub(crate) fn allows(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn allows(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
         self.is_open() || self.decide(from, operation, resource).0
     }
 
     /// Whether a resource is visible to the client. Omitting it from a list does not count as a denial.
-    pub(crate) fn shows(self, from: &Requester, resource: Resource<'_>) -> bool {
+    pub fn shows(self, from: &Requester, resource: Resource<'_>) -> bool {
         self.grants(from, Operation::Describe, resource)
     }
 
     /// Whether the client may perform an operation. Does not log a denial.
-    pub(crate) fn grants(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
+    pub fn grants(self, from: &Requester, operation: Operation, resource: Resource<'_>) -> bool {
         !self.is_strict() || self.allows(from, operation, resource)
     }
 
     /// Whether ACLs are enforced for the client.
-    pub(crate) fn restricts(self, from: &Requester) -> bool {
+    pub fn restricts(self, from: &Requester) -> bool {
         self.is_strict() && !self.is_super_user(caller(from), from.roles.is_some())
     }
 
     /// Whether the client may perform an operation on at least one resource of a kind. Does not log a denial.
-    pub(crate) fn grants_anywhere(self, from: &Requester, operation: Operation, kind: Kind) -> bool {
+    pub fn grants_anywhere(self, from: &Requester, operation: Operation, kind: Kind) -> bool {
         let roles = from.roles.as_deref().unwrap_or_default();
         !self.restricts(from)
             || self.catalog.permissions().allow_anywhere_with_roles(caller(from), roles, operation, kind)
@@ -84,7 +84,7 @@ impl<'a> AclEvaluator<'a> {
     }
 
     /// Returns the catalog of topics, users and ACLs.
-    pub(crate) fn catalog(self) -> &'a Catalog {
+    pub fn catalog(self) -> &'a Catalog {
         self.catalog
     }
 
@@ -137,12 +137,12 @@ fn caller(from: &Requester) -> Caller<'_> {
 
 impl<'a> Authorizer<'a> {
     /// Returns the authorizer.
-    pub(crate) fn judge(self) -> AclEvaluator<'a> {
+    pub fn judge(self) -> AclEvaluator<'a> {
         AclEvaluator::new(&self.state.catalog, self.access.login_manager.logins.demand)
     }
 
     /// Whether a client may perform an operation. `api` names the request in the audit log.
-    pub(crate) fn permits(
+    pub fn permits(
         self,
         from: &Requester,
         api: &dyn Display,
@@ -165,7 +165,7 @@ impl<'a> Authorizer<'a> {
     }
 
     /// Whether a client may perform an operation on at least one resource of a kind.
-    pub(crate) fn permits_anywhere(
+    pub fn permits_anywhere(
         self,
         from: &Requester,
         api: &dyn Display,
@@ -187,13 +187,13 @@ impl<'a> Authorizer<'a> {
     }
 
     /// Whether a client may create a topic of that name.
-    pub(crate) fn permits_topic(self, from: &Requester, api: &dyn Display, name: &str) -> bool {
+    pub fn permits_topic(self, from: &Requester, api: &dyn Display, name: &str) -> bool {
         self.judge().allows(from, Operation::Create, Resource::CLUSTER)
             || self.permits(from, api, Operation::Create, Resource::topic(name))
     }
 
     /// Whether a client may use an idempotent producer.
-    pub(crate) fn permits_producer(self, from: &Requester, api: &dyn Display) -> bool {
+    pub fn permits_producer(self, from: &Requester, api: &dyn Display) -> bool {
         self.judge().allows(from, Operation::IdempotentWrite, Resource::CLUSTER)
             || self.permits_anywhere(from, api, Operation::Write, Kind::Topic)
     }
@@ -223,13 +223,13 @@ impl AccessControl {
 
 impl Clients {
     /// Returns the client of a connection, for deciding what a response may show to it.
-    pub(crate) fn requester(&self, connection: ConnectionId) -> Option<&Requester> {
+    pub fn requester(&self, connection: ConnectionId) -> Option<&Requester> {
         self.connections.get(&connection).map(super::connection::Connection::client)
     }
 }
 
 /// Returns the error message for a client that is not authorized.
-pub(crate) fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
+pub fn words(from: &Requester, operation: Operation, resource: Resource<'_>) -> String {
     let action = Wish::new(from.user.as_deref(), operation, resource);
     match action.command() {
         Some(command) => format!("{NOT_PERMITTED}{action}; an administrator can permit it with `{command}`"),

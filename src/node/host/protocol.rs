@@ -1,11 +1,32 @@
 //! The client protocols and their frame size limits.
 
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::kafka;
 use ringmain_wire::native::frame::FrameHeader;
 
+use super::ShardHost;
+use super::mail::Mail;
+use super::requester::Requester;
+
 /// Maximum Kafka request size in bytes, excluding the size prefix (`socket.request.max.bytes`). This is Kafka's default, which clients rely on.
 /// Only produce requests may exceed the native frame limit.
-pub(crate) const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
+pub const REQUEST_BYTES_MAX: u32 = 100 * 1024 * 1024;
+
+/// Handles the frame at the start of the bytes, given the size limit of frames. Returns its length, or `None` if it is incomplete.
+pub type FrameHandler =
+    fn(&mut ShardHost, Now, &Requester, &[u8], u32, &mut Effects<Mail>) -> Option<(Flow, usize)>;
+
+/// The entry points of the client protocols.
+#[derive(Clone, Copy, Debug)]
+pub struct Protocols {
+    /// Handles a frame on the native port.
+    pub handle_native_frame: FrameHandler,
+    /// Handles a frame on a Kafka port.
+    pub handle_kafka_frame: FrameHandler,
+    /// Runs in each iteration, after the last frame and before the write.
+    pub finish_iteration: fn(&mut ShardHost, Mono),
+}
 
 /// The protocol that a client uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +62,7 @@ impl Protocol {
 
 /// Whether processing may continue with the next frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Flow {
+pub enum Flow {
     /// The frame was handled.
     Next,
     /// The frame, and all after it, must wait. The code that blocks it is responsible for resuming the connection.

@@ -30,7 +30,7 @@ use crate::data::{FetchedPart, ProducedPart};
 
 /// The destination and context of a pending response.
 #[derive(Debug)]
-pub(crate) struct Reply {
+pub struct Reply {
     /// The response slot.
     pub(crate) key: AnswerKey,
     pub(crate) form: ResponseContext,
@@ -38,22 +38,30 @@ pub(crate) struct Reply {
 
 /// The parts of a request that determine how its response is encoded.
 #[derive(Debug)]
-pub(crate) struct ResponseContext {
+pub struct ResponseContext {
     /// Set for a native request. It is all that its response needs, so the encoder has no size and is not allocated.
-    pub(crate) native: Option<NativeHeader>,
-    pub(crate) encoder: Box<dyn ResponseEncoder>,
+    pub native: Option<NativeHeader>,
+    /// Encodes the response for its protocol.
+    pub encoder: Box<dyn ResponseEncoder>,
 }
 
 /// The result of a request, before it is encoded.
-pub(crate) enum Response<'a> {
+pub enum Response<'a> {
+    /// The result of each batch, and the timings of the request.
     Produced(Vec<ProducedPart>, ProduceTimes),
+    /// The result and the batches of each partition.
     Fetched(Vec<(FetchedPart, Vec<Segment>)>),
+    /// The result of each offset lookup.
     Offsets(Vec<Listed>),
+    /// The result of each partition task.
     Tasks(Vec<TaskResult>),
+    /// A new producer id.
     ProducerId(Result<ProducerId, &'a Refusal>),
     /// The controller has decided on all of the request's commands, and every shard has applied them.
     Decisions(Vec<Decision>),
+    /// The responses of transaction coordinators.
     Transactions(Vec<TransactionReply>),
+    /// The response of a group coordinator.
     Group(groups::Answer),
     /// The encoded response of a group coordinator on another node.
     GroupFrame(Bytes),
@@ -67,11 +75,12 @@ pub(crate) enum Response<'a> {
     QueueGroups(Vec<QueueGroupResponse>),
     /// A password was checked at this time: the user, or the reason for the rejection.
     Password(Mono, Result<Arc<str>, scram::Refusal>),
+    /// A query, and the shards' responses to it.
     Reports(Question, Box<ShardReports>),
 }
 
 /// A protocol's side of a pending request.
-pub(crate) trait ResponseEncoder: Debug {
+pub trait ResponseEncoder: Debug {
     /// Encodes the response and puts it into its slot.
     fn respond(
         self: Box<Self>,
@@ -103,10 +112,11 @@ pub(crate) trait ResponseEncoder: Debug {
 }
 
 /// A response that waits for a change in the cluster.
-pub(crate) trait PendingResponse: Debug {
+pub trait PendingResponse: Debug {
     /// Returns whether the change has happened or the request has timed out.
     fn is_ready(&self, state: &ShardState, now: Mono) -> bool;
 
+    /// Encodes the response and puts it into its slot.
     fn respond(self: Box<Self>, host: &mut ShardHost);
 }
 
@@ -169,7 +179,7 @@ impl Reply {
 }
 
 /// Sends an encoded fetch response, and charges it to the client's quota.
-pub(crate) fn send_fetch_response(host: &mut ShardHost, key: AnswerKey, segments: Vec<Segment>) {
+pub fn send_fetch_response(host: &mut ShardHost, key: AnswerKey, segments: Vec<Segment>) {
     if host.state.has_quotas() {
         let bytes = segments.iter().map(|segment| segment.bytes.len()).sum();
         host.charge(host.stages.event_began(), key.connection, Key::Consume, bytes);

@@ -27,7 +27,7 @@ use crate::metadata::topics::PendingCommands;
 use crate::transactions::{RequestKind, StoreOperation};
 
 /// Maximum number of parts per request. Enough for any Kafka request, in which each part is an element.
-pub(crate) const PARTS_MAX: usize = 1 << PART_BITS;
+pub const PARTS_MAX: usize = 1 << PART_BITS;
 const PART_BITS: u32 = 17;
 
 const _: () = assert!(ELEMENTS_MAX as usize <= PARTS_MAX);

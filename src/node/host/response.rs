@@ -59,7 +59,7 @@ impl Answer {
 
 impl ShardHost {
     /// Responds to a request.
-    pub(crate) fn answer(&mut self, key: AnswerKey, segments: Vec<Segment>) {
+    pub fn answer(&mut self, key: AnswerKey, segments: Vec<Segment>) {
         match self.clients.connections.get_mut(&key.connection) {
             Some(connection) => {
                 if connection.answer(key, Answer::Gathered(segments)) {
@@ -77,12 +77,12 @@ impl ShardHost {
 
 impl Clients {
     /// Responds with bytes that this shard owns.
-    pub(crate) fn respond_owned(&mut self, key: AnswerKey, bytes: Bytes) {
+    pub fn respond_owned(&mut self, key: AnswerKey, bytes: Bytes) {
         self.respond_timed(key, bytes, None);
     }
 
     /// Responds with bytes that this shard owns. If `times` is given, the remaining stages of the produce request are measured.
-    pub(crate) fn respond_timed(&mut self, key: AnswerKey, bytes: Bytes, times: Option<ProduceTimes>) {
+    pub fn respond_timed(&mut self, key: AnswerKey, bytes: Bytes, times: Option<ProduceTimes>) {
         if let Some(connection) = self.connections.get_mut(&key.connection) {
             if connection.answer(key, Answer::Made(Segment { bytes, owner: None, times })) {
                 self.turns.postpone(key.connection);
@@ -92,7 +92,7 @@ impl Clients {
     }
 
     /// Responds immediately to the request that is being processed.
-    pub(crate) fn respond_immediately(&mut self, id: ConnectionId, bytes: Bytes) {
+    pub fn respond_immediately(&mut self, id: ConnectionId, bytes: Bytes) {
         if let Some(connection) = self.connections.get_mut(&id) {
             let key = connection.reserve_answer();
             self.respond_owned(key, bytes);

@@ -18,7 +18,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// One shard's state for detecting slow clients.
 #[derive(Debug, Default)]
-pub(crate) struct SlowClients {
+pub struct SlowClients {
     /// The number of connections closed so far.
     disconnected: u64,
     /// When an oversized request was last logged.
@@ -34,7 +34,7 @@ impl SlowClients {
     }
 
     /// Counts a connection closed for an oversized request. If it is to be logged now, returns how many others were not.
-    pub(crate) fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
+    pub fn handle_too_large(&mut self, now: Mono) -> Option<u64> {
         self.disconnected += 1;
         if self.logged_at.is_some_and(|logged_at| now.since(logged_at) < LOG_INTERVAL) {
             self.untold += 1;

@@ -36,20 +36,31 @@ pub(crate) struct StatsGather {
 
 /// The reports gathered so far, ordered by shard number when complete.
 #[derive(Debug, Default)]
-pub(crate) struct ShardReports {
-    pub(crate) stats: Vec<ShardStats>,
-    pub(crate) stages: Vec<ShardStages>,
-    pub(crate) replicas: Vec<PartitionReplicas>,
-    pub(crate) cluster: ClusterDescription,
-    pub(crate) drivers: DriversResponse,
+pub struct ShardReports {
+    /// The statistics of each shard.
+    pub stats: Vec<ShardStats>,
+    /// The latencies of each shard.
+    pub stages: Vec<ShardStages>,
+    /// The replicas of a topic's partitions.
+    pub replicas: Vec<PartitionReplicas>,
+    /// The nodes, and any problems between them.
+    pub cluster: ClusterDescription,
+    /// The IO driver of each node.
+    pub drivers: DriversResponse,
     /// The size of each partition, in bytes of batches.
-    pub(crate) sizes: Vec<(PartitionId, u64)>,
-    pub(crate) metadata: MetadataLog,
-    pub(crate) layout: Box<LayoutResponse>,
-    pub(crate) loss: Box<RecoverResponse>,
-    pub(crate) drain: Box<DrainResponse>,
-    pub(crate) heat: Vec<ShardHeat>,
-    pub(crate) status: Vec<ShardStatus>,
+    pub sizes: Vec<(PartitionId, u64)>,
+    /// The state of the metadata log.
+    pub metadata: MetadataLog,
+    /// The placement of partitions.
+    pub layout: Box<LayoutResponse>,
+    /// The partitions without a leader.
+    pub loss: Box<RecoverResponse>,
+    /// The partitions that depend on a node.
+    pub drain: Box<DrainResponse>,
+    /// The busiest partitions of each shard.
+    pub heat: Vec<ShardHeat>,
+    /// What each shard stores and leads.
+    pub status: Vec<ShardStatus>,
 }
 
 /// Totals computed in one pass over all partitions.
@@ -78,7 +89,7 @@ impl ShardHost {
     }
 
     /// Queries the `wanted` shards of this node, of which there must be at least one.
-    pub(crate) fn stats(
+    pub fn stats(
         &mut self,
         from: &Requester,
         form: ResponseContext,

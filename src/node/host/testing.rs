@@ -21,6 +21,7 @@ use ringmain_wire::native::messages::HelloRequest;
 use ringmain_wire::peer::{VERSION, Welcome};
 
 use super::mail::Mail;
+use super::protocol::Protocols;
 use super::{FormerLogs, HostConfig, Identity, LENT_BYTES_MAX_DEFAULT, ShardHost};
 
 const EPOCH: LeaderEpoch = LeaderEpoch(3);
@@ -322,6 +323,11 @@ pub(crate) fn config(shard: ShardId, shards: u16) -> HostConfig {
         catalog: Catalog::default(),
         partitions: if shard == ShardId(0) { metadata() } else { Vec::new() },
         damaged: BTreeSet::new(),
+        protocols: Protocols {
+            handle_native_frame: crate::native::take_native_frame,
+            handle_kafka_frame: crate::kafka::take_kafka_frame,
+            finish_iteration: crate::kafka::chunked_produce::complete_interrupted_produces,
+        },
         former_logs: (shard == ShardId(0)).then(no_former_logs),
     }
 }

@@ -26,7 +26,7 @@ const ADMISSION_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// The throttling state of one shard. Its meters cover the whole node.
 #[derive(Debug)]
-pub(crate) struct Throttling {
+pub struct Throttling {
     meters: Meters,
     quota_outbox: Outbox<Usage>,
     /// Muted connections, ordered by when they are read again.
@@ -63,7 +63,7 @@ impl Throttling {
     }
 
     /// Counts a rejection due to a quota.
-    pub(crate) fn note_refused(&mut self) {
+    pub fn note_refused(&mut self) {
         self.throttled += 1;
     }
 
@@ -112,7 +112,7 @@ impl ShardHost {
     }
 
     /// Charges an accepted produce request of `bytes` bytes.
-    pub(crate) fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
+    pub fn charge_produced(&mut self, now: Mono, id: ConnectionId, bytes: usize) {
         if self.state.has_quotas() {
             let wait = self.charge(now, id, Key::Produce, bytes);
             self.mute(now, id, wait);
@@ -121,7 +121,7 @@ impl ShardHost {
 
     /// Returns the record bytes that a fetch may return: one second's worth of its quota. If it must wait, mutes the connection and returns
     /// `None`.
-    pub(crate) fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
+    pub fn admit_fetch(&mut self, now: Mono, id: ConnectionId) -> Option<usize> {
         let Some(account) = self.account(id, Key::Consume) else { return Some(usize::MAX) };
         let standing = &mut self.clients.connections.get_mut(&id)?.standing;
         let wait = self.throttling.meters.wait(now, account);
@@ -186,7 +186,7 @@ impl ShardHost {
 
     /// Returns the throttle time to report to a Kafka client: its quota delay, rounded up so that it is never 0, or the remaining delay for
     /// a hot partition.
-    pub(crate) fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
+    pub fn throttle_time_ms(&self, id: ConnectionId) -> i32 {
         let may_wait = self.state.has_quotas() || self.hot.is_throttling_hot();
         let Some(connection) = may_wait.then(|| self.clients.connections.get(&id)).flatten() else {
             return 0;
@@ -231,14 +231,14 @@ impl ShardHost {
 
 impl ShardState {
     /// Whether any quota is set. If none is, nothing is metered.
-    pub(crate) fn has_quotas(&self) -> bool {
+    pub fn has_quotas(&self) -> bool {
         !self.catalog.quotas().is_empty()
     }
 }
 
 impl Clients {
     /// Sets the client ID of a connection.
-    pub(crate) fn set_client_id(&mut self, id: ConnectionId, name: &str) {
+    pub fn set_client_id(&mut self, id: ConnectionId, name: &str) {
         self.connections.entry(id).and_modify(|connection| connection.standing.set_client_id(name));
     }
 }

@@ -17,7 +17,7 @@ const KEY_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The next step of a login with a token.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum TokenStep {
+pub enum TokenStep {
     /// The client is authenticated.
     Accepted,
     /// The keys are being refreshed. The message is handled again when the connection is resumed.
@@ -30,17 +30,12 @@ pub(crate) enum TokenStep {
 
 impl RequestContext<'_> {
     /// Returns the verifier if this client may send a token: whoever reads one can use it, so it must not cross a network in plaintext.
-    pub(crate) fn token_verifier(&self, from: &Requester) -> Option<&Arc<TokenVerifier>> {
+    pub fn token_verifier(&self, from: &Requester) -> Option<&Arc<TokenVerifier>> {
         self.access.login_manager.logins.tokens.as_ref().filter(|_| from.is_encrypted() || from.is_local())
     }
 
     /// Handles the next message of a login with a token. Returns `None` if the client has not begun one.
-    pub(crate) fn continue_token_login(
-        &mut self,
-        now: Now,
-        from: &Requester,
-        message: &[u8],
-    ) -> Option<TokenStep> {
+    pub fn continue_token_login(&mut self, now: Now, from: &Requester, message: &[u8]) -> Option<TokenStep> {
         let verifier = Arc::clone(self.token_verifier(from)?);
         let connection = self.clients.connections.get_mut(&from.connection)?;
         match connection.admission.login {

@@ -8,30 +8,36 @@ use super::kafka_settings::KafkaSettings;
 ///
 /// The ACL checks are in [`permissions`](super::permissions), and the checks for stale metadata in [`fence`](crate::cluster::fence).
 #[derive(Clone, Copy)]
-pub(crate) struct Authorizer<'a> {
-    pub(crate) state: &'a ShardState,
-    pub(crate) access: &'a AccessControl,
+pub struct Authorizer<'a> {
+    /// The shard's partitions and metadata.
+    pub state: &'a ShardState,
+    /// Authentication, and the audit log.
+    pub access: &'a AccessControl,
 }
 
 /// What a handler needs to read metadata, to authenticate and authorize a client, and to respond. It cannot change partitions or metadata,
 /// or send requests to other shards and nodes.
-pub(crate) struct RequestContext<'a> {
-    pub(crate) state: &'a ShardState,
-    pub(crate) access: &'a mut AccessControl,
-    pub(crate) clients: &'a mut Clients,
-    pub(crate) kafka: &'a KafkaSettings,
+pub struct RequestContext<'a> {
+    /// The shard's partitions and metadata.
+    pub state: &'a ShardState,
+    /// Authentication, and the audit log.
+    pub access: &'a mut AccessControl,
+    /// The client connections.
+    pub clients: &'a mut Clients,
+    /// The settings of the Kafka listener.
+    pub kafka: &'a KafkaSettings,
 }
 
 impl ShardHost {
     /// Borrows the parts that authorize requests.
     #[inline]
-    pub(crate) fn authorizer(&self) -> Authorizer<'_> {
+    pub fn authorizer(&self) -> Authorizer<'_> {
         Authorizer { state: &self.state, access: &self.access }
     }
 
     /// Borrows the parts that a handler needs to respond to a request.
     #[inline]
-    pub(crate) fn context(&mut self) -> RequestContext<'_> {
+    pub fn context(&mut self) -> RequestContext<'_> {
         RequestContext {
             state: &self.state,
             access: &mut self.access,
@@ -44,7 +50,7 @@ impl ShardHost {
 impl RequestContext<'_> {
     /// Borrows the parts that authorize requests.
     #[inline]
-    pub(crate) fn authorizer(&self) -> Authorizer<'_> {
+    pub fn authorizer(&self) -> Authorizer<'_> {
         Authorizer { state: self.state, access: self.access }
     }
 }

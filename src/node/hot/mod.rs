@@ -145,13 +145,7 @@ pub(crate) fn handle_peer_throttle_rate(host: &mut ShardHost, now: Mono, from: P
 }
 
 /// Charges an authorized batch of `bytes` to its connection, which is muted for a while if the partition is throttled.
-pub(crate) fn push_back(
-    host: &mut ShardHost,
-    now: Mono,
-    id: ConnectionId,
-    partition: PartitionId,
-    bytes: usize,
-) {
+pub fn push_back(host: &mut ShardHost, now: Mono, id: ConnectionId, partition: PartitionId, bytes: usize) {
     if !host.hot.is_throttling_hot() {
         return;
     }

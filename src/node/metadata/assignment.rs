@@ -9,7 +9,7 @@ use crate::host::components::ShardState;
 
 /// Validates the assignment of the partitions that bring `topic`, or a new one, to `total`. Returns `None` on a single node, where there
 /// is no choice to record.
-pub(crate) fn validate(
+pub fn validate(
     state: &ShardState,
     assignment: Assignment,
     topic: Option<&Topic>,

@@ -8,7 +8,7 @@ use crate::host::components::ShardState;
 
 impl ShardState {
     /// Returns the level that every member currently reads, and that may therefore be written.
-    pub(crate) fn metadata_level(&self) -> Level {
+    pub fn metadata_level(&self) -> Level {
         let read = self.member_levels().map(|(_, level)| level).min().unwrap_or(Level::NEWEST);
         read.max(self.catalog.level())
     }

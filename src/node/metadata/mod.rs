@@ -2,7 +2,7 @@
 //!
 //! `topics` drives commands through the metadata log, `messages` has the messages between shards, and `partition_updates` creates and removes partitions.
 
-pub(crate) mod assignment;
+pub mod assignment;
 pub(crate) mod first_user;
 pub(crate) mod levels;
 pub(crate) mod messages;

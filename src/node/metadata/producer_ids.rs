@@ -30,7 +30,7 @@ pub(crate) struct ProducerIds {
 
 impl ShardHost {
     /// Responds to a client with a unique producer id.
-    pub(crate) fn init_producer(
+    pub fn init_producer(
         &mut self,
         from: &Requester,
         form: ResponseContext,

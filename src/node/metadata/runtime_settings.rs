@@ -21,7 +21,7 @@ pub struct LogControl {
 
 /// The startup values of a shard, and the overrides that it has applied.
 #[derive(Debug)]
-pub(crate) struct RuntimeSettings {
+pub struct RuntimeSettings {
     pub(crate) catch_up_rate: u64,
     scrub_rate: u64,
     /// `None` in an embedded broker, where logging belongs to the program.
@@ -36,7 +36,7 @@ impl RuntimeSettings {
     }
 
     /// Returns the startup value, or `None` if this broker does not control the setting.
-    pub(crate) fn startup(&self, setting: Setting) -> Option<String> {
+    pub fn startup(&self, setting: Setting) -> Option<String> {
         match setting {
             Setting::CatchUpRate => Some(self.catch_up_rate.to_string()),
             Setting::LogLevel => self.log.as_ref().map(|log| log.startup.clone()),

@@ -47,7 +47,7 @@ pub(crate) struct PendingCommands {
 
 impl ShardHost {
     /// Sends the commands of a client of this shard to the controller, one at a time. Each gets its own decision.
-    pub(crate) fn submit_to_controller(
+    pub fn submit_to_controller(
         &mut self,
         from: &Requester,
         form: ResponseContext,
@@ -291,7 +291,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the shard that owns a partition.
-    pub(crate) fn owner(&self, partition: PartitionId) -> ShardId {
+    pub fn owner(&self, partition: PartitionId) -> ShardId {
         placement::owner(partition, self.identity.shards)
     }
 

@@ -72,7 +72,7 @@ fn check_group(state: &ShardState, group: &str) -> Result<(), QueueError> {
 }
 
 /// Acknowledges and acquires records. `session` is set for a Kafka client.
-pub(crate) fn fetch(
+pub fn fetch(
     host: &mut ShardHost,
     from: &Requester,
     form: ResponseContext,
@@ -173,7 +173,7 @@ pub(crate) fn handle_disconnect(host: &mut ShardHost, connection: ConnectionId) 
 }
 
 /// Sends requests to coordinators. Only native ones are forwarded to other nodes, because Kafka clients connect to coordinators themselves.
-pub(crate) fn group_requests(
+pub fn group_requests(
     host: &mut ShardHost,
     from: &Requester,
     form: ResponseContext,

@@ -23,7 +23,8 @@ use ringmain_wire::ids::ShardId;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
 
 use self::clients::ClientRequests;
-pub(crate) use self::clients::{fetch, group_requests, handle_disconnect};
+pub(crate) use self::clients::handle_disconnect;
+pub use self::clients::{fetch, group_requests};
 use self::partitions::{Held, Partitions};
 pub(crate) use self::partitions::{handle_appended, handle_found_time, handle_read};
 pub(crate) use self::routing::{handle_peer_request, handle_peer_response};

@@ -33,11 +33,11 @@ use crate::host::requester::Requester;
 use crate::host::requests::Waiting;
 
 /// A request with its destination, or the response if it need not be sent anywhere.
-pub(crate) type RoutedRequest = Result<Errand, Answer>;
+pub type RoutedRequest = Result<Errand, Answer>;
 
 /// A request of a client of this shard.
 #[derive(Debug)]
-pub(crate) struct RequestKind {
+pub struct RequestKind {
     reply: Reply,
     /// The responses, in the order of the leader requests.
     responses: Vec<Answer>,
@@ -50,21 +50,23 @@ pub(crate) struct RequestKind {
 
 /// Offsets that take effect if a transaction commits.
 #[derive(Debug)]
-pub(crate) struct OffsetsToCommit {
-    pub(crate) holder: Incarnation,
-    pub(crate) commit: CommitOffsets,
+pub struct OffsetsToCommit {
+    /// The producer that commits them.
+    pub holder: Incarnation,
+    /// The offsets and their group.
+    pub commit: CommitOffsets,
     /// The request as a native client sent it, in case it has to be forwarded to another node.
-    pub(crate) original: Option<CommitOffsetsRequest>,
+    pub original: Option<CommitOffsetsRequest>,
 }
 
 impl Errand {
     /// Creates an operator's request to end a transaction in a partition that this node leads.
-    pub(crate) fn mark(partition: PartitionId, marker: Marker) -> Self {
+    pub fn mark(partition: PartitionId, marker: Marker) -> Self {
         Self { partition, reach: ForwardScope::Node, question: Question::Mark(marker), batch: Bytes::new() }
     }
 
     /// Creates a request to append a batch of the transaction of `id`, wherever its partition is led.
-    pub(crate) fn append(partition: PartitionId, id: String, batch: &[u8]) -> RoutedRequest {
+    pub fn append(partition: PartitionId, id: String, batch: &[u8]) -> RoutedRequest {
         // Neither the id nor the batch may exceed what other nodes accept.
         check_id(&id)?;
         if is_too_large(batch) {
@@ -81,7 +83,7 @@ impl Errand {
 
 impl ShardHost {
     /// Addresses an action to the coordinator of the transactional id `id`.
-    pub(crate) fn address(&mut self, reach: ForwardScope, id: &str, action: Wish) -> RoutedRequest {
+    pub fn address(&mut self, reach: ForwardScope, id: &str, action: Wish) -> RoutedRequest {
         check_id(id)?;
         let Some(partition) = self.state.coordinator_partition(id) else {
             return Err(match action {
@@ -102,7 +104,7 @@ impl ShardHost {
 
     /// Addresses a request to the transaction coordinator to add the partition that stores `group` to the transaction, or only to check
     /// that it has been added.
-    pub(crate) fn address_add_group(
+    pub fn address_add_group(
         &mut self,
         reach: ForwardScope,
         (id, holder): (&str, Incarnation),
@@ -120,7 +122,7 @@ impl ShardHost {
 
     /// Sends leader requests for a client of this shard, which gets its response once all have completed. With `then`, there is a single
     /// request, which checks that the group belongs to the transaction; if it does, the group's coordinator responds.
-    pub(crate) fn send_transaction_requests(
+    pub fn send_transaction_requests(
         &mut self,
         from: &Requester,
         form: ResponseContext,
@@ -220,17 +222,13 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the partition whose leader coordinates a transactional id, once the transactions topic exists.
-    pub(crate) fn coordinator_partition(&self, id: &str) -> Option<PartitionId> {
+    pub fn coordinator_partition(&self, id: &str) -> Option<PartitionId> {
         let topic = self.catalog.by_name(TRANSACTIONS_TOPIC)?;
         Some(PartitionId::new(topic.id, PartitionIndex(partition_of(id, topic.partitions))))
     }
 
     /// Addresses a request to each coordinator to list its ids.
-    pub(crate) fn address_all_coordinators(
-        &self,
-        reach: ForwardScope,
-        only_open: bool,
-    ) -> Vec<RoutedRequest> {
+    pub fn address_all_coordinators(&self, reach: ForwardScope, only_open: bool) -> Vec<RoutedRequest> {
         let Some(topic) = self.catalog.by_name(TRANSACTIONS_TOPIC) else {
             return self.may_lack_topics().then(|| Err(Code::Loading.into())).into_iter().collect();
         };

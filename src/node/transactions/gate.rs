@@ -32,11 +32,11 @@ const REQUEST_BYTES: usize = 1024;
 #[derive(Clone, Debug)]
 pub struct Sender {
     /// The transactional id.
-    pub(crate) id: Arc<str>,
+    pub id: Arc<str>,
     /// A batch implicitly adds its partition to the transaction. Otherwise the producer must have added it explicitly.
-    pub(crate) adds_partitions: bool,
+    pub adds_partitions: bool,
     /// The producer supports being told to abort its transaction and continue.
-    pub(crate) can_abort: bool,
+    pub can_abort: bool,
 }
 
 /// The partition and the producer whose batches are held.

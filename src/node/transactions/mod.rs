@@ -27,7 +27,7 @@ use ringmain_wire::batch::Marker;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
-pub(crate) use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
+pub use self::clients::{OffsetsToCommit, RequestKind, RoutedRequest};
 pub use self::gate::Sender;
 use self::gate::{GateKey, Gates};
 use self::refusals::Refusal;
@@ -61,7 +61,7 @@ pub(crate) enum Origin {
 
 /// How far a request may be forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ForwardScope {
+pub enum ForwardScope {
     /// To any shard of this node. The client contacts other nodes itself.
     Node,
     /// To any node.
@@ -104,7 +104,7 @@ enum Task {
 
 /// The transaction state of one shard.
 #[derive(Debug)]
-pub(crate) struct Transactions {
+pub struct Transactions {
     tasks: VecDeque<Task>,
     /// The requesters that wait for a transaction or group coordinator of this shard, or for another shard.
     origins: BTreeMap<u64, Origin>,
@@ -118,7 +118,7 @@ pub(crate) struct Transactions {
     topic: TopicCreation,
     is_closing: bool,
     /// The longest timeout that the coordinators of this shard grant.
-    pub(crate) timeout_max: Duration,
+    pub timeout_max: Duration,
 }
 
 impl Transactions {

@@ -33,7 +33,7 @@ pub(super) struct TopicCreation {
 
 impl ShardHost {
     /// Requests the creation of the missing topic for a producer. Returns the response that the producer gets meanwhile.
-    pub(crate) fn request_transactions_topic(&mut self) -> Answer {
+    pub fn request_transactions_topic(&mut self) -> Answer {
         if self.state.supports_transactions() {
             self.transactions.slots.is_topic_wanted = true;
             return Code::Loading.into();
@@ -69,7 +69,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns whether all nodes support transactions.
-    pub(crate) fn supports_transactions(&self) -> bool {
+    pub fn supports_transactions(&self) -> bool {
         self.metadata_level() >= Level::TRANSACTIONS
     }
 }

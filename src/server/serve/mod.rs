@@ -37,8 +37,8 @@ use ringmain_access::wrong_port::ClientPorts;
 use ringmain_gateway::{Gateway, GatewayOptions, Port};
 use ringmain_node::host::mail::QUEUE_ROOM;
 use ringmain_node::host::{HostConfig, Identity, LENT_BYTES_MAX_DEFAULT};
-use ringmain_node::kafka::DiskSpaceGauge;
 use ringmain_oidc::Provider;
+use ringmain_shard::disk_space::DiskSpaceGauge;
 use ringmain_shard::encryption::Keyring;
 use ringmain_shard::mailbox::mesh;
 pub use ringmain_shard::ring::Driver;
@@ -339,6 +339,7 @@ fn start(setup: &Setup, voucher: ImpersonationAuth) -> Result<Node, ServeError> 
             ..groups.apply(GroupCommitConfig::new(superblock.generation, LogId(number), superblock.log_salt))
         };
         let host = HostConfig {
+            protocols: ringmain_protocols::PROTOCOLS,
             identity: Identity {
                 cluster_id: superblock.cluster_id,
                 node,

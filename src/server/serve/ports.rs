@@ -218,7 +218,7 @@ fn bind_shard_port(options: &ServeOptions, number: u16) -> io::Result<BoundSocke
 mod tests {
     use std::path::PathBuf;
 
-    use ringmain_node::kafka::KafkaSettings;
+    use ringmain_node::host::KafkaSettings;
 
     use super::*;
     use crate::serve::LoopbackPorts;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use ringmain_access::login::Demand;
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{ServeOptions, Setup};
 use ringmain_shard::store::UpkeepConfig;
 use ringmain_tls::TlsSettings;

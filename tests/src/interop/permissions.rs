@@ -15,7 +15,7 @@ use super::kafka::Kafka;
 use super::program::Programs;
 use super::raw::exchange_on;
 
-#[path = "../../../src/node/kafka/needs/acl_matrix.rs"]
+#[path = "../../../src/protocols/kafka/needs/acl_matrix.rs"]
 mod questions;
 
 /// An unauthenticated connection and a superuser connection.

@@ -382,7 +382,7 @@ fn commit(group: &str, partitions: Range<i32>) -> OffsetCommitRequest<'_> {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::kafka::KafkaSettings;
+    use ringmain_node::host::KafkaSettings;
     use ringmain_server::serve::{ServeOptions, Setup};
 
     use super::*;

@@ -132,7 +132,7 @@ impl IdleClient {
 
 #[cfg(test)]
 mod tests {
-    use ringmain_node::kafka::KafkaSettings;
+    use ringmain_node::host::KafkaSettings;
     use ringmain_server::serve::{ServeOptions, Setup};
 
     use super::*;

@@ -335,6 +335,7 @@ impl World {
                 upkeep: self.plan.upkeep.clone(),
             };
             let host = ShardHost::new(HostConfig {
+                protocols: ringmain_protocols::PROTOCOLS,
                 identity,
                 store,
                 lent_bytes_max: self.plan.lent_bytes_max,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringmain_client::blocking::Client;
 use ringmain_client::{CreateTopicRequest, ProduceRecord, ProducerConfig, Start};
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_wire::ids::PartitionIndex;
 use serde_json::{Value, json};

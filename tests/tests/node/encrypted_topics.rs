@@ -8,7 +8,7 @@ use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tier::settings::{Restore, Settings};

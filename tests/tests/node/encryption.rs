@@ -11,7 +11,7 @@ use rcgen::{
 };
 use ringmain_client::blocking::Client;
 use ringmain_client::{ClientConfig, Tls};
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tls::TlsSettings;
 use ringmain_wire::kafka::metadata::{MetadataRequest, MetadataResponse};

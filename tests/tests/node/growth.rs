@@ -11,7 +11,7 @@ use ringmain_client::{
     ClientConfig, ConsumerConfig, CreateTopicRequest, Login, PartitionIndex, ProduceRecord, ProducerConfig,
     Security, Start,
 };
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_tests::fixture::unpack_fixture;
 use ringmain_tests::users::{change, user};

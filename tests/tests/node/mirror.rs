@@ -7,7 +7,7 @@ use ringmain_client::{
     AlterTopicRequest, ConfigEntry, ConsumerConfig, CreateTopicRequest, Offset, PartitionIndex,
     ProduceRecord, ProducerConfig, Start,
 };
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, LoopbackPorts, ServeOptions, Setup};
 use ringmain_wire::kafka::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

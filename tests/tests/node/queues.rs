@@ -12,7 +12,7 @@ use ringmain_client::{
     AcknowledgeType, ClientConfig, ClientError, ConsumerConfig, Offset, PartitionIndex, ProduceRecord,
     ProducerConfig, Provenance, QueueConfig, QueueError, QueuePartition, Record, Start, TimestampMs,
 };
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_shard::encryption::MasterKeys;
 use ringmain_tests::failover::configure_queue;

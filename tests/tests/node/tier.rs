@@ -11,7 +11,7 @@ use ringmain_client::{
     ConfigEntry, ConsumerConfig, CreateTopicRequest, PartitionIndex, ProduceRecord, ProducerConfig, Start,
     TimestampMs,
 };
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tier::bucket::Bucket;
 use ringmain_tier::settings::{Restore, Settings};

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use ringmain_node::kafka::KafkaSettings;
+use ringmain_node::host::KafkaSettings;
 use ringmain_server::serve::{Beside, ServeOptions, Setup};
 use ringmain_tests::http_client::Http;
 use ringmain_wire::batch::Codec;

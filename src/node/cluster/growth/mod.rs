@@ -49,9 +49,9 @@ const FULL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// One shard's state for membership changes and partition moves.
 #[derive(Debug, Default)]
-pub(crate) struct Growth {
+pub struct Growth {
     /// This node's address and rack, as far as it knows them.
-    pub(crate) site: Site,
+    pub site: Site,
     /// On a standalone node: its state for the cluster that it founds when another node asks to join.
     pub(crate) dormant: Option<Box<Cluster>>,
     /// The data directory was unused at startup, so a cluster that claims this node stops it.
@@ -188,7 +188,7 @@ impl ShardHost {
     }
 
     /// Asks the leaders of these partitions, on any node, to hand leadership to the preferred replicas.
-    pub(crate) fn request_preferred_leaders(&mut self, partitions: &[PartitionId]) {
+    pub fn request_preferred_leaders(&mut self, partitions: &[PartitionId]) {
         let mut by_leader = BTreeMap::<Peer, Vec<PartitionId>>::new();
         for &id in partitions {
             let leader = match self.state.leader(id).0 {

@@ -34,11 +34,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the nodes in `rack` with an in-sync replica of a partition that this node leads; none while the partition is moving.
-    pub(crate) fn replicas_in_rack<'a>(
-        &'a self,
-        id: PartitionId,
-        rack: &'a str,
-    ) -> impl Iterator<Item = NodeId> {
+    pub fn replicas_in_rack<'a>(&'a self, id: PartitionId, rack: &'a str) -> impl Iterator<Item = NodeId> {
         let lagging = self
             .growth
             .lagging

@@ -21,7 +21,7 @@ impl ShardHost {
     ///
     /// # Errors
     /// Returns the reason why nothing is abandoned.
-    pub(crate) fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
+    pub fn accept_loss(&mut self, cluster_id: [u8; 16]) -> Result<(), String> {
         if self.state.catalog.cluster() != Some(cluster_id) {
             let name = uuid::Uuid::from_bytes(cluster_id);
             return Err(format!(

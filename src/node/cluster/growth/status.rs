@@ -53,12 +53,12 @@ impl ShardState {
     }
 
     /// Whether `nodes` is just this node, which runs alone and so has all data.
-    pub(crate) fn is_standalone_only(&self, nodes: &[NodeId]) -> bool {
+    pub fn is_standalone_only(&self, nodes: &[NodeId]) -> bool {
         self.cluster.is_none() && nodes == [self.identity.node]
     }
 
     /// Returns the rack of a node. This node knows its own before the metadata does.
-    pub(crate) fn rack_of(&self, node: NodeId) -> Option<&str> {
+    pub fn rack_of(&self, node: NodeId) -> Option<&str> {
         if node == self.identity.node {
             self.growth.site.rack.as_deref()
         } else {
@@ -183,7 +183,7 @@ impl ShardState {
 
     /// Returns why a node cannot be decommissioned now, if so: its release is too old, or it is down and partitions have no majority
     /// without it.
-    pub(crate) fn refuse_decommission(&self, node: NodeId) -> Option<String> {
+    pub fn refuse_decommission(&self, node: NodeId) -> Option<String> {
         let cluster =
             self.cluster.as_ref().filter(|_| node != self.identity.node && self.catalog.is_member(node))?;
         if cluster.replicas.is_heard(node) && self.nodes_below(Level::LAYOUT).contains(&node) {

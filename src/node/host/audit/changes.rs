@@ -33,7 +33,7 @@ const THROTTLED_MAX: usize = 4_096;
 
 /// What a request can do to the broker. Each protocol's registry declares it for every API, and tests verify the declaration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Impact {
+pub enum Impact {
     /// It changes nothing.
     ReadOnly,
     /// The ordinary work of producers and consumers, which is not logged: records, group membership, a producer's own transactions.
@@ -44,10 +44,12 @@ pub(crate) enum Impact {
 
 /// The outcome of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
+    /// The change was made.
     Done,
     /// The request failed in a way that does not rule the change out, such as a timeout or a lost leader.
     Unknown,
+    /// The change was not made.
     Rejected,
 }
 
@@ -72,16 +74,12 @@ impl Outcome {
 /// The audit line of a request in progress. The default is that of a request that has none.
 #[derive(Debug, Default)]
 #[must_use = "pass it to `Audit::finish` with the result; dropping it logs that the change may have been made"]
-pub(crate) struct PendingChange(Option<Box<Entry>>);
+pub struct PendingChange(Option<Box<Entry>>);
 
 impl PendingChange {
     /// Begins the audit line of a request. `describe` is called only if changes are logged, and returns `None` if the request changes
     /// nothing.
-    pub(crate) fn begin(
-        host: &ShardHost,
-        from: &Requester,
-        describe: impl FnOnce() -> Option<Description>,
-    ) -> Self {
+    pub fn begin(host: &ShardHost, from: &Requester, describe: impl FnOnce() -> Option<Description>) -> Self {
         if !host.access.audits_changes() || from.is_node_itself {
             return Self(None);
         }
@@ -105,12 +103,12 @@ impl PendingChange {
 }
 
 /// Logs a change that a client has made just now. Use a [`PendingChange`] if the result comes later.
-pub(crate) fn log_change(from: &Requester, words: &str) {
+pub fn log_change(from: &Requester, words: &str) {
     Entry::new(from, Description::new(words.to_owned())).outcomes.fill(Outcome::Done);
 }
 
 /// Quotes a client-chosen name and limits its length.
-pub(crate) fn quoted(name: &str) -> String {
+pub fn quoted(name: &str) -> String {
     match name.char_indices().nth(NAME_CHARS_MAX) {
         Some((end, _)) => format!("{:?}…", &name[..end]),
         None => format!("{name:?}"),
@@ -119,12 +117,12 @@ pub(crate) fn quoted(name: &str) -> String {
 
 impl Audit {
     /// Logs a change whose items all have the same outcome.
-    pub(crate) fn finish(&mut self, change: PendingChange, outcome: Outcome) {
+    pub fn finish(&mut self, change: PendingChange, outcome: Outcome) {
         self.finish_each(change, core::iter::repeat(outcome));
     }
 
     /// Logs a change with one outcome for each item of its description, in order.
-    pub(crate) fn finish_each(&mut self, change: PendingChange, outcomes: impl IntoIterator<Item = Outcome>) {
+    pub fn finish_each(&mut self, change: PendingChange, outcomes: impl IntoIterator<Item = Outcome>) {
         let Some(mut entry) = change.0 else { return };
         entry.outcomes.iter_mut().zip(outcomes).for_each(|(slot, outcome)| *slot = outcome);
         if entry.description.is_frequent && entry.outcomes.iter().any(|&it| it != Outcome::Rejected) {

@@ -7,7 +7,7 @@ use ringmain_wire::native::queues::{QueueAction, QueueError, QueueGroupRequest, 
 use super::{Outcome, quoted};
 
 /// Describes what a request changes, apart from a member's own participation.
-pub(crate) fn describe(catalog: &Catalog, request: &QueueGroupRequest) -> Option<Description> {
+pub fn describe(catalog: &Catalog, request: &QueueGroupRequest) -> Option<Description> {
     let subject = |verb| format!("offsets of share group {} {verb}", quoted(&request.group));
     let name = |id| catalog.by_id(id).map_or_else(|| id.to_string(), |topic| quoted(&topic.name));
     match &request.action {
@@ -23,7 +23,8 @@ pub(crate) fn describe(catalog: &Catalog, request: &QueueGroupRequest) -> Option
     }
 }
 
-pub(crate) fn outcome(response: &QueueGroupResponse) -> Outcome {
+/// Returns whether the request with this response made its change.
+pub fn outcome(response: &QueueGroupResponse) -> Outcome {
     match response {
         // A coordinator that is replaced, or whose write times out, may have stored the change.
         QueueGroupResponse::Failed(QueueError::NotLeader | QueueError::Unavailable) => Outcome::Unknown,

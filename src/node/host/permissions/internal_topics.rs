@@ -13,11 +13,7 @@ use crate::host::requester::Requester;
 use crate::host::views::Authorizer;
 
 /// Returns why this client may not send a command to the controller even though it has the ACL that the API requires.
-pub(crate) fn refuse_command(
-    authorizer: Authorizer<'_>,
-    from: &Requester,
-    command: &Command,
-) -> Option<Refusal> {
+pub fn refuse_command(authorizer: Authorizer<'_>, from: &Requester, command: &Command) -> Option<Refusal> {
     if let Some(refusal) = command.reject_if_internal() {
         return Some(refusal);
     }
@@ -51,7 +47,7 @@ pub(crate) fn refuse_command(
 }
 
 /// Whether a client may see one setting of a topic.
-pub(crate) fn is_setting_visible(judge: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
+pub fn is_setting_visible(judge: AclEvaluator<'_>, from: &Requester, topic: &str, key: &str) -> bool {
     let may_see = |resource| judge.grants(from, Operation::DescribeConfigs, resource);
     may_see(Resource::topic(topic)) && group_of_key(topic, key).map(Resource::group).is_none_or(may_see)
 }

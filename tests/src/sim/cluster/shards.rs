@@ -70,6 +70,7 @@ pub(super) fn make(
             upkeep: plan.upkeep(),
         };
         let mut host = ShardHost::new(HostConfig {
+            protocols: ringmain_protocols::PROTOCOLS,
             identity,
             store,
             lent_bytes_max: LENT_BYTES_MAX_DEFAULT,

@@ -1,0 +1,224 @@
+//! Describes the cluster's brokers, and the leader of each partition, for Kafka clients.
+//!
+//! Each response is built from one state of this shard. Anything unknown is reported as unknown, so that clients retry.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use ringmain_metadata::catalog::Topic;
+use ringmain_node::host::components::ShardState;
+use ringmain_node::host::kafka_settings::KafkaSettings;
+use ringmain_node::host::requester::Requester;
+use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+
+use super::settings::kafka_node_id;
+use super::topics::Topics;
+
+/// A broker that clients can reach.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Broker {
+    pub(super) id: i32,
+    pub(super) host: Cow<'static, str>,
+    pub(super) port: i32,
+    pub(super) rack: Option<Cow<'static, str>>,
+}
+
+/// The brokers listed in one response.
+#[derive(Debug, Default)]
+pub(super) struct Brokers(BTreeMap<NodeId, Broker>);
+
+impl Brokers {
+    /// Iterates over the brokers in order of ID.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Broker> {
+        self.0.values()
+    }
+
+    /// Returns a node's broker, if clients can reach it.
+    pub(super) fn of(&self, node: NodeId) -> Option<&Broker> {
+        self.0.get(&node)
+    }
+}
+
+/// The leader and replicas of a partition.
+#[derive(Debug)]
+pub(super) struct Place {
+    /// The leader's broker ID; -1 while no leader is known.
+    pub(super) leader_id: i32,
+    /// -1 if unknown.
+    pub(super) leader_epoch: i32,
+    pub(super) replicas: Vec<i32>,
+    /// The replicas on reachable brokers, except those still being filled for a move.
+    pub(super) live: Vec<i32>,
+    /// The replicas on unreachable brokers.
+    pub(super) offline: Vec<i32>,
+}
+
+impl Place {
+    /// Returns the error code to report for the partition.
+    pub(super) fn error(&self) -> KafkaError {
+        if self.leader_id < 0 { KafkaError::LeaderNotAvailable } else { KafkaError::None }
+    }
+}
+
+/// Converts a node ID to a Kafka broker ID.
+pub(super) fn broker_id(node: NodeId) -> i32 {
+    // Larger IDs are rejected when a node's ID is set.
+    i32::try_from(node.get()).unwrap_or(i32::MAX)
+}
+
+/// Returns another node, which advertises `address`, as the client of a connection reaches it.
+fn broker_at(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+    node: NodeId,
+    address: (&str, u16),
+) -> Broker {
+    let (host, port) = kafka.published_endpoint(from, node, false).unwrap_or(address);
+    Broker {
+        id: broker_id(node),
+        host: Cow::Owned(host.to_owned()),
+        port: port.into(),
+        rack: advertised_rack(state, node),
+    }
+}
+
+fn advertised_rack(state: &ShardState, node: NodeId) -> Option<Cow<'static, str>> {
+    state.rack_of(node).map(|rack| Cow::Owned(rack.to_owned()))
+}
+
+/// Returns this broker as advertised to the client of a connection.
+pub(super) fn this_broker(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Broker {
+    let published = kafka.published_endpoint(from, state.identity.node, true);
+    let (host, port) =
+        published.map_or_else(|| kafka.advertised_endpoint(from.listener), |(host, port)| (Some(host), port));
+    // A TLS client checks the certificate against the host, and certificates rarely have IP addresses.
+    let host = host.or_else(|| from.encryption.as_ref()?.server_name.as_deref());
+    let host = match (host, from.broker_address()) {
+        (Some(host), _) => host.to_owned().into(),
+        (None, Some(address)) => address.to_string().into(),
+        (None, None) => Cow::Borrowed("localhost"),
+    };
+    Broker {
+        id: kafka_node_id(state),
+        host,
+        port: port.into(),
+        rack: advertised_rack(state, state.identity.node),
+    }
+}
+
+/// Returns all brokers that the client of a connection can reach, including this one.
+pub(super) fn brokers(state: &ShardState, kafka: &KafkaSettings, from: &Requester) -> Brokers {
+    let other = |node: NodeId| {
+        Some((node, broker_at(state, kafka, from, node, state.kafka_address(node, from.listener)?)))
+    };
+    let this = (state.identity.node, this_broker(state, kafka, from));
+    Brokers(other_members(state).filter_map(other).chain([this]).collect())
+}
+
+/// Returns all other brokers, reachable from here or not, while this node has no quorum to know the leaders or has not joined them. Returns
+/// `None` otherwise, or if it has never heard of any.
+///
+/// The Java client keeps querying the broker that it is connected to as long as that is listed, so it would stay until the others are back.
+pub(super) fn fallback_brokers(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+) -> Option<Brokers> {
+    let other = |node: NodeId| {
+        Some((node, broker_at(state, kafka, from, node, state.last_kafka_address(node, from.listener)?)))
+    };
+    let is_left_out = state.is_outside_cluster();
+    let others = || {
+        // Without a cluster there are no members, so use the configured peers.
+        let peers = state.links.iter().filter(|_| is_left_out).flat_map(|links| links.status());
+        let nodes = other_members(state).chain(peers.map(|peer| peer.node));
+        nodes.filter_map(other).collect::<BTreeMap<_, _>>()
+    };
+    let is_of_no_use = is_left_out || state.is_without_quorum();
+    is_of_no_use.then(others).filter(|others| !others.is_empty()).map(Brokers)
+}
+
+fn other_members(state: &ShardState) -> impl Iterator<Item = NodeId> {
+    let this = state.identity.node;
+    state.catalog.members().iter().map(|member| member.node).filter(move |&node| node != this)
+}
+
+/// Returns the controller's broker ID. While there is none, returns this broker, where requests wait for the next controller.
+pub(super) fn controller_id(state: &ShardState, brokers: &Brokers) -> i32 {
+    let controller = state.cluster.as_ref().and_then(|cluster| cluster.leaders.of(PartitionId::METADATA));
+    let broker = controller.and_then(|node| brokers.of(node));
+    broker.map_or_else(|| kafka_node_id(state), |broker| broker.id)
+}
+
+/// Returns the leader and replicas of a partition.
+pub(super) fn placement_of(state: &ShardState, topic: &Topic, id: PartitionId, brokers: &Brokers) -> Place {
+    let copies = topic.copies(id.index);
+    let (leader, epoch) = state.known_leader_among(id, &copies);
+    // Tools consider a move complete once the new replicas are in sync.
+    let settled = state.catalog.layout().moving().contains(&id).then(|| topic.places.settled(id.index));
+    // Without a cluster, all partitions are on this node.
+    let nodes = copies.iter().copied().chain(copies.is_empty().then_some(state.identity.node));
+    let (mut replicas, mut live, mut offline) =
+        (Vec::with_capacity(copies.len().max(1)), Vec::new(), Vec::new());
+    for node in nodes {
+        replicas.push(broker_id(node));
+        if brokers.of(node).is_none() {
+            offline.push(broker_id(node));
+        } else if settled.as_ref().is_none_or(|settled| settled.contains(&node) || leader == Some(node)) {
+            live.push(broker_id(node));
+        }
+    }
+    let leader_id = leader.and_then(|node| brokers.of(node)).map_or(-1, |broker| broker.id);
+    Place { leader_id, leader_epoch: epoch.get(), replicas, live, offline }
+}
+
+/// Returns a function that gives a partition's leader, if any, and leader epoch; or `None` if this broker leads it or does not know it.
+pub(super) fn remote_leader_lookup(
+    state: &ShardState,
+) -> impl Fn(PartitionId) -> Option<(Option<NodeId>, LeaderEpoch)> {
+    // This node may be about to learn that a topic was deleted, whose records must not be read or written any more.
+    let is_stale = state.knowledge().is_stale();
+    move |id| {
+        state.cluster.as_ref().and_then(|_| state.catalog.topic_of(id))?;
+        let led = if is_stale { (None, LeaderEpoch(-1)) } else { state.known_leader(id) };
+        (led.0 != Some(state.identity.node)).then_some(led)
+    }
+}
+
+/// Rejects the partitions that another broker leads. They are not forwarded: the client connects to the leader itself.
+pub(super) fn refuse_led_elsewhere(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+    topics: &mut Topics,
+) {
+    refuse_led_elsewhere_unless(state, kafka, from, topics, |_| false);
+}
+
+/// Rejects the partitions that another broker leads, except those that have a leader and for which `is_served` holds.
+pub(super) fn refuse_led_elsewhere_unless(
+    state: &ShardState,
+    kafka: &KafkaSettings,
+    from: &Requester,
+    topics: &mut Topics,
+    is_served: impl Fn(PartitionId) -> bool,
+) {
+    if state.cluster.is_none() {
+        return;
+    }
+    let ids = topics.iter().flat_map(|topic| topic.partitions.iter().map(|&index| topic.partition(index)));
+    let remote_leader_lookup = remote_leader_lookup(state);
+    let refused = |id| remote_leader_lookup(id).filter(|(leader, _)| leader.is_none() || !is_served(id));
+    let elsewhere: Vec<_> =
+        ids.enumerate().filter_map(|(position, id)| Some((position, refused(id)?))).collect();
+    if elsewhere.is_empty() {
+        return;
+    }
+    let brokers = brokers(state, kafka, from);
+    for (position, (leader, epoch)) in elsewhere {
+        let broker = leader.and_then(|node| brokers.of(node));
+        topics.refuse_not_leader(position, broker.map(|broker| (broker, epoch)));
+    }
+}

@@ -1,0 +1,28 @@
+//! DeleteGroups: deletes groups without members, along with their offsets.
+
+use ringmain_coordinators::groups::GroupError;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::delete_groups::{DeletableGroupResult, DeleteGroupsRequest};
+
+use super::groups::code;
+use super::multi_group::Wish;
+use super::multi_group::kafka_query_groups;
+use super::{Closing, IncomingRequest};
+
+pub(super) fn kafka_delete_groups(
+    host: &mut ShardHost,
+    asked: &IncomingRequest<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DeleteGroupsRequest<'_> = asked.decode()?;
+    let groups = request.groups_names.iter().map(|&name| name.to_owned());
+    kafka_query_groups(host, asked, Wish::Delete, false, groups, effects)
+}
+
+/// Builds the result for a group.
+pub(super) fn deleted<'a>(name: &'a str, result: &Result<(), GroupError>) -> DeletableGroupResult<'a> {
+    DeletableGroupResult { group_id: name.into(), error_code: code(result) }
+}

@@ -1,0 +1,55 @@
+//! DescribeCluster: lists the brokers and the controller.
+
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::views::RequestContext;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::describe_cluster::{
+    DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse,
+};
+
+use super::brokers::Broker;
+use super::brokers::brokers;
+use super::brokers::controller_id;
+use super::client_authorizer::sight;
+use super::respond;
+use super::settings::kafka_cluster_id;
+use super::{Closing, IncomingRequest};
+
+/// The endpoint type for brokers, as opposed to controllers.
+const BROKERS: i8 = 1;
+
+pub(super) fn kafka_describe_cluster(
+    context: &mut RequestContext<'_>,
+    asked: &IncomingRequest<'_>,
+) -> Result<Flow, Closing> {
+    let request: DescribeClusterRequest = asked.decode()?;
+    if request.endpoint_type != BROKERS {
+        let message = "The request was sent to an endpoint of type BROKER, but we wanted an endpoint of type CONTROLLER";
+        let response = DescribeClusterResponse {
+            error_code: KafkaError::MismatchedEndpointType,
+            error_message: Some(message.into()),
+            endpoint_type: BROKERS,
+            ..Default::default()
+        };
+        return Ok(respond(context.clients, asked, &response));
+    }
+    let brokers = brokers(context.state, context.kafka, asked.from);
+    let broker = |broker: &Broker| DescribeClusterBroker {
+        broker_id: broker.id,
+        host: broker.host.clone(),
+        port: broker.port,
+        rack: broker.rack.clone(),
+        ..Default::default()
+    };
+    let is_requested = request.include_cluster_authorized_operations;
+    let operations = is_requested.then(|| sight(context.authorizer(), asked.from).cluster_operations());
+    let response = DescribeClusterResponse {
+        endpoint_type: BROKERS,
+        cluster_id: kafka_cluster_id(context.state).into(),
+        controller_id: controller_id(context.state, &brokers),
+        brokers: brokers.iter().map(broker).collect(),
+        cluster_authorized_operations: operations.unwrap_or(i32::MIN),
+        ..Default::default()
+    };
+    Ok(respond(context.clients, asked, &response))
+}

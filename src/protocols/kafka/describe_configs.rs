@@ -1,0 +1,288 @@
+//! DescribeConfigs: lists the settings of topics, of groups and of this broker.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::vec;
+
+use ringmain_access::permissions;
+use ringmain_coordinators::groups::Allowance;
+use ringmain_metadata::config_descriptions::{self, DescribedSetting, Kind};
+use ringmain_metadata::controller::default_replication_factor;
+use ringmain_metadata::group_settings::GroupSetting;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::permissions::internal_topics::is_setting_visible;
+use ringmain_node::host::protocol::{Flow, REQUEST_BYTES_MAX};
+use ringmain_node::host::requester::Requester;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::event::Listener;
+use ringmain_wire::kafka::describe_configs::{
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
+};
+use ringmain_wire::kafka::{Api, Elements, ErrorCode as KafkaError, Written};
+
+use super::brokers::Broker;
+use super::brokers::this_broker;
+use super::errors::Refused;
+use super::long_lists::LongList;
+use super::long_lists::respond_with_list;
+use super::needs::RequiredAcls;
+use super::needs::has_required_acls;
+use super::settings::kafka_node_id;
+use super::{Closing, IncomingRequest, broker_configs};
+
+/// Kafka's codes for the resource types that have settings.
+pub(super) const TOPIC: i8 = 2;
+pub(super) const BROKER: i8 = 4;
+pub(super) const GROUP: i8 = 32;
+
+/// Returns the ACL resource for a config resource. Broker settings belong to the cluster.
+pub(super) fn acl_resource_of(kind: i8, name: &str) -> permissions::Resource<'_> {
+    match kind {
+        TOPIC => permissions::Resource::topic(name),
+        GROUP => permissions::Resource::group(name),
+        _ => permissions::Resource::CLUSTER,
+    }
+}
+
+/// The number of settings encoded per step.
+const SETTINGS_PER_STEP: usize = 4;
+
+/// A resource whose settings are requested.
+#[derive(Debug)]
+struct Resource {
+    kind: i8,
+    name: String,
+    /// The requested keys; `None` means all.
+    keys: Option<BTreeSet<String>>,
+}
+
+impl Resource {
+    fn of(resource: &DescribeConfigsResource<'_>) -> Self {
+        // An empty list means all keys.
+        let keys = resource.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
+        let keys = keys.map(|keys| keys.iter().map(|&key| key.to_owned()).collect());
+        Self { kind: resource.resource_type, name: resource.resource_name.to_owned(), keys }
+    }
+}
+
+/// The state of a response: the resources that remain to be encoded.
+#[derive(Debug)]
+struct PartialResponse {
+    from: Requester,
+    left: vec::IntoIter<Resource>,
+    needs: RequiredAcls,
+    /// A resource that is listed twice gets one entry, because an entry is far larger than its request.
+    answered: BTreeSet<(i8, String)>,
+    synonyms: bool,
+    documentation: bool,
+}
+
+impl LongList for PartialResponse {
+    type Answer<'a> = DescribeConfigsResponse<'a>;
+
+    fn encode_next(&mut self, host: &ShardHost, reported: &mut Written, left: &mut Allowance) -> bool {
+        let answered = &mut self.answered;
+        let Some(resource) =
+            self.left.find(|resource| answered.insert((resource.kind, resource.name.clone())))
+        else {
+            return false;
+        };
+        let acl_resource = acl_resource_of(resource.kind, &resource.name);
+        let may =
+            has_required_acls(host.authorizer(), self.needs, &self.from, &Api::DescribeConfigs, acl_resource);
+        let visible_settings = if may {
+            visible_settings(host, &self.from, &resource)
+        } else {
+            let refused = Refused::denied(acl_resource.kind);
+            Err((refused.code, refused.message))
+        };
+        let (settings, error_code, error_message) = match visible_settings {
+            Ok(settings) => (settings, KafkaError::None, None),
+            Err((code, message)) => (Vec::new(), code, Some(Cow::Owned(message))),
+        };
+        left.spend(1 + settings.len() / SETTINGS_PER_STEP);
+        let is_wanted = |setting: &DescribedSetting<'_>| {
+            resource.keys.as_ref().is_none_or(|keys| keys.contains(&*setting.key))
+        };
+        let settings = settings.into_iter().filter(is_wanted);
+        reported.push(&DescribeConfigsResult {
+            error_code,
+            error_message,
+            resource_type: resource.kind,
+            resource_name: resource.name.as_str().into(),
+            configs: settings.map(|setting| setting.described(self.synonyms, self.documentation)).collect(),
+        });
+        true
+    }
+
+    fn answer<'a>(&self, _host: &'a ShardHost, reported: Written) -> DescribeConfigsResponse<'a> {
+        DescribeConfigsResponse { results: Elements::Written(reported), ..Default::default() }
+    }
+}
+
+pub(super) fn kafka_describe_configs(
+    host: &mut ShardHost,
+    asked: &IncomingRequest<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: DescribeConfigsRequest<'_> = asked.decode()?;
+    let resources: Vec<Resource> = request.resources.iter().map(Resource::of).collect();
+    let reported = PartialResponse {
+        from: asked.from.clone(),
+        needs: asked.needs,
+        left: resources.into_iter(),
+        answered: BTreeSet::new(),
+        synonyms: request.include_synonyms,
+        documentation: request.include_documentation,
+    };
+    Ok(respond_with_list(host, asked, reported))
+}
+
+fn visible_settings<'a>(
+    host: &'a ShardHost,
+    from: &Requester,
+    resource: &Resource,
+) -> Result<Vec<DescribedSetting<'a>>, (KafkaError, String)> {
+    let name = resource.name.as_str();
+    match resource.kind {
+        TOPIC => match host.state.topic_named(name) {
+            Some(topic) => {
+                let mut settings = config_descriptions::describe_topic(&topic.configs);
+                settings.retain(|setting| {
+                    is_setting_visible(host.authorizer().judge(), from, name, &setting.key)
+                });
+                Ok(settings)
+            }
+            None => match host.state.refuse_if_metadata_stale() {
+                Some(refusal) => Err((KafkaError::LeaderNotAvailable, refusal.message)),
+                None => Err((KafkaError::UnknownTopicOrPartition, String::new())),
+            },
+        },
+        // The cluster-wide defaults.
+        BROKER if name.is_empty() => Ok(broker_configs::describe(&host.state.catalog, None).collect()),
+        GROUP if name.is_empty() => {
+            Err((KafkaError::InvalidRequest, "Group name must not be empty".to_owned()))
+        }
+        GROUP => {
+            let reported = GroupSetting::all().map(|setting| {
+                let set = host.state.catalog.group_setting(name, setting);
+                config_descriptions::describe_group(setting, set, host.groups.settings())
+            });
+            Ok(reported.collect())
+        }
+        BROKER if name == kafka_node_id(&host.state).to_string() => {
+            let dynamic = broker_configs::describe(&host.state.catalog, Some(host.state.identity.node));
+            Ok(config_descriptions::describe_broker(startup_settings(host, from))
+                .into_iter()
+                .chain(dynamic)
+                .collect())
+        }
+        BROKER => {
+            let this = kafka_node_id(&host.state);
+            let message =
+                format!("Unexpected broker id, expected {this} or empty string, but received {name}");
+            Err((KafkaError::InvalidRequest, message))
+        }
+        kind => Err((KafkaError::InvalidRequest, format!("Unsupported resource type: {kind}"))),
+    }
+}
+
+fn startup_settings(host: &ShardHost, from: &Requester) -> Vec<(&'static str, Kind, Cow<'static, str>)> {
+    let node = kafka_node_id(&host.state).to_string();
+    let Broker { host: address, port, rack, .. } = this_broker(&host.state, &host.kafka, from);
+    let protocol = if from.listener == Listener::KafkaTls { "SSL" } else { "PLAINTEXT" };
+    let listener = format!("{protocol}://{address}:{port}");
+    let replicas = default_replication_factor(&host.state.catalog);
+    let mut settings = vec![
+        ("advertised.listeners", Kind::List, listener.into()),
+        ("auto.create.topics.enable", Kind::Boolean, host.kafka.auto_create_topics.to_string().into()),
+        ("broker.id", Kind::Int, node.clone().into()),
+        ("default.replication.factor", Kind::Int, replicas.to_string().into()),
+        ("delete.topic.enable", Kind::Boolean, "true".into()),
+        (
+            "log.cleaner.backoff.ms",
+            Kind::Long,
+            host.state.store.compaction_every().as_millis().to_string().into(),
+        ),
+        ("node.id", Kind::Int, node.into()),
+        ("num.partitions", Kind::Int, host.kafka.partitions.to_string().into()),
+        ("process.roles", Kind::List, "broker,controller".into()),
+        // Programs identify this broker by this setting; all others match Kafka's.
+        ("ringmain.version", Kind::Text, env!("CARGO_PKG_VERSION").into()),
+        ("socket.request.max.bytes", Kind::Int, REQUEST_BYTES_MAX.to_string().into()),
+        (
+            "transaction.max.timeout.ms",
+            Kind::Int,
+            host.transactions.timeout_max.as_millis().to_string().into(),
+        ),
+    ];
+    settings.extend(rack.map(|rack| ("broker.rack", Kind::Text, rack)));
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::testing::Client;
+
+    fn resource<'a>(
+        resource_type: i8,
+        resource_name: &'a str,
+        configuration_keys: Option<Vec<&'a str>>,
+    ) -> DescribeConfigsResource<'a> {
+        DescribeConfigsResource { resource_type, resource_name, configuration_keys }
+    }
+
+    #[test]
+    fn the_largest_request_is_told_as_it_is() {
+        let mut client = Client::new(1);
+        let resources = vec![resource(BROKER, "1", Some(vec!["socket.request.max.bytes"]))];
+        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        assert_eq!(response.results[0].configs[0].value.as_deref(), Some("104857600"));
+    }
+
+    #[test]
+    fn the_advertised_listener_is_named_after_its_protocol() {
+        let mut client = Client::new(1);
+        let resources = vec![resource(BROKER, "1", Some(vec!["advertised.listeners"]))];
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        for (listener, prefix) in [(Listener::Kafka, "PLAINTEXT://"), (Listener::KafkaTls, "SSL://")] {
+            let connection = client.node.connect(0, listener);
+            client.send(connection, 4, &request);
+            client.node.pass(std::time::Duration::ZERO);
+            let answer = client.answer(connection, 4).expect("a response");
+            let response: DescribeConfigsResponse<'_> = answer.read();
+            let value = response.results[0].configs[0].value.as_deref().expect("a value");
+            assert!(value.starts_with(prefix), "{value}");
+        }
+    }
+
+    #[test]
+    fn each_resource_is_told_once_with_the_settings_that_are_wanted() {
+        let mut client = Client::new(2);
+        client.create("orders", 1);
+        let resources = vec![
+            resource(TOPIC, "orders", Some(vec!["retention.ms", "moon.phase"])),
+            resource(TOPIC, "orders", None),
+            resource(TOPIC, "none", None),
+            resource(BROKER, "1", Some(Vec::new())),
+            resource(BROKER, "2", None),
+            resource(77, "", None),
+            resource(GROUP, "billing", None),
+        ];
+        let answer = client.ask(&DescribeConfigsRequest { resources, ..Default::default() });
+        let response: DescribeConfigsResponse<'_> = answer.read();
+        let reported = response.results.iter().map(|result| (result.error_code, result.configs.len().min(2)));
+        let expected = [
+            (KafkaError::None, 1),
+            (KafkaError::UnknownTopicOrPartition, 0),
+            (KafkaError::None, 2),
+            (KafkaError::InvalidRequest, 0),
+            (KafkaError::InvalidRequest, 0),
+            (KafkaError::None, 2),
+        ];
+        assert_eq!(reported.collect::<Vec<_>>(), expected);
+    }
+}

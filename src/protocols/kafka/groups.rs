@@ -1,0 +1,169 @@
+//! Code shared by all consumer group requests: routing to the coordinator and mapping of error codes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::{Answer, GroupError, Request};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::views::Authorizer;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+
+use super::client_authorizer::ClientAuthorizer;
+use super::client_authorizer::sight;
+use super::needs::is_permitted;
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{
+    Closing, IncomingRequest, consumer_group_heartbeat, heartbeat, join_group, leave_group, offset_fetch,
+    sync_group,
+};
+
+/// The partitions named in a request, by topic, in request order.
+#[derive(Debug, Default)]
+pub(super) struct Named {
+    pub(super) topics: Vec<(String, Vec<i32>)>,
+    /// Errors of the partitions that are not forwarded to the coordinator, by position among all partitions.
+    refused: BTreeMap<usize, KafkaError>,
+    count: usize,
+}
+
+impl Named {
+    /// Adds the next topic of the request. A partition that comes with an error is not forwarded to the coordinator.
+    pub(super) fn push(&mut self, name: &str, partitions: impl Iterator<Item = (i32, Option<KafkaError>)>) {
+        let mut indexes = Vec::new();
+        for (index, refused) in partitions {
+            indexes.push(index);
+            self.refused.extend(refused.map(|code| (self.count, code)));
+            self.count += 1;
+        }
+        self.topics.push((name.to_owned(), indexes));
+    }
+
+    /// Returns whether all partitions were rejected, which leaves nothing to forward to the coordinator.
+    pub(super) fn is_refused(&self) -> bool {
+        self.count > 0 && self.refused.len() == self.count
+    }
+
+    /// Returns an error code for each partition, merging local rejections with the coordinator's `results`.
+    pub(super) fn codes(&self, results: &Results) -> impl Iterator<Item = KafkaError> {
+        let mut codes = codes(results);
+        (0..).map(move |position| {
+            let refused = self.refused.get(&position).copied();
+            refused.unwrap_or_else(|| codes.next().expect("there is one for each"))
+        })
+    }
+
+    /// Returns an error code for each partition, using `code` for all that were not rejected locally.
+    pub(super) fn codes_or(&self, code: KafkaError) -> impl Iterator<Item = KafkaError> {
+        (0..).map(move |position| self.refused.get(&position).copied().unwrap_or(code))
+    }
+}
+
+/// The coordinator's result for each item of a request, or an error for the whole request.
+pub(super) type Results = Result<Vec<Result<(), GroupError>>, GroupError>;
+
+/// Forwards a request to the group coordinator. The client gets its response once the coordinator has responded.
+pub(super) fn kafka_forward_to_group(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    kept: SavedRequest,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let refusal = request.group().and_then(|group| refuse_group(host.authorizer(), context, group));
+    kafka_forward_unless_refused(host, refusal, context, kept, request, effects)
+}
+
+/// Returns an error if the client is not authorized for the group.
+pub(super) fn refuse_group(
+    authorizer: Authorizer<'_>,
+    context: &IncomingRequest<'_>,
+    group: &str,
+) -> Option<GroupError> {
+    (!is_permitted(authorizer, context, Resource::group(group))).then_some(GroupError::NotPermitted)
+}
+
+/// Forwards a request to a group, for a client whose authorization has already been decided.
+pub(super) fn kafka_forward_unless_refused(
+    host: &mut ShardHost,
+    refusal: Option<GroupError>,
+    context: &IncomingRequest<'_>,
+    kept: SavedRequest,
+    request: Request,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let Some(refusal) = refusal else {
+        return Ok(host.send_group_request(
+            context.now,
+            context.from,
+            context.keep(kept),
+            request,
+            None,
+            effects,
+        ));
+    };
+    let bytes = context
+        .form(kept)
+        .encode_group_response(request.refuse(refusal), sight(host.authorizer(), context.from));
+    host.clients.respond_immediately(context.from.connection, bytes);
+    Ok(Flow::Next)
+}
+
+impl ResponseContext {
+    /// Encodes the coordinator's response, limited to what the client is authorized to see.
+    pub(crate) fn encode_group_response(self, response: Answer, sight: ClientAuthorizer<'_>) -> Bytes {
+        match (&self.kept, response) {
+            (SavedRequest::Member, Answer::Join(joined)) => {
+                self.encode(&join_group::response(self.version, joined.as_ref()))
+            }
+            (SavedRequest::Member, Answer::Sync(synced)) => {
+                self.encode(&sync_group::response(synced.as_ref()))
+            }
+            (SavedRequest::Member, Answer::Heartbeat(result)) => self.encode(&heartbeat::response(&result)),
+            (SavedRequest::Member, Answer::ConsumerHeartbeat(heard)) => {
+                self.encode(&consumer_group_heartbeat::response(&heard))
+            }
+            (SavedRequest::LeaveGroup(leaving), Answer::Leave(results)) => {
+                self.encode(&leave_group::response(self.version, leaving, &results))
+            }
+            (SavedRequest::OffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.committed(self.version, &results))
+            }
+            (SavedRequest::TxnOffsetCommit(named), Answer::Commit(results)) => {
+                self.encode(&named.encode_txn_committed(&results))
+            }
+            (SavedRequest::OffsetDelete(named), Answer::DeleteOffsets(results)) => {
+                self.encode(&named.deleted(&results))
+            }
+            (&SavedRequest::OffsetFetch { ref named, names_topics }, Answer::FetchOffsets(topics)) => {
+                let seen = offset_fetch::Seen { sight, names_topics };
+                self.encode(&offset_fetch::response(named, topics.as_ref(), seen))
+            }
+            (kept, response) => unreachable!("{response:?} is no answer to {kept:?}"),
+        }
+    }
+}
+
+/// Returns the Kafka error code for a result.
+pub(super) fn code<T>(result: &Result<T, GroupError>) -> KafkaError {
+    result.as_ref().err().map_or(KafkaError::None, code_of)
+}
+
+/// Returns the Kafka error code that makes a client react correctly to `error`.
+pub(super) fn code_of(error: &GroupError) -> KafkaError {
+    KafkaError::from_number(error.kafka_code())
+}
+
+/// Returns an error code for each item, in request order. If the whole request failed, every item gets that error.
+pub(super) fn codes(results: &Results) -> impl Iterator<Item = KafkaError> {
+    (0_usize..).map(move |position| match results {
+        Ok(results) => code(&results[position]),
+        Err(error) => code_of(error),
+    })
+}
+
+#[cfg(test)]
+mod tests;

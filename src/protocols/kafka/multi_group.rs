@@ -1,0 +1,201 @@
+//! Handles requests about several groups: sends one coordinator request per group and encodes one response element per result. There may be
+//! thousands of groups, so the work is spread over many event loop iterations.
+
+use core::iter::Enumerate;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::vec::IntoIter;
+
+use ringmain_access::permissions::Resource;
+use ringmain_coordinators::groups::{Answer, FetchOffsets, GroupError, Request};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::connection::Segment;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::permissions::AclEvaluator;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_node::host::views::Authorizer;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::kafka::consumer_group_describe::ConsumerGroupDescribeResponse;
+use ringmain_wire::kafka::delete_groups::DeleteGroupsResponse;
+use ringmain_wire::kafka::describe_groups::DescribeGroupsResponse;
+use ringmain_wire::kafka::offset_fetch::OffsetFetchResponse;
+use ringmain_wire::kafka::{Api, Elements, Written};
+
+use super::client_authorizer::ClientAuthorizer;
+use super::needs::RequiredAcls;
+use super::needs::has_required_acls;
+use super::response_context::{ResponseContext, SavedRequest};
+use super::{
+    Closing, IncomingRequest, consumer_group_describe, delete_groups, describe_groups, offset_fetch,
+};
+
+/// The operation requested for each group.
+#[derive(Debug)]
+pub(super) enum Wish {
+    Describe,
+    DescribeConsumers,
+    Delete,
+    /// Fetches all offsets of a group, unless the map, keyed by the group's position in the request, has a more specific request.
+    FetchOffsets(BTreeMap<usize, FetchOffsets>),
+}
+
+/// A request about several groups.
+#[derive(Debug)]
+pub(super) struct SeveralGroups {
+    wish: Wish,
+    /// The client, the API and the ACLs that the API requires.
+    from: Requester,
+    api: Api,
+    needs: RequiredAcls,
+    /// Whether the client requested its authorized operations on each group.
+    includes_operations: bool,
+    /// The groups not yet queried, with their positions in the request.
+    groups: Enumerate<IntoIter<String>>,
+    /// The groups queried so far. Duplicates are skipped, because a response entry can be far larger than a request entry.
+    queried: BTreeSet<String>,
+    /// The groups that have been queried but not yet added to the response.
+    under_way: VecDeque<InFlightGroup>,
+    told: Written,
+}
+
+#[derive(Debug)]
+struct InFlightGroup {
+    group: String,
+    /// The request lists its topics for this group explicitly.
+    names_topics: bool,
+}
+
+/// Queries the coordinator of each of these groups.
+pub(super) fn kafka_query_groups(
+    host: &mut ShardHost,
+    queried: &IncomingRequest<'_>,
+    wish: Wish,
+    includes_operations: bool,
+    groups: impl Iterator<Item = String>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let groups = SeveralGroups {
+        wish,
+        from: queried.from.clone(),
+        api: queried.header.api,
+        needs: queried.needs,
+        includes_operations,
+        groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
+        queried: BTreeSet::new(),
+        under_way: VecDeque::new(),
+        told: Written::new(queried.header.api, queried.header.version),
+    };
+    let form = queried.keep(SavedRequest::SeveralGroups(Box::new(groups)));
+    Ok(host.begin_multi_group_request(queried.now, queried.from, form, effects))
+}
+
+impl SeveralGroups {
+    fn next_request(&mut self) -> Option<Request> {
+        loop {
+            let (position, group) = self.groups.next()?;
+            let request = match &mut self.wish {
+                Wish::Describe => Request::Describe(group.clone()),
+                Wish::DescribeConsumers => Request::DescribeConsumers(group.clone()),
+                Wish::Delete => Request::Delete(group.clone()),
+                Wish::FetchOffsets(fetches) => {
+                    let all = || FetchOffsets { group: group.clone(), ..FetchOffsets::default() };
+                    Request::FetchOffsets(fetches.remove(&position).unwrap_or_else(all))
+                }
+            };
+            if self.queried.insert(group.clone()) {
+                let names_topics =
+                    matches!(request, Request::FetchOffsets(FetchOffsets { topics: Some(_), .. }));
+                self.under_way.push_back(InFlightGroup { group, names_topics });
+                return Some(request);
+            }
+        }
+    }
+
+    fn tell(&mut self, version: i16, response: &Answer, judge: AclEvaluator<'_>) {
+        let queried = self.under_way.pop_front().expect("only what was asked is answered");
+        let InFlightGroup { group, names_topics } = queried;
+        let sight = ClientAuthorizer::new(judge, &self.from);
+        let operations =
+            || if self.includes_operations { sight.operations(Resource::group(&group)) } else { i32::MIN };
+        match response {
+            Answer::Describe(described) => {
+                self.told.push(&describe_groups::described(version, &group, described.as_ref(), operations));
+            }
+            Answer::DescribeConsumers(described) => {
+                let described = described.as_ref().map_err(Clone::clone);
+                let described =
+                    described.and_then(|described| consumer_group_describe::seen(described, sight));
+                self.told.push(&consumer_group_describe::described(&group, described, operations));
+            }
+            Answer::Delete(result) => self.told.push(&delete_groups::deleted(&group, result)),
+            Answer::FetchOffsets(topics) => {
+                let seen = offset_fetch::Seen { sight, names_topics };
+                self.told.push(&offset_fetch::group(&group, topics.as_ref(), seen));
+            }
+            other => unreachable!("{other:?} answers no question about several groups"),
+        }
+    }
+}
+
+impl ResponseContext {
+    fn multi_group_request(&mut self) -> &mut SeveralGroups {
+        match &mut self.kept {
+            SavedRequest::SeveralGroups(groups) => groups,
+            kept => unreachable!("{kept:?} is not about several groups"),
+        }
+    }
+
+    /// Returns the coordinator request for the next group, if any.
+    pub(crate) fn poll_group_request(&mut self) -> Option<Request> {
+        self.multi_group_request().next_request()
+    }
+
+    /// Returns an error if the client is not authorized for this coordinator request.
+    pub(crate) fn authorize_group_request(
+        &self,
+        authorizer: Authorizer<'_>,
+        request: &Request,
+    ) -> Option<GroupError> {
+        let (SavedRequest::SeveralGroups(groups), Some(group)) = (&self.kept, request.group()) else {
+            return None;
+        };
+        let SeveralGroups { from, api, needs, .. } = &**groups;
+        (!has_required_acls(authorizer, *needs, from, api, Resource::group(group)))
+            .then_some(GroupError::NotPermitted)
+    }
+
+    /// Adds the next group's result to the response.
+    pub(crate) fn encode_next_group(&mut self, response: &Answer, judge: AclEvaluator<'_>) {
+        let version = self.version;
+        self.multi_group_request().tell(version, response, judge);
+    }
+
+    /// Encodes the response once all groups have been added.
+    pub(crate) fn finish_group_responses(mut self) -> Vec<Segment> {
+        let SavedRequest::SeveralGroups(groups) = self.take_saved_request() else {
+            unreachable!("only those are told of one by one")
+        };
+        let SeveralGroups { wish, told: encoded, .. } = *groups;
+        match wish {
+            Wish::Describe => self.encode_long(&DescribeGroupsResponse {
+                groups: Elements::Written(encoded),
+                ..Default::default()
+            }),
+            Wish::DescribeConsumers => self.encode_long(&ConsumerGroupDescribeResponse {
+                groups: Elements::Written(encoded),
+                ..Default::default()
+            }),
+            Wish::Delete => self.encode_long(&DeleteGroupsResponse {
+                results: Elements::Written(encoded),
+                ..Default::default()
+            }),
+            Wish::FetchOffsets(_) => self.encode_long(&OffsetFetchResponse {
+                groups: Elements::Written(encoded),
+                ..Default::default()
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

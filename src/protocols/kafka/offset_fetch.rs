@@ -1,0 +1,244 @@
+//! OffsetFetch: returns the committed offsets of groups.
+
+use std::collections::BTreeSet;
+
+use ringmain_coordinators::groups::{Committed, FetchOffsets, GroupError, Request, TopicOffsets};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::PartitionIndex;
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::offset_fetch::{
+    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup,
+    OffsetFetchResponsePartition, OffsetFetchResponsePartitions, OffsetFetchResponseTopic,
+    OffsetFetchResponseTopics,
+};
+
+use super::client_authorizer::ClientAuthorizer;
+use super::groups::kafka_forward_to_group;
+use super::groups::{Named, code_of};
+use super::multi_group::Wish;
+use super::multi_group::kafka_query_groups;
+use super::response_context::SavedRequest;
+use super::topics::DENIED;
+use super::{Closing, IncomingRequest};
+
+/// From this version on, the response has an error code for the whole group.
+const VERSION_OF_ERRORS: i16 = 2;
+/// From this version on, a request may name several groups.
+const VERSION_OF_BATCHING: i16 = 8;
+
+pub(super) fn kafka_offset_fetch(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: OffsetFetchRequest<'_> = context.decode()?;
+    let wants_stable = request.require_stable;
+    if context.header.version < VERSION_OF_BATCHING {
+        let topics = request
+            .topics
+            .as_ref()
+            .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+        let fetch = FetchOffsets { group: request.group_id.to_owned(), topics, member: None, wants_stable };
+        let names_topics = request.topics.is_some();
+        let mut named = Named::default();
+        for topic in request.topics.iter().flatten().filter(|_| context.header.version < VERSION_OF_ERRORS) {
+            named.push(topic.name, topic.partition_indexes.iter().map(|&index| (index, None)));
+        }
+        let kept = SavedRequest::OffsetFetch { named, names_topics };
+        return kafka_forward_to_group(host, context, kept, Request::FetchOffsets(fetch), effects);
+    }
+    let fetch = |group: &OffsetFetchRequestGroup<'_>| {
+        let topics = group
+            .topics
+            .as_ref()
+            .map(|topics| once(topics.iter().map(|topic| (topic.name, &topic.partition_indexes[..]))));
+        let member = group.member_id.filter(|_| group.member_epoch >= 0);
+        let member = member.map(|member| (member.to_owned(), group.member_epoch));
+        FetchOffsets { group: group.group_id.to_owned(), topics, member, wants_stable }
+    };
+    // Tools request all offsets of thousands of groups, so keep details only for the groups that specify any.
+    let says_which = |group: &OffsetFetchRequestGroup<'_>| {
+        wants_stable || group.topics.is_some() || group.member_id.is_some()
+    };
+    let which = request.groups.iter().enumerate().filter(|(_, group)| says_which(group));
+    let action = Wish::FetchOffsets(which.map(|(position, group)| (position, fetch(group))).collect());
+    let groups = request.groups.iter().map(|group| group.group_id.to_owned());
+    kafka_query_groups(host, context, action, false, groups, effects)
+}
+
+/// Collects the partitions by topic, without duplicates.
+fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, Vec<PartitionIndex>)> {
+    let mut seen = BTreeSet::new();
+    let of = |(name, indexes): (&'a str, &'a [i32])| {
+        let indexes = indexes.iter().filter(|&&index| seen.insert((name, index)));
+        (name.to_owned(), indexes.map(|index| PartitionIndex(index.cast_unsigned())).collect())
+    };
+    topics.map(of).collect()
+}
+
+/// Determines which of a group's topics a client gets to see.
+#[derive(Clone, Copy)]
+pub(super) struct Seen<'a> {
+    pub(super) sight: ClientAuthorizer<'a>,
+    /// The request lists its topics, so each denied topic gets an error. A request for all topics omits the denied ones.
+    pub(super) names_topics: bool,
+}
+
+impl Seen<'_> {
+    /// Returns the topics to report, each with whether it is denied.
+    fn topics(self, topics: &[TopicOffsets]) -> impl Iterator<Item = (&TopicOffsets, bool)> {
+        let seen = topics.iter().map(move |topic| (topic, !self.sight.is_topic_visible(&topic.topic)));
+        seen.filter(move |(_, is_hidden)| self.names_topics || !is_hidden)
+    }
+}
+
+/// Builds the response to a request for a single group.
+pub(super) fn response<'a>(
+    named: &'a Named,
+    topics: Result<&'a Vec<TopicOffsets>, &GroupError>,
+    seen: Seen<'_>,
+) -> OffsetFetchResponse<'a> {
+    match topics {
+        Ok(topics) => {
+            OffsetFetchResponse { topics: seen.topics(topics).map(topic).collect(), ..Default::default() }
+        }
+        Err(error) => OffsetFetchResponse {
+            error_code: fetch_code(error),
+            topics: named.topics.iter().map(|named| refused(named, fetch_code(error))).collect(),
+            ..Default::default()
+        },
+    }
+}
+
+/// Returns the error code for OffsetFetch. Java consumers before 3.9 throw to the application if this response says that the coordinator is
+/// not available. If it says "not coordinator", they look for the coordinator and retry.
+fn fetch_code(error: &GroupError) -> KafkaError {
+    match error {
+        GroupError::Unavailable => KafkaError::NotCoordinator,
+        error => code_of(error),
+    }
+}
+
+fn refused((name, partitions): &(String, Vec<i32>), error_code: KafkaError) -> OffsetFetchResponseTopic<'_> {
+    let partition = |&partition_index: &i32| OffsetFetchResponsePartition {
+        partition_index,
+        committed_offset: -1,
+        committed_leader_epoch: -1,
+        metadata: Some("".into()),
+        error_code,
+    };
+    OffsetFetchResponseTopic {
+        name: name.as_str().into(),
+        partitions: partitions.iter().map(partition).collect(),
+    }
+}
+
+fn topic<'a>((offsets, is_hidden): (&'a TopicOffsets, bool)) -> OffsetFetchResponseTopic<'a> {
+    let partition = |(index, committed): &'a (PartitionIndex, Option<Committed>)| {
+        let ((committed_offset, committed_leader_epoch, metadata), error_code) =
+            offset_fields(committed.as_ref(), refusal(offsets, *index, is_hidden));
+        OffsetFetchResponsePartition {
+            partition_index: index.0.cast_signed(),
+            committed_offset,
+            committed_leader_epoch,
+            metadata: Some(metadata.into()),
+            error_code,
+        }
+    };
+    OffsetFetchResponseTopic {
+        name: offsets.topic.as_str().into(),
+        partitions: offsets.partitions.iter().map(partition).collect(),
+    }
+}
+
+/// Builds the response entry for one of several groups.
+pub(super) fn group<'a>(
+    name: &'a str,
+    result: Result<&'a Vec<TopicOffsets>, &GroupError>,
+    seen: Seen<'_>,
+) -> OffsetFetchResponseGroup<'a> {
+    let partition =
+        |(index, committed): &'a (PartitionIndex, Option<Committed>), offsets: &TopicOffsets, is_hidden| {
+            let ((committed_offset, committed_leader_epoch, metadata), error_code) =
+                offset_fields(committed.as_ref(), refusal(offsets, *index, is_hidden));
+            OffsetFetchResponsePartitions {
+                partition_index: index.0.cast_signed(),
+                committed_offset,
+                committed_leader_epoch,
+                metadata: Some(metadata.into()),
+                error_code,
+            }
+        };
+    let topic = |(offsets, is_hidden): (&'a TopicOffsets, bool)| OffsetFetchResponseTopics {
+        name: offsets.topic.as_str().into(),
+        partitions: offsets
+            .partitions
+            .iter()
+            .map(|committed| partition(committed, offsets, is_hidden))
+            .collect(),
+    };
+    OffsetFetchResponseGroup {
+        group_id: name.into(),
+        error_code: result.err().map_or(KafkaError::None, fetch_code),
+        topics: result.map(|topics| seen.topics(topics).map(topic).collect()).unwrap_or_default(),
+    }
+}
+
+/// Returns the error that replaces an offset in the response, if any.
+fn refusal(offsets: &TopicOffsets, index: PartitionIndex, is_hidden: bool) -> Option<KafkaError> {
+    if is_hidden {
+        Some(DENIED)
+    } else {
+        offsets.unstable.contains(&index).then_some(KafkaError::UnstableOffsetCommit)
+    }
+}
+
+/// Returns the offset, leader epoch and metadata (-1 if nothing was committed), and the error code.
+fn offset_fields(
+    committed: Option<&Committed>,
+    refusal: Option<KafkaError>,
+) -> ((i64, i32, &str), KafkaError) {
+    match committed.filter(|_| refusal.is_none()) {
+        None => ((-1, -1, ""), refusal.unwrap_or(KafkaError::None)),
+        Some(committed) => {
+            let offset = (committed.offset.get(), committed.leader_epoch.get(), &*committed.metadata);
+            (offset, KafkaError::None)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use ringmain_access::login::Demand;
+    use ringmain_metadata::catalog::Catalog;
+    use ringmain_node::host::permissions::AclEvaluator;
+    use ringmain_node::host::requester::Requester;
+    use ringmain_shard::event::{ConnectionId, Listener};
+
+    use super::*;
+
+    #[test]
+    fn a_consumer_looks_for_another_coordinator_where_this_one_cannot_read_its_log() {
+        let mut named = Named::default();
+        named.push("orders", [(0, None)].into_iter());
+        let (catalog, connection) = (Catalog::default(), ConnectionId { slot: 0, generation: 0 });
+        let from = Requester {
+            connection,
+            listener: Listener::Kafka,
+            ends: None,
+            encryption: None,
+            user: None,
+            roles: None,
+            is_node_itself: false,
+        };
+        let sight = ClientAuthorizer::new(AclEvaluator::new(&catalog, Demand::Off), &from);
+        let (seen, refusal) = (Seen { sight, names_topics: true }, GroupError::Unavailable);
+        assert_eq!(group("billing", Err(&refusal), seen).error_code, KafkaError::NotCoordinator);
+        let response = response(&named, Err(&refusal), seen);
+        assert_eq!(response.error_code, KafkaError::NotCoordinator);
+        assert_eq!(response.topics[0].partitions[0].error_code, KafkaError::NotCoordinator);
+    }
+}

@@ -1,0 +1,160 @@
+//! A Kafka client of a [`TestNode`].
+
+use core::time::Duration;
+use std::collections::BTreeMap;
+
+use ringmain_access::login::{Demand, Logins};
+use ringmain_access::permissions::{ANONYMOUS, ANY, Acl, AlterAcls, Operation, Resource, USER};
+use ringmain_metadata::catalog::Record;
+use ringmain_node::host::testing::TestNode;
+use ringmain_shard::event::{ConnectionId, Listener};
+use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::ids::TimestampMs;
+use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
+use ringmain_wire::kafka::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
+use ringmain_wire::kafka::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse, TopicProduceData,
+};
+use ringmain_wire::kafka::{ErrorCode, Records, Request, Response, frame};
+
+use super::registry;
+use ringmain_node::host::KafkaSettings;
+
+/// A node with one client connection per shard.
+pub(super) struct Client {
+    pub(super) node: TestNode,
+    connections: BTreeMap<usize, ConnectionId>,
+    /// Bytes received from the node that have not been returned as a response yet.
+    received: Vec<u8>,
+}
+
+impl Client {
+    pub(super) fn new(shards: u16) -> Self {
+        Self::with(shards, &KafkaSettings::default())
+    }
+
+    pub(super) fn with(shards: u16, settings: &KafkaSettings) -> Self {
+        let node = TestNode::new(shards, |host| host.with_kafka(settings.clone()));
+        Self { node, connections: BTreeMap::new(), received: Vec::new() }
+    }
+
+    /// Creates an unauthenticated client that is allowed only the given operations on the given resources.
+    pub(super) fn permitted(shards: u16, permitted: &[(Operation, Resource<'_>)]) -> Self {
+        let mut client = Self::new(shards);
+        let logins = || Logins::new(Demand::Optional, &[7; 32]);
+        client.node = TestNode::new(shards, |host| host.with_logins(logins()));
+        client.permit(permitted, Some(false));
+        client
+    }
+
+    /// Grants the client additional permissions. In trial mode, denied operations are carried out anyway.
+    pub(super) fn permit(&mut self, permitted: &[(Operation, Resource<'_>)], trial: Option<bool>) {
+        let acl = |&(operation, resource): &(Operation, Resource<'_>)| Acl {
+            principal: format!("{USER}{ANONYMOUS}"),
+            kind: resource.kind,
+            name: resource.name.to_owned(),
+            is_prefix: false,
+            operation,
+            is_allowed: true,
+            host: ANY.to_owned(),
+        };
+        let add = permitted.iter().map(acl).collect();
+        self.node.apply(&Record::AlterAcls(AlterAcls { add, remove: Vec::new(), trial }));
+    }
+
+    /// Returns the connection to a shard.
+    pub(super) fn connection(&mut self, shard: usize) -> ConnectionId {
+        *self.connections.entry(shard).or_insert_with(|| self.node.connect(shard, Listener::Kafka))
+    }
+
+    /// Sends a request to shard 0 in the newest supported version, and returns the response frame for [`read`].
+    pub(super) fn ask<'a>(&mut self, request: &impl Request<'a>) -> Answer {
+        let version = newest(request);
+        self.ask_shard(0, version, request)
+    }
+
+    /// Sends a request to `shard` in the given version, and returns the response.
+    pub(super) fn ask_shard<'a>(&mut self, shard: usize, version: i16, request: &impl Request<'a>) -> Answer {
+        let connection = self.connection(shard);
+        self.send(connection, version, request);
+        if let Some(answer) = self.answer(connection, version) {
+            return answer;
+        }
+        // The response may take several iterations.
+        self.node.pass(Duration::ZERO);
+        self.answer(connection, version).expect("an answer that needs no time")
+    }
+
+    /// Sends a request.
+    pub(super) fn send<'a>(&mut self, connection: ConnectionId, version: i16, request: &impl Request<'a>) {
+        self.node.send(connection, &request.encode(7, "test", version).into_bytes());
+    }
+
+    /// Returns the next response, if it has arrived.
+    pub(super) fn answer(&mut self, connection: ConnectionId, version: i16) -> Option<Answer> {
+        self.received.extend(self.node.take_sent(connection));
+        let (frame, length) = frame::split(&self.received, u32::MAX).unwrap()?;
+        let frame = frame.to_vec();
+        self.received.drain(..length);
+        Some(Answer { frame, version })
+    }
+
+    /// Creates a topic.
+    pub(super) fn create(&mut self, name: &str, num_partitions: i32) {
+        let topic = CreatableTopic { name, num_partitions, replication_factor: 1, ..Default::default() };
+        let answer = self.ask(&CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        let created: CreateTopicsResponse<'_> = answer.read();
+        assert_eq!(created.topics[0].error_code, ErrorCode::None, "{created:?}");
+    }
+
+    /// Deletes a topic.
+    pub(super) fn delete(&mut self, name: &str) {
+        let answer = self.ask(&DeleteTopicsRequest {
+            topics: vec![DeleteTopicState { name: Some(name), ..Default::default() }],
+            ..Default::default()
+        });
+        let deleted: DeleteTopicsResponse<'_> = answer.read();
+        assert_eq!(deleted.responses[0].error_code, ErrorCode::None, "{deleted:?}");
+    }
+
+    /// Appends a batch, whichever shard owns the partition.
+    pub(super) fn produce(&mut self, name: &str, index: i32, batch: &[u8]) {
+        let part = PartitionProduceData { index, records: Records::Within(batch) };
+        let topic = TopicProduceData { name, partition_data: vec![part], ..Default::default() };
+        // Use a separate connection, because the others may be blocked on a fetch.
+        let connection = self.node.connect(0, Listener::Kafka);
+        let request = ProduceRequest { acks: -1, topic_data: vec![topic], ..Default::default() };
+        self.node.send(connection, &request.encode(7, "test", 11).into_bytes());
+        let sent = self.node.take_sent(connection);
+        let (_, response) = ProduceResponse::decode(&sent[frame::SIZE_BYTES..], 11).unwrap();
+        assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::None, "{response:?}");
+    }
+}
+
+/// A response frame without its size prefix.
+pub(super) struct Answer {
+    frame: Vec<u8>,
+    version: i16,
+}
+
+impl Answer {
+    pub(super) fn read<'a, T: Response<'a>>(&'a self) -> T {
+        let (correlation, response) = T::decode(&self.frame, self.version).unwrap();
+        assert_eq!(correlation, 7);
+        response
+    }
+}
+
+/// Returns the newest supported version of a request.
+fn newest<'a, T: Request<'a>>(_: &T) -> i16 {
+    *registry::find(T::API).expect("served").versions.end()
+}
+
+/// Builds a batch of these values, with timestamps one millisecond apart starting at `time`.
+pub(super) fn batch(time: i64, values: &[&str]) -> Vec<u8> {
+    let mut builder = BatchBuilder::new(Codec::None);
+    for (place, value) in (0..).zip(values) {
+        builder.append(TimestampMs(time + place), None, Some(value.as_bytes()), &[]);
+    }
+    builder.finish().unwrap().to_vec()
+}

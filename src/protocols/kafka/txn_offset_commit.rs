@@ -1,0 +1,124 @@
+//! TxnOffsetCommit: stores group offsets that take effect if a transaction commits. The transaction coordinator is consulted first.
+
+use ringmain_coordinators::groups::{Caller, CommitOffset, CommitOffsets, GroupError};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::transactions::{ForwardScope, OffsetsToCommit};
+use ringmain_shard::effect::Effects;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex};
+use ringmain_wire::kafka::ErrorCode as KafkaError;
+use ringmain_wire::kafka::txn_offset_commit::{
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetCommitResponsePartition,
+    TxnOffsetCommitResponseTopic,
+};
+use ringmain_wire::native::transactions::TransactionErrorCode as Code;
+use ringmain_wire::peer::TransactionReply as Answer;
+
+use super::groups::refuse_group;
+use super::groups::{Named, Results};
+use super::needs::is_topic_permitted;
+use super::respond;
+use super::response_context::SavedRequest;
+use super::topics::DENIED;
+use super::transactions::check_versions;
+use super::transactions::is_transactional_id_authorized;
+use super::transactions::{ID_DENIED, code_of, incarnation};
+use super::{Closing, IncomingRequest};
+
+/// From this version on, a client can be told to abort its transaction and continue.
+const ABORTABLE_VERSION_MIN: i16 = 4;
+/// From this version on, the request implicitly adds its group to the transaction (KIP-890).
+pub(super) const VERSION_OF_ENROLLING: i16 = 5;
+
+pub(super) fn kafka_txn_offset_commit(
+    host: &mut ShardHost,
+    context: &IncomingRequest<'_>,
+    _effects: &mut Effects<Mail>,
+) -> Result<Flow, Closing> {
+    let request: TxnOffsetCommitRequest<'_> = context.decode()?;
+    check_versions(&host.state, &host.clients, context)?;
+    let denied = if is_transactional_id_authorized(host.authorizer(), context, request.transactional_id) {
+        refuse_group(host.authorizer(), context, request.group_id)
+            .map(|_| KafkaError::GroupAuthorizationFailed)
+    } else {
+        Some(ID_DENIED)
+    };
+    let (mut named, mut offsets) = (Named::default(), Vec::new());
+    for topic in &request.topics {
+        let refused = denied
+            .or_else(|| (!is_topic_permitted(host.authorizer(), context, topic.name)).then_some(DENIED));
+        named.push(topic.name, topic.partitions.iter().map(|part| (part.partition_index, refused)));
+        offsets.extend(topic.partitions.iter().filter(|_| refused.is_none()).map(|part| CommitOffset {
+            topic: topic.name.to_owned(),
+            partition: PartitionIndex(part.partition_index.cast_unsigned()),
+            offset: Offset(part.committed_offset),
+            leader_epoch: LeaderEpoch(part.committed_leader_epoch),
+            metadata: part.committed_metadata.unwrap_or_default().to_owned(),
+        }));
+    }
+    if offsets.is_empty() {
+        return Ok(respond(&mut host.clients, context, &named.encode_txn_committed(&Ok(Vec::new()))));
+    }
+    let from = Caller {
+        group: request.group_id.to_owned(),
+        member: request.member_id.to_owned(),
+        instance: request.group_instance_id.map(str::to_owned),
+        generation: request.generation_id,
+    };
+    let holder = incarnation(request.producer_id, request.producer_epoch);
+    let only_checks = context.header.version < VERSION_OF_ENROLLING;
+    let routed = host.address_add_group(
+        ForwardScope::Cluster,
+        (request.transactional_id, holder),
+        request.group_id,
+        only_checks,
+    );
+    let then =
+        OffsetsToCommit { holder, commit: CommitOffsets { from, retention: None, offsets }, original: None };
+    Ok(host.send_transaction_requests(
+        context.from,
+        context.keep(SavedRequest::TxnOffsetCommit(named)),
+        vec![routed],
+        Some(then),
+    ))
+}
+
+impl Named {
+    /// Builds the response from the group coordinator's results.
+    pub(super) fn encode_txn_committed(&self, results: &Results) -> TxnOffsetCommitResponse<'_> {
+        // Producers recognize only one error code for an outdated consumer.
+        let is_over = matches!(results, Err(GroupError::UnknownGroup | GroupError::StaleMemberEpoch));
+        self.txn_commit_response(self.codes(if is_over {
+            &Err(GroupError::StaleGeneration)
+        } else {
+            results
+        }))
+    }
+
+    /// Builds the response for a request that the transaction coordinator has not approved.
+    pub(super) fn encode_txn_rejected(&self, version: i16, response: &Answer) -> TxnOffsetCommitResponse<'_> {
+        let code = match response {
+            Answer::Refused(Code::NotEnrolled, _) if version < ABORTABLE_VERSION_MIN => {
+                KafkaError::InvalidTxnState
+            }
+            Answer::Refused(code, _) if !code.may_pass() => code_of(response, false),
+            // The client has reached the right node and only needs to retry.
+            _ => KafkaError::CoordinatorLoadInProgress,
+        };
+        self.txn_commit_response(self.codes_or(code))
+    }
+
+    fn txn_commit_response(
+        &self,
+        mut codes: impl Iterator<Item = KafkaError>,
+    ) -> TxnOffsetCommitResponse<'_> {
+        let partition =
+            |(partition_index, error_code)| TxnOffsetCommitResponsePartition { partition_index, error_code };
+        let topic = |(name, partitions): &'_ (String, Vec<i32>)| TxnOffsetCommitResponseTopic {
+            name: name.clone().into(),
+            partitions: partitions.iter().copied().zip(&mut codes).map(partition).collect(),
+        };
+        TxnOffsetCommitResponse { topics: self.topics.iter().map(topic).collect(), ..Default::default() }
+    }
+}

@@ -1,0 +1,76 @@
+//! The native Fetch API. The batches follow the response body, in the order of the parts.
+
+use core::time::Duration;
+
+use ringmain_node::data::{FetchPart, FetchRequest, FetchedPart};
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::connection::Segment;
+use ringmain_node::host::error_codes::code_of;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_node::host::requests::PARTS_MAX;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::partition::Isolation;
+use ringmain_shard::time::Mono;
+use ringmain_wire::ids::PartitionId;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{self, Frame};
+use ringmain_wire::native::messages::{
+    FetchRequest as NativeRequest, FetchResponse, FetchedPart as NativePart,
+};
+
+use super::NativeHeader;
+use super::decode;
+use super::refuse;
+use super::response::response_context;
+
+pub(super) fn native_fetch(
+    host: &mut ShardHost,
+    now: Mono,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    if !host.clients.can_fetch(from.connection) {
+        return Flow::Wait;
+    }
+    let Some(request) = decode::<NativeRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    if request.parts.is_empty() || request.parts.len() >= PARTS_MAX {
+        let problem = "a fetch has 1 to 131,071 parts";
+        let header = frame.header;
+        refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, problem);
+        return Flow::Next;
+    }
+    let Some(quota_bytes) = host.admit_fetch(now, from.connection) else { return Flow::Wait };
+    let parts = request.parts.into_iter().map(|part| FetchPart {
+        partition: PartitionId::new(part.topic, part.partition),
+        offset: part.offset,
+        bytes_max: part.bytes_max,
+        leader_epoch: part.leader_epoch,
+        from_leader: false,
+        isolation: Isolation::Committed,
+    });
+    let request = FetchRequest {
+        wait_max: Duration::from_millis(u64::from(request.wait_ms_max)),
+        bytes_min: request.bytes_min as usize,
+        bytes_max: quota_bytes.min(request.bytes_max as usize),
+        parts: parts.collect(),
+    };
+    host.fetch(now, from, response_context(NativeHeader::of(frame)), request, effects)
+}
+
+pub(super) fn encode_response(header: NativeHeader, parts: Vec<(FetchedPart, Vec<Segment>)>) -> Vec<Segment> {
+    let native = |(part, _): &(FetchedPart, _)| NativePart {
+        error: part.error.map_or(0, |reason| code_of(reason).number()),
+        high_watermark: part.high_watermark,
+        log_start: part.log_start,
+        length: u32::try_from(part.bytes).expect("answers are bounded far below 4 GiB"),
+    };
+    let response = FetchResponse { parts: parts.iter().map(native).collect() };
+    let payload: usize = parts.iter().map(|(part, _)| part.bytes).sum();
+    let payload = u32::try_from(payload).expect("answers are bounded far below 4 GiB");
+    let head = frame::encode(header.api, true, 0, header.correlation, &response, payload);
+    let batches = parts.into_iter().flat_map(|(_, segments)| segments);
+    core::iter::once(Segment { bytes: head, owner: None, times: None }).chain(batches).collect()
+}

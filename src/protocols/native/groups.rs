@@ -1,0 +1,46 @@
+//! The native consumer group APIs. Their encoding is in [`ringmain_coordinators::groups::native`].
+
+use bytes::Bytes;
+use ringmain_coordinators::groups::native::decode_request;
+use ringmain_node::groups::OriginalRequest;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Now;
+use ringmain_wire::native::frame::{Api, Frame};
+
+use super::NativeHeader;
+use super::permissions::authorize_group_request;
+use super::refuse_body;
+use super::response::response_context;
+
+/// Handles any native group request.
+pub(super) fn native_groups(
+    host: &mut ShardHost,
+    now: Now,
+    from: &Requester,
+    frame: &Frame<'_>,
+    api: Api,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let ask = match decode_request(api, frame.body) {
+        Ok(ask) => ask.expect("only what is about groups comes here"),
+        Err(error) => {
+            refuse_body(&mut host.clients, from, frame, error);
+            return Flow::Next;
+        }
+    };
+    if !authorize_group_request(&mut host.context(), from, frame, &ask) {
+        return Flow::Next;
+    }
+    let form = NativeHeader::of(frame);
+    // If another node may coordinate the group, keep the original request for forwarding.
+    let original = host
+        .state
+        .cluster
+        .is_some()
+        .then(|| OriginalRequest { form, body: Bytes::copy_from_slice(frame.body) });
+    host.send_group_request(now, from, response_context(form), ask, original, effects)
+}

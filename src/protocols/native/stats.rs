@@ -1,0 +1,160 @@
+//! The native APIs for shard statistics, latencies and cluster state.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::controller::Refusal;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::error_codes::code_of;
+use ringmain_node::host::mail::{Mail, Question};
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_node::host::stats::ShardReports;
+use ringmain_node::host::views::Authorizer;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::{Api, Frame};
+use ringmain_wire::native::messages::{
+    DescribeTopicRequest, StagesResponse, StatsRequest, StatsResponse, TopicSize, TopicSizesResponse,
+};
+
+use super::NativeHeader;
+use super::decode;
+use super::hot::hot_partitions;
+use super::permissions::may;
+use super::refuse;
+use super::response::response_context;
+
+pub(super) fn native_stats(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<StatsRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    let all = (0..host.state.identity.shards).map(ShardId);
+    let wanted: Vec<ShardId> = match request.shards {
+        None => all.collect(),
+        Some(shards) => all.filter(|shard| shards.contains(shard)).collect(),
+    };
+    let header = frame.header;
+    if wanted.is_empty() {
+        let problem =
+            format!("none of the shards asked for is one of this node's {}", host.state.identity.shards);
+        refuse(&mut host.clients, from, header.api, header.correlation, ErrorCode::InvalidRequest, &problem);
+        return Flow::Next;
+    }
+    let is_stages = header.api == Api::Stages.number();
+    let question = if is_stages { Question::Stages } else { Question::Stats };
+    host.stats(from, response_context(NativeHeader::of(frame)), question, &wanted, effects)
+}
+
+/// Serves a cluster-wide query from the first shard.
+pub(super) fn native_query_first_shard(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    request: Question,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    host.stats(from, response_context(NativeHeader::of(frame)), request, &[ShardId(0)], effects)
+}
+
+/// Serves a query for the disk usage of topics on this node.
+pub(super) fn native_topic_sizes(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    host.stats(from, response_context(NativeHeader::of(frame)), Question::Sizes, &all, effects)
+}
+
+/// Sums the sizes by topic, for the topics that the client may see.
+fn topic_sizes(
+    authorizer: Authorizer<'_>,
+    from: &Requester,
+    sizes: Vec<(PartitionId, u64)>,
+) -> TopicSizesResponse {
+    let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
+    for (partition, bytes) in sizes {
+        *by_topic.entry(partition.topic).or_default() += bytes;
+    }
+    let is_shown = |id: &TopicId| {
+        let topic = authorizer.state.catalog.visible(*id);
+        topic.is_some_and(|topic| authorizer.judge().shows(from, Resource::topic(&topic.name)))
+    };
+    let shown = by_topic.into_iter().filter(|(id, _)| is_shown(id));
+    TopicSizesResponse { topics: shown.map(|(id, bytes)| TopicSize { id, bytes }).collect() }
+}
+
+/// Serves a query for the state of a topic's replicas.
+pub(super) fn native_describe_replicas(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(DescribeTopicRequest { name }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    if !may(&mut host.context(), from, frame, Operation::Describe, Resource::topic(&name)) {
+        return Flow::Next;
+    }
+    let Some(topic) = host.state.topic_named_for(from, &name).map(|topic| topic.id) else {
+        let Refusal { reason, message } = host.state.refuse_unknown_topic(&name);
+        refuse(
+            &mut host.clients,
+            from,
+            frame.header.api,
+            frame.header.correlation,
+            code_of(reason),
+            &message,
+        );
+        return Flow::Next;
+    };
+    let all: Vec<ShardId> = (0..host.state.identity.shards).map(ShardId).collect();
+    host.stats(from, response_context(NativeHeader::of(frame)), Question::Replicas(topic), &all, effects)
+}
+
+pub(crate) fn native_reports(
+    authorizer: Authorizer<'_>,
+    from: &Requester,
+    form: NativeHeader,
+    request: Question,
+    reports: ShardReports,
+) -> Bytes {
+    match request {
+        Question::Cluster => form.encode(&reports.cluster),
+        Question::Drivers => form.encode(&reports.drivers),
+        Question::Layout { .. } => form.encode(&*reports.layout),
+        Question::Drain { .. } => form.encode(&*reports.drain),
+        Question::Loss => form.encode(&*reports.loss),
+        Question::Replicas(topic) => match authorizer.state.catalog.visible(topic) {
+            Some(topic) => form.encode(&authorizer.state.topic_replicas(topic, reports.replicas)),
+            None => {
+                let message = "the topic was deleted meanwhile".to_owned();
+                super::encode_refusal(form, &Refusal { reason: Reason::UnknownTopicOrPartition, message })
+            }
+        },
+        Question::Stats => form.encode(&StatsResponse {
+            cluster_id: authorizer.state.cluster_id(),
+            node: authorizer.state.identity.node,
+            broker_version: env!("CARGO_PKG_VERSION").to_owned(),
+            shards: reports.stats,
+        }),
+        Question::Stages => form.encode(&StagesResponse { shards: reports.stages }),
+        Question::Sizes => form.encode(&topic_sizes(authorizer, from, reports.sizes)),
+        Question::Heat { this_node_only } => {
+            form.encode(&hot_partitions(authorizer, from, this_node_only, reports.heat))
+        }
+        Question::Status { all_sizes } => {
+            form.encode(&super::status::merge(authorizer, from, all_sizes, &reports.status))
+        }
+        Question::Quorum => unreachable!("no native client asks for that"),
+    }
+}

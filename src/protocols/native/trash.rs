@@ -1,0 +1,109 @@
+//! The native APIs for the trash: list, undelete and purge.
+
+use ringmain_access::permissions::{Operation, Resource};
+use ringmain_metadata::controller::{Command, CreateTopic, Refusal};
+use ringmain_metadata::storage::StorageChange;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::permissions::internal_topics::refuse_command;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_node::host::views::RequestContext;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::reason::Reason;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::messages::{DeleteTopicResponse, TopicSummary};
+use ringmain_wire::native::trash::{
+    DeletedTopic, DeletedTopicsResponse, PurgeTopicRequest, UndeleteTopicRequest,
+};
+
+use super::permissions::may;
+use super::response::response_context;
+use super::topics::is_topic_list_incomplete;
+use super::{NativeHeader, decode, encode_refusal, reply};
+
+pub(super) fn native_list_deleted(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    if is_topic_list_incomplete(context, from, frame) {
+        return Flow::Next;
+    }
+    let shows = |resource| context.authorizer().judge().shows(from, resource);
+    let trash = context.state.catalog.trash().into_iter();
+    let shown = trash.filter(|(_, topic)| shows(Resource::CLUSTER) || shows(Resource::topic(&topic.name)));
+    let topics = shown.map(|(deleted_at, topic)| {
+        let (id, partitions, replication_factor) = (topic.id, topic.partitions, topic.replication_factor);
+        DeletedTopic {
+            topic: TopicSummary { name: topic.name.clone(), id, partitions, replication_factor },
+            deleted_at,
+        }
+    });
+    let response = DeletedTopicsResponse { topics: topics.collect() };
+    reply(context.clients, from, frame, &response)
+}
+
+pub(super) fn native_undelete(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(UndeleteTopicRequest { id, name }) = decode(&mut host.clients, from, frame) else {
+        return Flow::Next;
+    };
+    // The names that cannot be created cannot be taken this way either.
+    let create = Command::Create(CreateTopic { name: name.clone(), ..CreateTopic::default() });
+    let refusal = refuse_command(host.authorizer(), from, &create);
+    submit(host, from, frame, refusal.map_or(Ok(StorageChange::Undelete { id, name }), Err), effects)
+}
+
+pub(super) fn native_purge(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(PurgeTopicRequest { id }) = decode(&mut host.clients, from, frame) else { return Flow::Next };
+    let Some(name) = host.state.catalog.by_id(id).map(|topic| topic.name.clone()) else {
+        return match host.state.refuse_if_metadata_stale() {
+            Some(refusal) => submit(host, from, frame, Err(refusal), effects),
+            None => reply(&mut host.clients, from, frame, &DeleteTopicResponse { id }),
+        };
+    };
+    if !may(&mut host.context(), from, frame, Operation::Delete, Resource::topic(&name)) {
+        return Flow::Next;
+    }
+    let purge = host.state.catalog.trashed_at(id).map(|at| StorageChange::PurgeTrashed { id, at });
+    let purge = purge.ok_or_else(|| {
+        let message = format!("topic {name:?} is not in the trash");
+        host.state.refuse_if_metadata_stale().unwrap_or(Refusal { reason: Reason::InvalidRequest, message })
+    });
+    submit(host, from, frame, purge, effects)
+}
+
+fn submit(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    change: Result<StorageChange, Refusal>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let form = NativeHeader::of(frame);
+    match change {
+        Ok(change) => host.submit_to_controller(
+            from,
+            response_context(form),
+            [Command::Storage(change)].into(),
+            effects,
+        ),
+        Err(refusal) => {
+            host.clients.respond_immediately(from.connection, encode_refusal(form, &refusal));
+            Flow::Next
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,58 @@
+//! The native APIs that alter and list users.
+
+use std::collections::VecDeque;
+
+use ringmain_access::users::AlterUser;
+use ringmain_metadata::controller::Command;
+use ringmain_node::host::ShardHost;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_node::host::views::RequestContext;
+use ringmain_shard::effect::Effects;
+use ringmain_wire::native::errors::ErrorCode;
+use ringmain_wire::native::frame::Frame;
+use ringmain_wire::native::users::{AlterUserRequest, UsersResponse};
+
+use super::NativeHeader;
+use super::decode;
+use super::refuse;
+use super::reply;
+use super::response::response_context;
+
+pub(super) fn native_alter_user(
+    host: &mut ShardHost,
+    from: &Requester,
+    frame: &Frame<'_>,
+    effects: &mut Effects<Mail>,
+) -> Flow {
+    let Some(request) = decode::<AlterUserRequest>(&mut host.clients, from, frame) else { return Flow::Next };
+    match AlterUser::parse(request) {
+        Ok(alter) => {
+            let chance = host.access.login_manager.logins.nonces.draw().into_bytes();
+            let commands = VecDeque::from([Command::AlterUser(AlterUser { chance, ..alter })]);
+            host.submit_to_controller(from, response_context(NativeHeader::of(frame)), commands, effects)
+        }
+        Err(problem) => {
+            let header = frame.header;
+            refuse(
+                &mut host.clients,
+                from,
+                header.api,
+                header.correlation,
+                ErrorCode::InvalidRequest,
+                &problem,
+            );
+            Flow::Next
+        }
+    }
+}
+
+pub(super) fn native_list_users(
+    context: &mut RequestContext<'_>,
+    from: &Requester,
+    frame: &Frame<'_>,
+) -> Flow {
+    let users = context.state.catalog.users().iter().map(|(name, user)| user.describe(name)).collect();
+    reply(context.clients, from, frame, &UsersResponse { users })
+}
