@@ -23,9 +23,14 @@ use ringmain_wire::native::messages::{
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
 
-pub(super) fn native_fetch(
+apis! {
+    Fetch => Named, ReadOnly, |host, call| native_fetch(host, call.now.mono, call.from, call.frame, call.effects);
+}
+
+fn native_fetch(
     host: &mut ShardHost,
     now: Mono,
     from: &Requester,

@@ -14,10 +14,24 @@ use ringmain_wire::native::frame::{Api, Frame};
 use super::NativeHeader;
 use super::permissions::authorize_group_request;
 use super::refuse_body;
+use super::registry::apis;
 use super::response::response_context;
 
+apis! {
+    JoinGroup => Named, Traffic, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    SyncGroup => Named, Traffic, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    GroupHeartbeat => Named, Traffic, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    LeaveGroup => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    CommitOffsets => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    CommittedOffsets => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    DeleteOffsets => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    ListGroups => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    DescribeGroup => Named, ReadOnly, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+    DeleteGroup => Named, Audited, |host, call| native_groups(host, call.now, call.from, call.frame, call.api, call.effects);
+}
+
 /// Handles any native group request.
-pub(super) fn native_groups(
+fn native_groups(
     host: &mut ShardHost,
     now: Now,
     from: &Requester,

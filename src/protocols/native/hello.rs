@@ -17,7 +17,12 @@ use ringmain_wire::native::messages::{HelloRequest, HelloResponse};
 
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::reply;
+
+apis! {
+    Hello => Nothing, ReadOnly, |host, call| native_hello(&mut host.context(), call.now, call.from, call.frame);
+}
 
 /// Closes a connection whose client uses another protocol. No response is sent: a Kafka client would read its first bytes as a length of
 /// over a gigabyte, and allocate that much.
@@ -69,12 +74,7 @@ pub(super) fn reject_over_limit(
     true
 }
 
-pub(super) fn native_hello(
-    context: &mut RequestContext<'_>,
-    now: Now,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+fn native_hello(context: &mut RequestContext<'_>, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(request) = decode::<HelloRequest>(context.clients, from, frame) else { return Flow::Next };
     let HelloRequest { version_min, version_max, client_name, client_version } = request;
     if !(version_min..=version_max).contains(&PROTOCOL_VERSION) {

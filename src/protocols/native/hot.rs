@@ -13,9 +13,14 @@ use ringmain_wire::native::hot::{HotRequest, HotResponse, ShardHeat};
 
 use super::NativeHeader;
 use super::decode;
+use super::registry::apis;
 use super::response::response_context;
 
-pub(super) fn native_hot(
+apis! {
+    HotPartitions => Named, ReadOnly, |host, call| native_hot(host, call.from, call.frame, call.effects);
+}
+
+fn native_hot(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

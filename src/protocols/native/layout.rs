@@ -18,15 +18,24 @@ use ringmain_wire::native::layout::{
 
 use super::NativeHeader;
 use super::decode;
+use super::registry::apis;
 use super::response::response_context;
 use super::stats::native_query_first_shard;
 use super::topics::is_topic_list_incomplete;
+
+apis! {
+    Layout => Cluster(Describe), ReadOnly, |host, call| native_layout(host, call.from, call.frame, call.effects);
+    Reassign => Cluster(Alter), Audited, |host, call| native_reassign(host, call.from, call.frame, call.effects);
+    Decommission => Cluster(Alter), Audited, |host, call| native_decommission(host, call.from, call.frame, call.effects);
+    Drain => Cluster(Alter), Audited, |host, call| native_drain(host, call.from, call.frame, call.effects);
+    Recover => Cluster(Alter), Audited, |host, call| native_recover(host, call.from, call.frame, call.effects);
+}
 
 fn invalid(message: String) -> Refusal {
     Refusal { reason: Reason::InvalidRequest, message }
 }
 
-pub(super) fn native_layout(
+fn native_layout(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -41,7 +50,7 @@ pub(super) fn native_layout(
     native_query_first_shard(host, from, frame, Question::Layout { with_topics }, effects)
 }
 
-pub(super) fn native_reassign(
+fn native_reassign(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -73,7 +82,7 @@ pub(super) fn native_reassign(
     )
 }
 
-pub(super) fn native_decommission(
+fn native_decommission(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -92,7 +101,7 @@ pub(super) fn native_decommission(
     change_layout(host, from, frame, change, effects)
 }
 
-pub(super) fn native_recover(
+fn native_recover(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -116,7 +125,7 @@ pub(super) fn native_recover(
     host.stats(from, response_context(NativeHeader::of(frame)), Question::Loss, &all, effects)
 }
 
-pub(super) fn native_drain(
+fn native_drain(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

@@ -11,6 +11,11 @@ use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::permissions::{AclEntry, AclsResponse};
 
 use super::NativeHeader;
+use super::registry::apis;
+
+apis! {
+    ListAcls => Cluster(Describe), ReadOnly, |host, call| native_list_acls(host, call.from, call.frame);
+}
 
 /// The number of ACLs listed per step.
 const ACLS_PER_STEP: usize = 4;
@@ -23,7 +28,7 @@ struct AclsBuilder {
     acls: Vec<AclEntry>,
 }
 
-pub(super) fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_list_acls(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
         AclsBuilder { form: NativeHeader::of(frame), last: None, acls: Vec::new() },

@@ -21,12 +21,17 @@ use ringmain_wire::native::messages::{
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
+
+apis! {
+    ListOffsets => Named, ReadOnly, |host, call| native_list_offsets(host, call.from, call.frame, call.effects);
+}
 
 /// Maximum number of partitions per request.
 const PARTS_MAX: usize = 256;
 
-pub(super) fn native_list_offsets(
+fn native_list_offsets(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

@@ -13,7 +13,12 @@ use ringmain_wire::native::messages::{ListTopicsRequest, ListTopicsResponse, Top
 
 use super::NativeHeader;
 use super::decode;
+use super::registry::apis;
 use super::topics::is_topic_list_incomplete;
+
+apis! {
+    ListTopics => Named, ReadOnly, |host, call| native_list_topics(host, call.from, call.frame);
+}
 
 /// A response that is being built.
 #[derive(Debug)]
@@ -26,7 +31,7 @@ struct TopicListBuilder {
     topics: Vec<TopicSummary>,
 }
 
-pub(super) fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_list_topics(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(request) = decode::<ListTopicsRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };

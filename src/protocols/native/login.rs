@@ -15,14 +15,14 @@ use ringmain_wire::native::users::{LoginRequest, LoginResponse, OAUTHBEARER};
 
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::reply;
 
-pub(super) fn native_login(
-    context: &mut RequestContext<'_>,
-    now: Now,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+apis! {
+    Login => Nothing, ReadOnly, |host, call| native_login(&mut host.context(), call.now, call.from, call.frame);
+}
+
+fn native_login(context: &mut RequestContext<'_>, now: Now, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(LoginRequest { mechanism, message }) = decode(context.clients, from, frame) else {
         return Flow::Next;
     };

@@ -24,8 +24,14 @@ use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, Partiti
 use super::NativeHeader;
 use super::decode;
 use super::leaders::topic_leaders;
+use super::registry::apis;
 use super::topics::is_topic_list_incomplete;
 use super::topics::topic_metadata;
+
+apis! {
+    Metadata => Named, ReadOnly, |host, call| native_metadata(host, call.from, call.frame);
+    Leaders => Named, ReadOnly, |host, call| native_metadata(host, call.from, call.frame);
+}
 
 /// Maximum number of partitions per response.
 const RESPONSE_PARTITIONS_MAX: u64 = 200_000;
@@ -58,7 +64,7 @@ enum Next {
     Hidden,
 }
 
-pub(super) fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_metadata(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(request) = decode::<MetadataRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     let with_leaders = frame.header.api == Api::Leaders.number();
     // A request that includes leaders is served from whatever this node knows.

@@ -22,9 +22,14 @@ use ringmain_wire::native::permissions::{
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
-use super::registry::{self, RequiredPermission};
+use super::registry::{self, RequiredPermission, apis};
 use super::reply;
 use super::response::response_context;
+
+apis! {
+    AlterAcls => Cluster(Alter), Audited, |host, call| native_alter_acls(host, call.from, call.frame, call.effects);
+    AuthorizedOperations => Nothing, ReadOnly, |host, call| native_authorized_operations(&mut host.context(), call.from, call.frame);
+}
 
 /// Whether a client may use this API at all. If not, responds with an error.
 pub(super) fn is_api_authorized(
@@ -33,7 +38,7 @@ pub(super) fn is_api_authorized(
     frame: &Frame<'_>,
     api: Api,
 ) -> bool {
-    match registry::row(api).0 {
+    match registry::row(api).permission {
         RequiredPermission::Nothing | RequiredPermission::Named => true,
         RequiredPermission::Cluster(operation) => may(context, from, frame, operation, Resource::CLUSTER),
     }
@@ -74,7 +79,7 @@ pub(super) fn may_create(
 }
 
 /// Responds with the operations that the client may perform.
-pub(super) fn native_authorized_operations(
+fn native_authorized_operations(
     context: &mut RequestContext<'_>,
     from: &Requester,
     frame: &Frame<'_>,
@@ -172,7 +177,7 @@ pub(crate) fn without_hidden_offsets(authorizer: Authorizer<'_>, from: &Requeste
     if body.offsets.len() == count { response } else { NativeHeader::of(&response_frame).encode(&body) }
 }
 
-pub(super) fn native_alter_acls(
+fn native_alter_acls(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

@@ -27,11 +27,17 @@ use ringmain_wire::native::messages::{
 use super::NativeHeader;
 use super::refuse;
 use super::refuse_body;
+use super::registry::apis;
 use super::response::response_context;
+
+apis! {
+    Produce => Named, Traffic, |host, call| native_produce(host, call.now, call.from, call.frame, call.effects);
+    ProduceToLeader => Named, Traffic, |host, call| native_produce(host, call.now, call.from, call.frame, call.effects);
+}
 
 const _: () = assert!(PRODUCE_PARTS_MAX <= PARTS_MAX);
 
-pub(super) fn native_produce(
+fn native_produce(
     host: &mut ShardHost,
     now: Now,
     from: &Requester,

@@ -17,9 +17,14 @@ use ringmain_wire::native::messages::{InitProducerRequest, InitProducerResponse}
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
 
-pub(super) fn native_init_producer(
+apis! {
+    InitProducer => Named, Traffic, |host, call| native_init_producer(host, call.from, call.frame, call.effects);
+}
+
+fn native_init_producer(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

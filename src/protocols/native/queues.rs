@@ -20,15 +20,16 @@ use ringmain_wire::native::queues::{
 };
 
 use super::permissions::may;
+use super::registry::apis;
 use super::response::response_context;
 use super::{NativeHeader, decode, reply};
 
-pub(super) fn native_queue_fetch(
-    host: &mut ShardHost,
-    now: Mono,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+apis! {
+    QueueFetch => Named, Traffic, |host, call| native_queue_fetch(host, call.now.mono, call.from, call.frame);
+    QueueGroup => Named, Audited, |host, call| native_queue_group(host, call.from, call.frame);
+}
+
+fn native_queue_fetch(host: &mut ShardHost, now: Mono, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(mut request) = decode::<QueueFetchRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
@@ -57,7 +58,7 @@ pub(super) fn encode_fetched(
     core::iter::once(Segment::made(head)).chain(batches.into_iter().flatten()).collect()
 }
 
-pub(super) fn native_queue_group(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_queue_group(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(mut request) = decode::<QueueGroupRequest>(&mut host.clients, from, frame) else {
         return Flow::Next;
     };

@@ -17,7 +17,13 @@ use ringmain_wire::native::quotas::{QuotaEntry, QuotasResponse};
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
+
+apis! {
+    AlterQuota => Cluster(AlterConfigs), Audited, |host, call| native_alter_quota(host, call.from, call.frame, call.effects);
+    ListQuotas => Cluster(DescribeConfigs), ReadOnly, |host, call| native_list_quotas(host, call.from, call.frame);
+}
 
 /// A list response that is being built.
 #[derive(Debug)]
@@ -27,7 +33,7 @@ struct QuotasBuilder {
     quotas: Vec<QuotaEntry>,
 }
 
-pub(super) fn native_alter_quota(
+fn native_alter_quota(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -54,7 +60,7 @@ pub(super) fn native_alter_quota(
     }
 }
 
-pub(super) fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_list_quotas(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     host.respond_incrementally(
         from,
         QuotasBuilder { form: NativeHeader::of(frame), last: None, quotas: Vec::new() },

@@ -1,8 +1,15 @@
-//! Declares the permission that each native API requires, and whether it is audited. An API without a row does not compile.
+//! The handler of each native API, the permission that it requires, and whether it is audited. Each file of handlers declares its rows with
+//! [`apis`]. The crate does not compile unless every API has exactly one.
 
 use ringmain_access::permissions::Operation;
+use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::Impact;
-use ringmain_wire::native::frame::Api;
+use ringmain_node::host::mail::Mail;
+use ringmain_node::host::protocol::Flow;
+use ringmain_node::host::requester::Requester;
+use ringmain_shard::effect::Effects;
+use ringmain_shard::time::Now;
+use ringmain_wire::native::frame::{Api, Frame};
 
 /// The permission that an API needs.
 #[derive(Clone, Copy, Debug)]
@@ -15,85 +22,89 @@ pub(super) enum RequiredPermission {
     Named,
 }
 
-pub(super) const fn row(api: Api) -> (RequiredPermission, Impact) {
-    use Impact::{Audited, ReadOnly, Traffic};
-    match api {
-        Api::Hello | Api::Login | Api::Vouch | Api::CheckPassword | Api::AuthorizedOperations => {
-            (RequiredPermission::Nothing, ReadOnly)
-        }
-        Api::Stats
-        | Api::Stages
-        | Api::Drivers
-        | Api::DescribeCluster
-        | Api::ClusterStatus
-        | Api::ListUsers
-        | Api::ListAcls
-        | Api::DescribeStorage
-        | Api::Layout => (RequiredPermission::Cluster(Operation::Describe), ReadOnly),
-        Api::AlterUser
-        | Api::AlterAcls
-        | Api::Reassign
-        | Api::Decommission
-        | Api::Recover
-        | Api::Drain
-        | Api::UndeleteTopic
-        | Api::AlterStorage => (RequiredPermission::Cluster(Operation::Alter), Audited),
-        Api::ListQuotas | Api::DescribeSettings => {
-            (RequiredPermission::Cluster(Operation::DescribeConfigs), ReadOnly)
-        }
-        Api::AlterQuota | Api::AlterSettings => {
-            (RequiredPermission::Cluster(Operation::AlterConfigs), Audited)
-        }
-        Api::Metadata
-        | Api::Leaders
-        | Api::ListTopics
-        | Api::ListDeletedTopics
-        | Api::DescribeTopic
-        | Api::DescribeReplicas
-        | Api::Fetch
-        | Api::ListOffsets
-        | Api::CommittedOffsets
-        | Api::ListGroups
-        | Api::DescribeGroup
-        | Api::ListTransactions
-        | Api::HotPartitions
-        | Api::TopicSizes => (RequiredPermission::Named, ReadOnly),
-        Api::InitProducer
-        | Api::Produce
-        | Api::ProduceToLeader
-        | Api::ProduceInTransaction
-        | Api::EndTransaction
-        | Api::QueueFetch
-        | Api::JoinGroup
-        | Api::SyncGroup
-        | Api::GroupHeartbeat => (RequiredPermission::Named, Traffic),
-        Api::CreateTopic
-        | Api::CreateTopicWithReplicas
-        | Api::AlterTopic
-        | Api::AddPartitions
-        | Api::DeleteTopic
-        | Api::PurgeTopic
-        | Api::LeaveGroup
-        | Api::CommitOffsets
-        | Api::DeleteOffsets
-        | Api::DeleteGroup
-        | Api::QueueGroup
-        | Api::InitTransactions
-        | Api::CommitInTransaction
-        | Api::AbortTransaction => (RequiredPermission::Named, Audited),
-    }
+/// A request that has passed the checks of its row.
+pub(super) struct Call<'a> {
+    pub(super) now: Now,
+    pub(super) from: &'a Requester,
+    pub(super) frame: &'a Frame<'a>,
+    pub(super) api: Api,
+    pub(super) effects: &'a mut Effects<Mail>,
 }
 
-// An API that needs a permission to change the cluster does not compile unless it is audited.
-const _: () = {
-    let mut index = 0;
-    while index < Api::ALL.len() {
-        if let (RequiredPermission::Cluster(operation), impact) = row(Api::ALL[index]) {
-            assert!(!operation.is_administrative() || matches!(impact, Impact::Audited));
+/// The declaration of an API.
+pub(super) struct Row {
+    pub(super) api: Api,
+    pub(super) permission: RequiredPermission,
+    pub(super) impact: Impact,
+    pub(super) handle: fn(&mut ShardHost, Call<'_>) -> Flow,
+}
+
+/// Declares the APIs of a file, each as `API => PERMISSION, IMPACT, HANDLER;`.
+macro_rules! apis {
+    ($($api:ident => $permission:ident $(($operation:ident))?, $impact:ident, $handle:expr;)*) => {
+        pub(super) const APIS: &[super::registry::Row] = &[$(super::registry::Row {
+            api: ringmain_wire::native::frame::Api::$api,
+            permission: super::registry::RequiredPermission::$permission $((ringmain_access::permissions::Operation::$operation))?,
+            impact: ringmain_node::host::audit::Impact::$impact,
+            handle: $handle,
+        }),*];
+    };
+}
+pub(super) use apis;
+
+const FILES: &[&[Row]] = &[
+    super::fetch::APIS,
+    super::groups::APIS,
+    super::hello::APIS,
+    super::hot::APIS,
+    super::layout::APIS,
+    super::list_acls::APIS,
+    super::list_offsets::APIS,
+    super::list_topics::APIS,
+    super::login::APIS,
+    super::metadata::APIS,
+    super::permissions::APIS,
+    super::produce::APIS,
+    super::producer::APIS,
+    super::queues::APIS,
+    super::quotas::APIS,
+    super::settings::APIS,
+    super::stats::APIS,
+    super::status::APIS,
+    super::storage::APIS,
+    super::topics::APIS,
+    super::transactions::APIS,
+    super::trash::APIS,
+    super::users::APIS,
+    super::vouching::APIS,
+];
+
+/// The rows, by the number of their API.
+const ROWS: [&Row; Api::ALL.len()] = {
+    let (mut rows, mut is_declared) = ([&FILES[0][0]; Api::ALL.len()], [false; Api::ALL.len()]);
+    let (mut files, mut count) = (FILES, 0);
+    while let [file, later_files @ ..] = files {
+        let mut left = *file;
+        while let [row, later @ ..] = left {
+            let number = row.api.number() as usize;
+            assert!(!is_declared[number], "an API has two rows");
+            if let RequiredPermission::Cluster(operation) = row.permission {
+                assert!(
+                    !operation.is_administrative() || matches!(row.impact, Impact::Audited),
+                    "a change is not audited"
+                );
+            }
+            (rows[number], is_declared[number], left, count) = (row, true, later, count + 1);
         }
-        index += 1;
+        files = later_files;
     }
+    assert!(count == rows.len(), "an API has no row");
+    rows
 };
+
+pub(super) const fn row(api: Api) -> &'static Row {
+    ROWS[api.number() as usize]
+}
 
 #[cfg(test)]
 mod tests;

@@ -13,8 +13,14 @@ use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::settings::{SettingOverride, SettingsResponse};
 
+use super::registry::apis;
 use super::response::response_context;
 use super::{NativeHeader, decode, refuse, reply};
+
+apis! {
+    DescribeSettings => Cluster(DescribeConfigs), ReadOnly, |host, call| describe(&mut host.context(), call.from, call.frame);
+    AlterSettings => Cluster(AlterConfigs), Audited, |host, call| alter(host, call.from, call.frame, call.effects);
+}
 
 pub(super) fn describe(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
     let state = &context.state;

@@ -26,9 +26,19 @@ use super::decode;
 use super::hot::hot_partitions;
 use super::permissions::may;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
 
-pub(super) fn native_stats(
+apis! {
+    Stats => Cluster(Describe), ReadOnly, |host, call| native_stats(host, call.from, call.frame, call.effects);
+    Stages => Cluster(Describe), ReadOnly, |host, call| native_stats(host, call.from, call.frame, call.effects);
+    DescribeCluster => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, Question::Cluster, call.effects);
+    Drivers => Cluster(Describe), ReadOnly, |host, call| native_query_first_shard(host, call.from, call.frame, Question::Drivers, call.effects);
+    DescribeReplicas => Named, ReadOnly, |host, call| native_describe_replicas(host, call.from, call.frame, call.effects);
+    TopicSizes => Named, ReadOnly, |host, call| native_topic_sizes(host, call.from, call.frame, call.effects);
+}
+
+fn native_stats(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -64,7 +74,7 @@ pub(super) fn native_query_first_shard(
 }
 
 /// Serves a query for the disk usage of topics on this node.
-pub(super) fn native_topic_sizes(
+fn native_topic_sizes(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -93,7 +103,7 @@ fn topic_sizes(
 }
 
 /// Serves a query for the state of a topic's replicas.
-pub(super) fn native_describe_replicas(
+fn native_describe_replicas(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

@@ -20,13 +20,18 @@ use ringmain_wire::native::status::{
 };
 use ringmain_wire::peer::ShardStatus;
 
+use super::registry::apis;
 use super::response::response_context;
 use super::{NativeHeader, decode};
+
+apis! {
+    ClusterStatus => Cluster(Describe), ReadOnly, |host, call| native_cluster_status(host, call.from, call.frame, call.effects);
+}
 
 /// The most unhealthy partitions that a response lists.
 const LISTED_MAX: usize = 1_000;
 
-pub(super) fn native_cluster_status(
+fn native_cluster_status(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

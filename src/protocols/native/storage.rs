@@ -10,9 +10,15 @@ use ringmain_shard::reason::Reason;
 use ringmain_wire::native::frame::{Api, Frame, NativeHeader};
 use ringmain_wire::native::storage::StorageRequest;
 
+use super::registry::apis;
 use super::{decode, encode_refusal};
 
-pub(super) fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
+apis! {
+    DescribeStorage => Cluster(Describe), ReadOnly, |host, call| native_storage(host, call.from, call.frame, call.api);
+    AlterStorage => Cluster(Alter), Audited, |host, call| native_storage(host, call.from, call.frame, call.api);
+}
+
+fn native_storage(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, api: Api) -> Flow {
     let Some(request) = decode::<StorageRequest>(&mut host.clients, from, frame) else { return Flow::Next };
     let header = NativeHeader::of(frame);
     let refusal = if request.alters() && api != Api::AlterStorage {

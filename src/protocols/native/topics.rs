@@ -35,8 +35,18 @@ use super::decode;
 use super::permissions::may;
 use super::permissions::may_create;
 use super::refuse;
+use super::registry::apis;
 use super::reply;
 use super::response::response_context;
+
+apis! {
+    DescribeTopic => Named, ReadOnly, |host, call| native_describe_topic(&mut host.context(), call.from, call.frame);
+    CreateTopic => Named, Audited, |host, call| native_create_topic(host, call.now.mono, call.from, call.frame, call.effects);
+    CreateTopicWithReplicas => Named, Audited, |host, call| native_create_topic(host, call.now.mono, call.from, call.frame, call.effects);
+    AlterTopic => Named, Audited, |host, call| native_alter_topic(host, call.from, call.frame, call.effects);
+    AddPartitions => Named, Audited, |host, call| native_add_partitions(host, call.now.mono, call.from, call.frame, call.effects);
+    DeleteTopic => Named, Audited, |host, call| native_delete_topic(host, call.now.mono, call.from, call.frame, call.effects);
+}
 
 /// The leader ID in the description of a partition that currently has no leader.
 const NO_LEADER: NodeId = NodeId(u32::MAX);
@@ -54,11 +64,7 @@ pub(super) fn is_topic_list_incomplete(
     refusal.is_some()
 }
 
-pub(super) fn native_describe_topic(
-    context: &mut RequestContext<'_>,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+fn native_describe_topic(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(request) = decode::<DescribeTopicRequest>(context.clients, from, frame) else {
         return Flow::Next;
     };
@@ -93,7 +99,7 @@ pub(super) fn native_describe_topic(
     }
 }
 
-pub(super) fn native_create_topic(
+fn native_create_topic(
     host: &mut ShardHost,
     now: Mono,
     from: &Requester,
@@ -139,7 +145,7 @@ fn reject(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>, refusal: &R
     Flow::Next
 }
 
-pub(super) fn native_alter_topic(
+fn native_alter_topic(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -160,7 +166,7 @@ pub(super) fn native_alter_topic(
     host.submit_to_controller(from, response_context(NativeHeader::of(frame)), [command].into(), effects)
 }
 
-pub(super) fn native_add_partitions(
+fn native_add_partitions(
     host: &mut ShardHost,
     now: Mono,
     from: &Requester,
@@ -177,7 +183,7 @@ pub(super) fn native_add_partitions(
     change_partitions(host, now, from, frame, Command::AddPartitions(add), effects)
 }
 
-pub(super) fn native_delete_topic(
+fn native_delete_topic(
     host: &mut ShardHost,
     now: Mono,
     from: &Requester,

@@ -29,23 +29,33 @@ use super::permissions::authorize_group_request;
 use super::permissions::may;
 use super::permissions::refuse_unauthorized;
 use super::refuse;
+use super::registry::apis;
 use super::response::response_context;
 
-pub(super) fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+apis! {
+    InitTransactions => Named, Audited, |host, call| native_init_transactions(host, call.from, call.frame);
+    ProduceInTransaction => Named, Traffic, |host, call| native_produce_in_transaction(host, call.now.mono, call.from, call.frame);
+    CommitInTransaction => Named, Audited, |host, call| native_commit_in_transaction(host, call.from, call.frame);
+    EndTransaction => Named, Traffic, |host, call| native_end_transaction(host, call.from, call.frame);
+    AbortTransaction => Named, Audited, |host, call| native_abort_transaction(host, call.from, call.frame);
+    ListTransactions => Named, ReadOnly, |host, call| native_list_transactions(host, call.from, call.frame);
+}
+
+fn native_init_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(InitTransactionsRequest { id, timeout_ms }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
     native_transaction_action(host, from, frame, &id, Wish::Init { timeout_ms, held: None })
 }
 
-pub(super) fn native_end_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_end_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(EndTransactionRequest { id, holder, commits }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
     native_transaction_action(host, from, frame, &id, Wish::End { holder, commits, raises_epoch: true })
 }
 
-pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_abort_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(AbortTransactionRequest { id }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
@@ -68,7 +78,7 @@ pub(super) fn native_abort_transaction(host: &mut ShardHost, from: &Requester, f
     native_transaction_action(host, from, frame, &id, action)
 }
 
-pub(super) fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
+fn native_list_transactions(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(ListTransactionsRequest { id, only_open }) = decode(&mut host.clients, from, frame) else {
         return Flow::Next;
     };
@@ -98,7 +108,7 @@ fn native_transaction_action(
     host.send_transaction_requests(from, response_context(NativeHeader::of(frame)), vec![request], None)
 }
 
-pub(super) fn native_produce_in_transaction(
+fn native_produce_in_transaction(
     host: &mut ShardHost,
     now: Mono,
     from: &Requester,
@@ -133,11 +143,7 @@ pub(super) fn native_produce_in_transaction(
     host.send_transaction_requests(from, response_context(NativeHeader::of(frame)), vec![request], None)
 }
 
-pub(super) fn native_commit_in_transaction(
-    host: &mut ShardHost,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+fn native_commit_in_transaction(host: &mut ShardHost, from: &Requester, frame: &Frame<'_>) -> Flow {
     let Some(CommitInTransactionRequest { id, holder, commit }) = decode(&mut host.clients, from, frame)
     else {
         return Flow::Next;

@@ -18,15 +18,18 @@ use ringmain_wire::native::trash::{
 };
 
 use super::permissions::may;
+use super::registry::apis;
 use super::response::response_context;
 use super::topics::is_topic_list_incomplete;
 use super::{NativeHeader, decode, encode_refusal, reply};
 
-pub(super) fn native_list_deleted(
-    context: &mut RequestContext<'_>,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+apis! {
+    ListDeletedTopics => Named, ReadOnly, |host, call| native_list_deleted(&mut host.context(), call.from, call.frame);
+    UndeleteTopic => Cluster(Alter), Audited, |host, call| native_undelete(host, call.from, call.frame, call.effects);
+    PurgeTopic => Named, Audited, |host, call| native_purge(host, call.from, call.frame, call.effects);
+}
+
+fn native_list_deleted(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
     if is_topic_list_incomplete(context, from, frame) {
         return Flow::Next;
     }
@@ -44,7 +47,7 @@ pub(super) fn native_list_deleted(
     reply(context.clients, from, frame, &response)
 }
 
-pub(super) fn native_undelete(
+fn native_undelete(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -59,7 +62,7 @@ pub(super) fn native_undelete(
     submit(host, from, frame, refusal.map_or(Ok(StorageChange::Undelete { id, name }), Err), effects)
 }
 
-pub(super) fn native_purge(
+fn native_purge(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,

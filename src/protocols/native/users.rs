@@ -17,10 +17,16 @@ use ringmain_wire::native::users::{AlterUserRequest, UsersResponse};
 use super::NativeHeader;
 use super::decode;
 use super::refuse;
+use super::registry::apis;
 use super::reply;
 use super::response::response_context;
 
-pub(super) fn native_alter_user(
+apis! {
+    AlterUser => Cluster(Alter), Audited, |host, call| native_alter_user(host, call.from, call.frame, call.effects);
+    ListUsers => Cluster(Describe), ReadOnly, |host, call| native_list_users(&mut host.context(), call.from, call.frame);
+}
+
+fn native_alter_user(
     host: &mut ShardHost,
     from: &Requester,
     frame: &Frame<'_>,
@@ -48,11 +54,7 @@ pub(super) fn native_alter_user(
     }
 }
 
-pub(super) fn native_list_users(
-    context: &mut RequestContext<'_>,
-    from: &Requester,
-    frame: &Frame<'_>,
-) -> Flow {
+fn native_list_users(context: &mut RequestContext<'_>, from: &Requester, frame: &Frame<'_>) -> Flow {
     let users = context.state.catalog.users().iter().map(|(name, user)| user.describe(name)).collect();
     reply(context.clients, from, frame, &UsersResponse { users })
 }

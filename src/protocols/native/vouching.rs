@@ -26,13 +26,19 @@ use super::NativeHeader;
 use super::decode;
 use super::login::told;
 use super::refuse;
+use super::registry::apis;
 use super::reply;
 use super::response::response_context;
+
+apis! {
+    Vouch => Nothing, ReadOnly, |host, call| native_impersonate(&mut host.context(), call.now.mono, call.from, call.frame);
+    CheckPassword => Nothing, ReadOnly, |host, call| native_check_password(&mut host.context(), call.now.mono, call.from, call.frame, call.effects);
+}
 
 /// The error message for any other client.
 const NOT_FOR_CLIENTS: &str = "only the HTTP gateway of this node may act for others";
 
-pub(super) fn native_impersonate(
+fn native_impersonate(
     context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,
@@ -103,7 +109,7 @@ fn check_impersonated_user(
     }
 }
 
-pub(super) fn native_check_password(
+fn native_check_password(
     context: &mut RequestContext<'_>,
     now: Mono,
     from: &Requester,

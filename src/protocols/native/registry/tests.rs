@@ -198,6 +198,6 @@ fn every_audited_api_writes_its_line_even_if_the_client_disconnects() {
     audited.layout();
     let enforce = AlterAclsRequest { trial: Some(false), ..Default::default() };
     audited.expect(Api::AlterAcls, &enforce, "permissions: trial off");
-    let registered = Api::ALL.iter().copied().filter(|&api| row(api).1 == Impact::Audited);
+    let registered = Api::ALL.iter().copied().filter(|&api| row(api).impact == Impact::Audited);
     assert_eq!(audited.tried, registered.collect());
 }
