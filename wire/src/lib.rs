@@ -1,10 +1,11 @@
 //! Encodes and decodes the wire formats: Kafka record batches and messages, native frames, frames between nodes, and the consumer group
-//! protocol. Also has the partitioner that all clients share, and the SCRAM computations that clients and the broker share.
+//! protocol. Also has what clients and the broker share beyond formats: the partitioner, SCRAM, and ordered collections.
 //!
 //! Must never import: sockets, files, clocks, randomness, threads, any other member of this workspace. Every received count and length is
 //! checked against the remaining bytes before anything is allocated.
 
 pub mod batch;
+pub mod collections;
 pub mod consumer_protocol;
 pub mod ids;
 pub mod kafka;
