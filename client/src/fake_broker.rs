@@ -1,11 +1,12 @@
 //! An in-memory broker for tests. It speaks the native protocol over byte queues, keeps batches in order, and detects duplicates by
 //! producer ID, epoch and sequence. A restart drops only the connections.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_wire::batch::{self, BatchHeader, RecordReader};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{
     LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, ProducerEpoch, ProducerId, ProducerSequence,
     ShardId, TimestampMs, TopicId,
@@ -68,9 +69,9 @@ pub(crate) struct FakeBroker {
     pub(crate) frame_bytes_max: u32,
     /// The actual shard ports, if they differ from [`SHARD_PORTS`].
     pub(crate) shard_ports: Vec<u16>,
-    topics: BTreeMap<String, (TopicId, u32)>,
-    logs: BTreeMap<PartitionId, Log>,
-    connections: BTreeMap<ConnectionId, Served>,
+    topics: SortedMap<String, (TopicId, u32)>,
+    logs: SortedMap<PartitionId, Log>,
+    connections: SortedMap<ConnectionId, Served>,
     producers: i64,
     topics_created: u8,
 }
@@ -90,7 +91,7 @@ struct Log {
     batches: Vec<(BatchHeader, Vec<u8>)>,
     start: i64,
     end: i64,
-    producers: BTreeMap<(ProducerId, ProducerEpoch), Known>,
+    producers: SortedMap<(ProducerId, ProducerEpoch), Known>,
 }
 
 #[derive(Debug, Default)]
@@ -136,9 +137,9 @@ impl FakeBroker {
             attempts: Vec::new(),
             frame_bytes_max: FRAME_BYTES_MAX_DEFAULT,
             shard_ports: Vec::new(),
-            topics: BTreeMap::new(),
-            logs: BTreeMap::new(),
-            connections: BTreeMap::new(),
+            topics: SortedMap::new(),
+            logs: SortedMap::new(),
+            connections: SortedMap::new(),
             producers: 0,
             topics_created: 0,
         }

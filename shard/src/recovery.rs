@@ -7,13 +7,14 @@
 //! If log files were recycled, batches may be missing that a later `State` entry covers. So entries after a gap are set aside until a
 //! state, or batches relogged after one, bridge the gap.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_wal::group::{EntryHead, EntryKind, Generation, LogId, Sequence};
 use ringmain_wal::replay::{Corruption, Lost};
 use ringmain_wal::state::{PartitionState, Vote, Voters};
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 
 use crate::partition::Partition;
@@ -23,21 +24,21 @@ use crate::replica::position::Position;
 /// Rebuilds partitions. Used once, before a node serves; view: node.
 #[derive(Debug, Default)]
 pub struct Recovery {
-    partitions: BTreeMap<PartitionId, Partition>,
+    partitions: SortedMap<PartitionId, Partition>,
     /// Partitions that may have lost records to corruption. The next contiguous append clears the suspicion.
-    suspects: BTreeSet<PartitionId>,
+    suspects: SortedSet<PartitionId>,
     /// Partitions that no entry has named yet are also suspects if they existed in this generation.
     unseen_suspected_upto: Option<Generation>,
     /// The first lost commit group of the current log that may have held metadata entries, while that is unresolved.
     metadata_suspect_from: Option<Sequence>,
     /// The entries after each gap that a state has yet to bridge.
-    gaps: BTreeMap<PartitionId, Gap>,
+    gaps: SortedMap<PartitionId, Gap>,
     /// For each damaged partition, the end of all records seen in the log. A state that reaches this offset repairs the loss.
-    damaged_upto: BTreeMap<PartitionId, Offset>,
+    damaged_upto: SortedMap<PartitionId, Offset>,
     /// Partitions whose last state records them as damaged, so their remaining contents are known exactly.
-    known_damaged: BTreeSet<PartitionId>,
+    known_damaged: SortedSet<PartitionId>,
     /// While replaying a log whose oldest files were recycled: the partitions that it has named so far.
-    seen_since_recycle: Option<BTreeSet<PartitionId>>,
+    seen_since_recycle: Option<SortedSet<PartitionId>>,
 }
 
 /// A partition's log entries after a gap.
@@ -83,7 +84,7 @@ pub struct CorruptedLog {
 #[derive(Debug)]
 pub struct Recovered {
     /// Every partition that has an entry in a log. Damaged ones are marked.
-    pub partitions: BTreeMap<PartitionId, Partition>,
+    pub partitions: SortedMap<PartitionId, Partition>,
     /// A partition without entries may have lost all of them to corruption if it existed in this generation.
     pub unseen_suspected_upto: Option<Generation>,
 }
@@ -110,7 +111,7 @@ impl Recovery {
     /// names, and supersedes the logs of earlier generations for them.
     pub fn begin_log(&mut self, is_recycled: bool) {
         self.suspect_metadata_if_lost();
-        self.seen_since_recycle = is_recycled.then(BTreeSet::new);
+        self.seen_since_recycle = is_recycled.then(SortedSet::new);
     }
 
     /// Applies the entry at `place`, with its bytes, if any, and their memory charge. Entries without a partition are ignored.
@@ -223,7 +224,7 @@ impl Recovery {
                 self.unseen_suspected_upto = self.unseen_suspected_upto.max(Some(place.generation));
                 if place.log == LogId::METADATA {
                     // If the oldest files are gone and the start of the remainder is also lost, any group may be the first lost one.
-                    let is_beginning = self.seen_since_recycle.as_ref().is_some_and(BTreeSet::is_empty);
+                    let is_beginning = self.seen_since_recycle.as_ref().is_some_and(SortedSet::is_empty);
                     let first = if is_beginning { Sequence::ZERO.next() } else { corruption.first };
                     self.metadata_suspect_from.get_or_insert(first);
                 }

@@ -1,13 +1,12 @@
 //! The `--auth` setting of each node, as recorded in the metadata log. The strictest one is the authentication mode of the whole cluster.
 
-use std::collections::BTreeMap;
-
 use ringmain_access::login::Demand;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 /// The nodes whose setting is not `off`. A cluster without authentication has none, and so never writes the record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AuthSettings(pub(crate) BTreeMap<NodeId, Demand>);
+pub struct AuthSettings(pub(crate) SortedMap<NodeId, Demand>);
 
 impl AuthSettings {
     /// Returns the authentication mode of the cluster.

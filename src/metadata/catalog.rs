@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::storage::Storage;
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 
@@ -53,7 +54,7 @@ pub struct Topic {
     /// The log has some of `configs` only in the form of consumer group changes.
     pub(super) has_group_changes: bool,
     /// In the offsets topic, the share groups whose settings differ from the defaults.
-    pub(super) share_groups: BTreeMap<String, ShareSettings>,
+    pub(super) share_groups: SortedMap<String, ShareSettings>,
     /// The placement of the partitions' replicas.
     #[doc(hidden)]
     pub places: Places,
@@ -142,8 +143,8 @@ pub struct PartitionChanges {
 /// All topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Catalog {
-    pub(super) topics: BTreeMap<TopicId, Topic>,
-    pub(super) names: BTreeMap<String, TopicId>,
+    pub(super) topics: SortedMap<TopicId, Topic>,
+    pub(super) names: SortedMap<String, TopicId>,
     /// The most recently deleted topics, oldest first. Only recorded once the cluster supports transactions.
     deleted: VecDeque<TopicId>,
     producer_next: i64,
@@ -278,7 +279,7 @@ impl Catalog {
                     configs: BTreeMap::new(),
                     settings: SettingsInForce::default(),
                     has_group_changes: false,
-                    share_groups: BTreeMap::new(),
+                    share_groups: SortedMap::new(),
                     wants_replicas: *replication_factor < REPLICATION_FACTOR_DEFAULT
                         && usize::from(*replication_factor) >= self.staying().count(),
                     places: Places::default(),

@@ -3,9 +3,9 @@
 
 use core::ops::RangeInclusive;
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::messages::ConfigEntry;
 
 use super::catalog::{Catalog, Record, Topic};
@@ -167,7 +167,7 @@ impl Topic {
 
     /// Updates the parsed settings of the share groups that `changed` concerns.
     pub(super) fn parse_share_groups(&mut self, changed: &[ConfigEntry]) {
-        let groups: BTreeSet<&str> =
+        let groups: SortedSet<&str> =
             changed.iter().filter_map(|entry| group_of_key(&self.name, &entry.key)).collect();
         for group in groups {
             let settings = ShareSettings::of(&self.configs, group);
@@ -211,7 +211,7 @@ impl Catalog {
 
     /// Returns the groups that override any setting.
     #[doc(hidden)]
-    pub fn groups_with_settings(&self) -> BTreeSet<&str> {
+    pub fn groups_with_settings(&self) -> SortedSet<&str> {
         let keys = self.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.configs.keys());
         keys.filter_map(|key| Some(find_stored(OFFSETS_TOPIC, key)?.1)).collect()
     }
@@ -266,7 +266,7 @@ mod tests {
         let gone = timeout_of("a", "");
         let configs = vec![gone.clone()];
         assert_eq!(alter(Vec::new(), vec![gone.key]), Record::AlterGroups { configs, level });
-        assert_eq!(catalog.groups_with_settings(), BTreeSet::from(["b", "c"]));
+        assert_eq!(catalog.groups_with_settings(), SortedSet::from(["b", "c"]));
         assert_eq!(catalog.group_setting("c", &SESSION_TIMEOUT), Some("60000"));
         assert_eq!(catalog.level(), level);
     }

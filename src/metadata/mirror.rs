@@ -2,11 +2,10 @@
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_access::permissions::Acl;
 use ringmain_access::quotas::{AlterQuota, Quotas};
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{MirrorSpec, PartitionStatus, Scratch, TopicState};
@@ -59,8 +58,8 @@ pub struct NewTopic {
 /// The mirrors of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Mirrors {
-    pub by_name: BTreeMap<String, Mirror>,
-    pub topics: BTreeMap<TopicId, MirroredTopic>,
+    pub by_name: SortedMap<String, Mirror>,
+    pub topics: SortedMap<TopicId, MirroredTopic>,
 }
 
 /// A mirror.
@@ -73,7 +72,7 @@ pub struct Mirror {
     /// It copies nothing more.
     pub is_promoted: bool,
     /// The ACLs and quotas that it has copied.
-    pub acls: BTreeSet<Acl>,
+    pub acls: SortedSet<Acl>,
     pub quotas: Quotas,
 }
 
@@ -87,7 +86,7 @@ pub struct MirroredTopic {
     /// When it was added, or a later time at which it had all records of the source. Only kept current for compacted topics.
     pub current_at: TimestampMs,
     /// The partitions that are stopped, with the reasons.
-    pub stopped: BTreeMap<PartitionIndex, String>,
+    pub stopped: SortedMap<PartitionIndex, String>,
     /// Once it is promoted: its partitions at that time.
     pub promoted: Vec<PartitionStatus>,
 }
@@ -184,7 +183,7 @@ impl Catalog {
                 }
             }
             MirrorChange::BeginPromotion { mirror, topics: ids, is_whole } => {
-                let ids = BTreeSet::from_iter(ids);
+                let ids = SortedSet::from_iter(ids);
                 for (id, topic) in topics.iter_mut().filter(|(_, topic)| topic.mirror == mirror) {
                     if topic.state == TopicState::Mirroring && (is_whole || ids.contains(id)) {
                         topic.state = TopicState::Promoting;

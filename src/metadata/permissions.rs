@@ -1,9 +1,8 @@
 //! The controller's decisions on ACL changes.
 
-use std::collections::BTreeSet;
-
 use ringmain_access::permissions::{ACLS_MAX, ANY, Acl, AlterAcls, ROLE};
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 
 use super::catalog::{Catalog, Record};
 use super::decision::{Decided, Refusal};
@@ -48,8 +47,8 @@ pub(super) fn alter(
     }
     let AlterAcls { add, remove, trial } = request;
     // Drop changes that are already in effect: a client that missed the response retries.
-    let remove: BTreeSet<Acl> = remove.into_iter().filter(|acl| permissions.has(acl)).collect();
-    let add: BTreeSet<Acl> =
+    let remove: SortedSet<Acl> = remove.into_iter().filter(|acl| permissions.has(acl)).collect();
+    let add: SortedSet<Acl> =
         add.into_iter().filter(|acl| remove.contains(acl) || !permissions.has(acl)).collect();
     let trial = trial.filter(|_| trial != permissions.trial());
     if add.is_empty() && remove.is_empty() && trial.is_none() {

@@ -1,7 +1,6 @@
 //! Broker settings that can be overridden at runtime, for one node or for the whole cluster.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::settings::SettingOverride;
 
@@ -118,7 +117,7 @@ impl Update {
 
 /// The overrides of a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Overrides(BTreeMap<(Setting, Option<NodeId>), String>);
+pub struct Overrides(SortedMap<(Setting, Option<NodeId>), String>);
 
 impl Overrides {
     /// Returns the override that is set for exactly this node, or for the cluster.

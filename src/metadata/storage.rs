@@ -2,9 +2,8 @@
 
 #![expect(missing_docs, reason = "rkyv drops the documentation of fields in enum variants")]
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::mirror::{MirrorChange, Mirrors};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -138,13 +137,13 @@ pub enum ClusterRestore {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Storage {
     /// The topics without a name.
-    pub hidden: BTreeMap<TopicId, Hidden>,
+    pub hidden: SortedMap<TopicId, Hidden>,
     /// All tokens that this cluster has used.
-    pub tokens: BTreeSet<u64>,
+    pub tokens: SortedSet<u64>,
     /// The current token, and the URL at which it was claimed.
     pub claim: Option<(u64, String)>,
     /// The starts of the partitions that have records in the tier.
-    pub starts: BTreeMap<PartitionId, TierStart>,
+    pub starts: SortedMap<PartitionId, TierStart>,
     /// Whether the cluster comes from a backup.
     pub restore: ClusterRestore,
     /// The mirrors of other clusters.

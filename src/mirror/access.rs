@@ -1,12 +1,11 @@
 //! Copies ACLs and quotas. A mirror removes only those that it has copied.
 
-use std::collections::BTreeSet;
-
 use ringmain_access::permissions::{Acl, AlterAcls};
 use ringmain_access::quotas::{AlterQuota, Entity, Quotas};
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::controller::Command;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_acls::{DescribeAclsRequest, DescribeAclsResponse};
 use ringmain_wire::kafka::describe_client_quotas::{
@@ -67,7 +66,7 @@ impl Service<'_> {
         client: &mut Client,
         metadata: &Metadata,
         notes: &mut Vec<String>,
-    ) -> Result<Option<BTreeSet<Acl>>> {
+    ) -> Result<Option<SortedSet<Acl>>> {
         let request = DescribeAclsRequest {
             resource_type_filter: ANY,
             pattern_type_filter: ANY,
@@ -81,7 +80,7 @@ impl Service<'_> {
             return Ok(None);
         }
         check(response.error_code, "its ACLs")?;
-        let (mut acls, mut unsupported) = (BTreeSet::new(), Vec::new());
+        let (mut acls, mut unsupported) = (SortedSet::new(), Vec::new());
         for (resource, acl) in response
             .resources
             .iter()
@@ -123,7 +122,7 @@ impl Service<'_> {
         let reply = client.send(self.host, &metadata.origin, &DescribeClientQuotasRequest::default()).await?;
         let response: DescribeClientQuotasResponse<'_> = reply.decode()?;
         check(response.error_code, "its quotas")?;
-        let (mut quotas, mut unsupported) = (Quotas::default(), BTreeSet::new());
+        let (mut quotas, mut unsupported) = (Quotas::default(), SortedSet::new());
         for entry in response.entries.iter().flatten() {
             let entity = Entity::parse(
                 entry.entity.iter().map(|part| (&*part.entity_type, part.entity_name.as_deref())),
@@ -144,7 +143,12 @@ impl Service<'_> {
 }
 
 /// Each step is recorded before it is made, or undone before that is recorded, so that an interruption leaves nothing behind.
-fn plan_acls(catalog: &Catalog, name: &str, copied: &BTreeSet<Acl>, source: &BTreeSet<Acl>) -> Vec<Command> {
+fn plan_acls(
+    catalog: &Catalog,
+    name: &str,
+    copied: &SortedSet<Acl>,
+    source: &SortedSet<Acl>,
+) -> Vec<Command> {
     let mut missing: Vec<Acl> = source
         .iter()
         .filter(|acl| !copied.contains(acl) || !catalog.permissions().has(acl))
@@ -173,12 +177,12 @@ fn plan_acls(catalog: &Catalog, name: &str, copied: &BTreeSet<Acl>, source: &BTr
 }
 
 fn plan_quotas(catalog: &Catalog, name: &str, copied: &Quotas, source: &Quotas) -> Vec<Command> {
-    let entities: BTreeSet<&Entity> =
+    let entities: SortedSet<&Entity> =
         copied.after(None).chain(source.after(None)).map(|(entity, _)| entity).collect();
     let mut commands = Vec::new();
     for entity in entities {
         let removed = copied.values(entity).map(|(key, _)| (key, None));
-        let values: std::collections::BTreeMap<_, _> =
+        let values: SortedMap<_, _> =
             removed.chain(source.values(entity).map(|(key, rate)| (key, Some(rate)))).collect();
         let entry = ringmain_access::quotas::entry(entity, values.into_iter());
         let changes = |quotas: &Quotas| {

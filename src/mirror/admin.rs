@@ -1,11 +1,11 @@
 //! Serves requests about mirrors, on the controller.
 
 use core::fmt::Display;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::config::ENCRYPTION;
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerId, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::mirror::{
@@ -208,7 +208,7 @@ impl Service<'_> {
     pub(crate) fn status(
         &self,
         name: &str,
-        progress: &BTreeMap<PartitionId, Progress>,
+        progress: &SortedMap<PartitionId, Progress>,
     ) -> Result<MirrorStatus> {
         let mirror = self.mirror(name)?;
         let (session, catalog, mut status) = (self.session(&mirror), self.host.catalog(), outline(&mirror));

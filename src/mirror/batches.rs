@@ -3,9 +3,8 @@
 //! Only committed records are kept, as plain batches without a producer. A mirrored partition therefore has no open transaction and no
 //! producer state, and can be promoted at any moment.
 
-use std::collections::BTreeSet;
-
 use ringmain_wire::batch::{self, BatchHeader, Batches, Marker, blanks, strip_producer};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset};
 use ringmain_wire::kafka::fetch::AbortedTransaction;
 
@@ -55,7 +54,7 @@ pub(crate) fn convert(
     let batches = Vec::with_capacity(fetched.len());
     let mut out = Converted { batches, end, before_aborted: (0, end), ..Converted::default() };
     aborted.sort_by_key(|transaction| core::cmp::Reverse(transaction.first_offset));
-    let mut aborting = BTreeSet::new();
+    let mut aborting = SortedSet::new();
     for (place, parsed) in Batches::new(fetched).enumerate() {
         let (header, batch) = match parsed {
             Ok(parsed) => parsed,

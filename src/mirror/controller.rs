@@ -5,12 +5,12 @@
 
 use core::cell::RefCell;
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::lock::Mutex;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::fetcher::compacted_lag_max_ms;
@@ -40,13 +40,13 @@ pub(crate) struct Copier {
     /// Offsets that wait for their records.
     pending: Option<Snapshot>,
     /// The offsets that each group was last given, and when.
-    committed: BTreeMap<String, (GroupOffsets, Mono)>,
+    committed: SortedMap<String, (GroupOffsets, Mono)>,
 }
 
 struct Snapshot {
     taken: Mono,
     groups: Vec<GroupOffsets>,
-    ends: BTreeMap<PartitionId, Offset>,
+    ends: SortedMap<PartitionId, Offset>,
 }
 
 #[derive(Default)]
@@ -57,7 +57,7 @@ pub(crate) struct Report {
     groups_error: Option<(String, Mono)>,
     is_groups_error_old: bool,
     /// The result of each group's last commit.
-    pub(crate) groups: BTreeMap<String, Committed>,
+    pub(crate) groups: SortedMap<String, Committed>,
     /// When the source had the offsets that were last committed.
     pub(crate) groups_at: Option<Mono>,
 }
@@ -88,7 +88,7 @@ impl Session {
 /// Returns the source's leaders of `partitions`.
 pub(crate) fn leaders(
     metadata: &Metadata,
-    partitions: &BTreeMap<Name, PartitionId>,
+    partitions: &SortedMap<Name, PartitionId>,
 ) -> Result<Vec<(Name, Leader)>> {
     let leader = |name: &Name| {
         metadata
@@ -109,7 +109,7 @@ impl Service<'_> {
             let copier = Copier {
                 client: Client::new(mirror.spec.source.clone()),
                 pending: None,
-                committed: BTreeMap::new(),
+                committed: SortedMap::new(),
             };
             Rc::new(Session { copier: Mutex::new(copier), report: RefCell::default() })
         };
@@ -117,8 +117,8 @@ impl Service<'_> {
     }
 
     /// Returns the partitions that a mirror copies, by their names at the source.
-    pub(crate) fn copied_partitions(&self, mirror: &Mirror) -> BTreeMap<Name, PartitionId> {
-        let (catalog, mut partitions) = (self.host.catalog(), BTreeMap::new());
+    pub(crate) fn copied_partitions(&self, mirror: &Mirror) -> SortedMap<Name, PartitionId> {
+        let (catalog, mut partitions) = (self.host.catalog(), SortedMap::new());
         for (topic, _) in catalog.topics_of_mirror(&mirror.spec.name) {
             let name: Rc<str> = source_name(mirror, &topic.name).into();
             let copied = topic.partition_ids().filter(|&id| self.is_copied(id));
@@ -272,7 +272,7 @@ impl Service<'_> {
         session: &Session,
         copier: &mut Copier,
         mut groups: Vec<GroupOffsets>,
-        ends: &BTreeMap<PartitionId, Offset>,
+        ends: &SortedMap<PartitionId, Offset>,
     ) -> Result<()> {
         let now = self.host.now().mono;
         copier.committed.retain(|_, (_, at)| now < *at + RECOMMIT_INTERVAL);
@@ -285,7 +285,7 @@ impl Service<'_> {
         });
         let mut unanswered = None;
         for page in groups.chunks(GROUPS_PER_COMMIT) {
-            let mut results: BTreeMap<String, Committed> =
+            let mut results: SortedMap<String, Committed> =
                 self.host.commit(page.to_vec()).await.into_iter().collect();
             for group in page {
                 let Some((name, result)) = results.remove_entry(&group.group) else {
@@ -305,7 +305,7 @@ impl Service<'_> {
     async fn record_current(
         &self,
         mirror: &Mirror,
-        progress: &BTreeMap<PartitionId, Progress>,
+        progress: &SortedMap<PartitionId, Progress>,
     ) -> Result<()> {
         const LAG_MAX_MS: u64 = 60_000;
         let at = TimestampMs(self.host.now().wall.get().saturating_sub_unsigned(LAG_MAX_MS));

@@ -2,7 +2,6 @@
 
 use core::cell::RefCell;
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::{Buf, Bytes};
@@ -13,6 +12,7 @@ use ringmain_shard::encryption::KeyError;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchHeader, Batches};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::kafka::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use ringmain_wire::native::mirror::TopicState;
@@ -146,7 +146,7 @@ impl Service<'_> {
     /// Compares both logs of the partitions that have no cursor.
     async fn place_cursors(&self, client: &mut Client, mirror: &Mirror, followers: &[Shared]) {
         let unplaced = followers.iter().filter(|follower| follower.borrow().cursor.is_none());
-        let unplaced: BTreeMap<PartitionId, &Shared> =
+        let unplaced: SortedMap<PartitionId, &Shared> =
             unplaced.map(|it| (it.borrow().log.partition, it)).collect();
         if unplaced.is_empty() {
             return;
@@ -291,7 +291,7 @@ impl Service<'_> {
             (is_by_id.then_some(id).ok_or_else(|| Rc::clone(name)), index)
         };
         let key_of = |follower: &Follower| key(&follower.name.0, follower.source_id, follower.name.1);
-        let mut followers: BTreeMap<_, Shared> =
+        let mut followers: SortedMap<_, Shared> =
             followers.map(|it| (key_of(&it.borrow()), Rc::clone(&it))).collect();
         let (now, catalog, mut results) = (self.host.now(), self.host.catalog(), Vec::new());
         for topic in topics {

@@ -1,9 +1,9 @@
 //! Reads the offsets of the source's groups.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringmain_metadata::mirror::Mirror;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::kafka::list_groups::{ListGroupsRequest, ListGroupsResponse};
 use ringmain_wire::kafka::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse};
@@ -34,9 +34,9 @@ impl Service<'_> {
         client: &mut Client,
         mirror: &Mirror,
         metadata: &Metadata,
-        partitions: &BTreeMap<Name, PartitionId>,
+        partitions: &SortedMap<Name, PartitionId>,
     ) -> Result<Vec<Group>> {
-        let mut groups = BTreeMap::new();
+        let mut groups = SortedMap::new();
         for broker in &metadata.brokers {
             let reply = client.send(self.host, broker, &ListGroupsRequest::default()).await?;
             let listed: ListGroupsResponse<'_> = reply.decode()?;

@@ -4,12 +4,12 @@
 //! that, and opens the topic to producers. A planned promotion first makes sure that the source has nothing more, and will get nothing.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::host::Committed;
 use ringmain_metadata::config::READ_ONLY;
 use ringmain_metadata::mirror::{Mirror, MirrorChange};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::kafka::ErrorCode;
 use ringmain_wire::kafka::describe_configs::{
@@ -167,7 +167,7 @@ impl Service<'_> {
             "the last records are being copied",
         )?;
 
-        let ends: BTreeMap<PartitionId, Offset> =
+        let ends: SortedMap<PartitionId, Offset> =
             partitions.iter().map(|(name, &id)| (id, ends[name])).collect();
         groups.iter().find_map(|group| group.problem.clone()).map_or(Ok(()), Err)?;
         // Their next commits would not be copied, and they would read those records twice.
@@ -198,7 +198,7 @@ impl Service<'_> {
         client: &mut Client,
         leaders: &[(Name, Leader)],
         position: Position,
-    ) -> Result<BTreeMap<Name, Offset>> {
+    ) -> Result<SortedMap<Name, Offset>> {
         let offsets = client.offsets(self.host, leaders, position).await.into_iter();
         offsets
             .map(|(name, offset)| offset.map_err(|error| about(&name, &error)).map(|offset| (name, offset)))
@@ -213,7 +213,7 @@ impl Service<'_> {
         leaders: &[(Name, Leader)],
         notes: &mut Vec<String>,
     ) -> Result<bool> {
-        let topics: BTreeSet<&str> = leaders.iter().map(|((topic, _), _)| &**topic).collect();
+        let topics: SortedSet<&str> = leaders.iter().map(|((topic, _), _)| &**topic).collect();
         let resources = topics.iter().map(|topic| AlterConfigsResource {
             resource_type: TOPIC_RESOURCE,
             resource_name: topic,
@@ -237,7 +237,7 @@ impl Service<'_> {
             ));
             return Ok(false);
         }
-        for address in leaders.iter().map(|(_, leader)| &leader.address).collect::<BTreeSet<&Rc<str>>>() {
+        for address in leaders.iter().map(|(_, leader)| &leader.address).collect::<SortedSet<&Rc<str>>>() {
             let resources = topics.iter().map(|topic| DescribeConfigsResource {
                 resource_type: TOPIC_RESOURCE,
                 resource_name: topic,

@@ -4,7 +4,6 @@ use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
 use core::pin::pin;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use futures_util::StreamExt;
@@ -15,6 +14,7 @@ use ringmain_metadata::mirror::Mirror;
 use ringmain_service::rpc::{self, Rpc};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::mirror::{MirrorRequest, PartitionStatus, TopicState};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
@@ -30,10 +30,10 @@ const CONCURRENT_DELETIONS: usize = 32;
 /// The state of a node's mirrors.
 #[derive(Default)]
 pub struct State {
-    pub(crate) followers: RefCell<BTreeMap<PartitionId, Shared>>,
+    pub(crate) followers: RefCell<SortedMap<PartitionId, Shared>>,
     /// By mirror. There are none unless this node is the controller.
-    pub(crate) sessions: RefCell<BTreeMap<String, Rc<Session>>>,
-    pub(crate) throttled_until: RefCell<BTreeMap<String, Mono>>,
+    pub(crate) sessions: RefCell<SortedMap<String, Rc<Session>>>,
+    pub(crate) throttled_until: RefCell<SortedMap<String, Mono>>,
     pub(crate) copied_bytes: Cell<u64>,
 }
 
@@ -91,7 +91,7 @@ impl<'s> Service<'s> {
     }
 
     async fn run_tasks(self) -> Infallible {
-        let (mut running, mut tasks) = (BTreeSet::new(), FuturesUnordered::new());
+        let (mut running, mut tasks) = (SortedSet::new(), FuturesUnordered::new());
         let mut next_scan = self.scan_after(Duration::ZERO);
         loop {
             let finish = async {
@@ -142,7 +142,7 @@ impl<'s> Service<'s> {
         })
     }
 
-    fn scan_after<'a>(self, pause: Duration) -> LocalBoxFuture<'a, BTreeSet<(String, Task)>>
+    fn scan_after<'a>(self, pause: Duration) -> LocalBoxFuture<'a, SortedSet<(String, Task)>>
     where
         Self: 'a,
     {
@@ -160,7 +160,7 @@ impl<'s> Service<'s> {
     }
 
     /// Updates the counters, and returns the tasks that should run.
-    async fn scan(&self) -> BTreeSet<(String, Task)> {
+    async fn scan(&self) -> SortedSet<(String, Task)> {
         let (is_controller, progress) = (self.host.is_controller().await, self.progress().await);
         let catalog = self.host.catalog();
         let (mirrors, mut sessions) = (&catalog.mirrors().by_name, self.state.sessions.borrow_mut());
@@ -176,7 +176,7 @@ impl<'s> Service<'s> {
             self.state.copied_bytes.get(),
         ]));
 
-        let mut tasks: BTreeSet<_> =
+        let mut tasks: SortedSet<_> =
             mirrors.keys().filter(|_| is_controller).map(|name| (name.clone(), Task::Control)).collect();
         for follower in self.state.followers.borrow().values().map(|follower| follower.borrow()) {
             if self.is_copied(follower.log.partition) {
@@ -194,7 +194,7 @@ impl<'s> Service<'s> {
     /// Returns the state of the mirrored partitions that this node leads.
     pub(crate) async fn progress(&self) -> Vec<Progress> {
         // Read before the logs, which then include all appends from before a promotion.
-        let states: BTreeMap<PartitionId, TopicState> = {
+        let states: SortedMap<PartitionId, TopicState> = {
             let catalog = self.host.catalog();
             let topics =
                 catalog.mirrors().topics.iter().filter(|(_, topic)| topic.state != TopicState::Promoted);
@@ -247,7 +247,7 @@ impl<'s> Service<'s> {
     }
 
     /// Returns the reports of the latest leaders of all mirrored partitions.
-    pub(crate) async fn cluster_progress(&self) -> BTreeMap<PartitionId, Progress> {
+    pub(crate) async fn cluster_progress(&self) -> SortedMap<PartitionId, Progress> {
         let mut all = self.host.gather_progress().await;
         all.sort_by_key(|progress| progress.epoch);
         all.into_iter().map(|progress| (progress.partition, progress)).collect()

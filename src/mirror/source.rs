@@ -1,8 +1,8 @@
 //! A client for a source cluster: finds leaders, and looks up offsets.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, TopicId};
 use ringmain_wire::kafka::list_offsets::{
     ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic,
@@ -35,7 +35,7 @@ pub(crate) struct Metadata {
     /// The broker that has responded.
     pub(crate) origin: Rc<str>,
     pub(crate) brokers: Vec<Rc<str>>,
-    pub(crate) topics: BTreeMap<Rc<str>, SourceTopic>,
+    pub(crate) topics: SortedMap<Rc<str>, SourceTopic>,
 }
 
 #[derive(Debug)]
@@ -59,7 +59,7 @@ pub(crate) enum Position {
 
 pub(crate) struct Client {
     pub(crate) source: Source,
-    connections: BTreeMap<Rc<str>, Connection>,
+    connections: SortedMap<Rc<str>, Connection>,
     /// The brokers of the last metadata, in case those of the source's settings are gone.
     known: Vec<Rc<str>>,
 }
@@ -89,7 +89,7 @@ impl Metadata {
 
 impl Client {
     pub(crate) fn new(source: Source) -> Self {
-        Self { source, connections: BTreeMap::new(), known: Vec::new() }
+        Self { source, connections: SortedMap::new(), known: Vec::new() }
     }
 
     async fn take_connection(&mut self, host: &Host, address: &str) -> Result<Connection> {
@@ -153,12 +153,12 @@ impl Client {
         host: &Host,
         partitions: &[(Name, Leader)],
         position: Position,
-    ) -> BTreeMap<Name, Result<Offset>> {
-        let mut by_broker: BTreeMap<&Rc<str>, BTreeMap<&Name, i32>> = BTreeMap::new();
+    ) -> SortedMap<Name, Result<Offset>> {
+        let mut by_broker: SortedMap<&Rc<str>, SortedMap<&Name, i32>> = SortedMap::new();
         for (name, Leader { address, epoch }) in partitions {
             by_broker.entry(address).or_default().insert(name, *epoch);
         }
-        let mut offsets = BTreeMap::new();
+        let mut offsets = SortedMap::new();
         for (address, epochs) in by_broker {
             let found = self.offsets_at(host, address, &epochs, position).await;
             for name in epochs.into_keys() {
@@ -181,11 +181,11 @@ impl Client {
         &mut self,
         host: &Host,
         address: &Rc<str>,
-        epochs: &BTreeMap<&Name, i32>,
+        epochs: &SortedMap<&Name, i32>,
         position: Position,
-    ) -> Result<BTreeMap<Name, (ErrorCode, i64)>> {
+    ) -> Result<SortedMap<Name, (ErrorCode, i64)>> {
         let topics = by_topic(epochs.iter().map(|((topic, index), &epoch)| (&**topic, (*index, epoch))));
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         let (timestamp, isolation_level) = match position {
             Position::Start => (-2, 0),
             Position::Time(time) => (time, 0),
@@ -251,12 +251,12 @@ fn parse_metadata(reply: &Reply, origin: &Rc<str>) -> Result<Metadata> {
     let address = |host: &str, port| {
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     };
-    let brokers: BTreeMap<i32, Rc<str>> = response
+    let brokers: SortedMap<i32, Rc<str>> = response
         .brokers
         .iter()
         .map(|broker| (broker.node_id, address(&broker.host, broker.port).into()))
         .collect();
-    let mut topics = BTreeMap::new();
+    let mut topics = SortedMap::new();
     for topic in response.topics.into_iter().filter(|topic| !topic.partitions.is_empty()) {
         let mut leaders = vec![None; topic.partitions.len()];
         for partition in &topic.partitions {

@@ -7,6 +7,7 @@ use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::config::{self, ENCRYPTION, IN_SYNC_MIN, READ_ONLY, SettingsInForce};
 use ringmain_metadata::controller::{AlterTopic, Command, default_replication_factor};
 use ringmain_metadata::mirror::{Mirror, MirrorChange, NewTopic};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResourceResult, DescribeConfigsResponse,
@@ -42,7 +43,7 @@ pub(crate) struct Plan {
     /// The source's encrypted topics, including those whose names are in use here.
     pub(crate) encrypted: Vec<Rc<str>>,
     /// The topics to which each note applies.
-    notes: BTreeMap<String, Vec<Rc<str>>>,
+    notes: SortedMap<String, Vec<Rc<str>>>,
 }
 
 impl Plan {
@@ -58,7 +59,7 @@ fn is_copied_once(key: &str) -> bool {
 
 /// Returns the local settings for a topic with `replicas` replicas, and notes on those that differ from the source's.
 fn translate(described: &[DescribeConfigsResourceResult<'_>], replicas: u16) -> (Settings, Vec<String>) {
-    let defaults: BTreeMap<&str, String> = SettingsInForce::default().values().collect();
+    let defaults: SortedMap<&str, String> = SettingsInForce::default().values().collect();
     let (mut settings, mut notes) = (Settings::new(), Vec::new());
     for setting in described {
         let (key, Some(value)) = (&*setting.name, setting.value.as_deref()) else { continue };

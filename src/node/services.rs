@@ -1,7 +1,5 @@
 //! Connects a shard to its node's background services ([`ringmain_service`]), and carries out their requests.
 
-use std::collections::BTreeMap;
-
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::controller::Refusal;
 use ringmain_peer::{Kind, Peer, encode};
@@ -11,6 +9,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, Read};
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame::{self, NativeHeader};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
@@ -36,7 +35,7 @@ pub struct Services {
     pub(crate) port: ShardPort,
     pub(crate) tier: Tier,
     /// The administrative requests that the services are carrying out.
-    admin_requests: BTreeMap<u64, (AnswerKey, NativeHeader, PendingChange)>,
+    admin_requests: SortedMap<u64, (AnswerKey, NativeHeader, PendingChange)>,
     admin_requests_sent: u64,
 }
 
@@ -54,7 +53,7 @@ pub(crate) struct UploadRead {
 pub fn attach(host: &mut ShardHost, (port, tier): Ports) {
     port.update_catalog(|| CatalogUpdate::Replace(Box::new(host.state.catalog.clone())));
     let services =
-        Services { port, tier: Tier::new(tier), admin_requests: BTreeMap::new(), admin_requests_sent: 0 };
+        Services { port, tier: Tier::new(tier), admin_requests: SortedMap::new(), admin_requests_sent: 0 };
     host.state.services = Some(Box::new(services));
     tier::reset_limits(&mut host.state);
 }

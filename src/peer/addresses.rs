@@ -1,7 +1,8 @@
 //! Tracks the possible addresses of a node, and which of them to dial. Names are resolved at each dial.
 
 use core::net::IpAddr;
-use std::collections::{BTreeMap, BTreeSet};
+
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::PeerAddress;
 
@@ -19,15 +20,15 @@ pub(super) enum Source {
 #[derive(Debug)]
 pub(super) struct Addresses {
     /// Never empty.
-    known: BTreeMap<Source, PeerAddress>,
+    known: SortedMap<Source, PeerAddress>,
     tried: Source,
     /// Sources whose node has rejected this process as a copy of another one. They are not dialled again.
-    blocked: BTreeSet<Source>,
+    blocked: SortedSet<Source>,
 }
 
 impl Addresses {
     pub(super) fn new(source: Source, address: PeerAddress) -> Self {
-        Self { known: BTreeMap::from([(source, address)]), tried: source, blocked: BTreeSet::new() }
+        Self { known: SortedMap::from([(source, address)]), tried: source, blocked: SortedSet::new() }
     }
 
     pub(super) fn get(&self, source: Source) -> Option<&PeerAddress> {

@@ -25,12 +25,13 @@ mod proof;
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_shard::effect::{DialToken, Effect, Effects};
 use ringmain_shard::event::{ConnectionId, DialError, Ends, Received};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::peer::{Hello, Instance, VERSION, VERSION_MIN};
 pub use ringmain_wire::peer::{Introduction, Kind, Peer, encode};
@@ -133,11 +134,11 @@ pub struct PeerStatus {
 pub struct Links {
     this: Introduction,
     instance: Instance,
-    nodes: BTreeMap<NodeId, PeerNode>,
-    links: BTreeMap<Peer, Link>,
-    outgoing: BTreeMap<ConnectionId, Peer>,
-    incoming: BTreeMap<ConnectionId, Incoming>,
-    dials: BTreeMap<DialToken, Peer>,
+    nodes: SortedMap<NodeId, PeerNode>,
+    links: SortedMap<Peer, Link>,
+    outgoing: SortedMap<ConnectionId, Peer>,
+    incoming: SortedMap<ConnectionId, Incoming>,
+    dials: SortedMap<DialToken, Peer>,
     dial_counter: u64,
     events: VecDeque<LinkEvent>,
     /// Peers whose connection to this shard has closed.
@@ -153,7 +154,7 @@ pub struct Links {
     /// Peers must use TLS.
     needs_tls: bool,
     /// Peers that have presented their certificate since this node started.
-    certified: BTreeSet<NodeId>,
+    certified: SortedSet<NodeId>,
     roster: MembershipState,
     applicants: VecDeque<Applicant>,
     probes: Probes,
@@ -167,11 +168,11 @@ impl Links {
         let mut links = Self {
             this,
             instance: Instance::default(),
-            nodes: BTreeMap::new(),
-            links: BTreeMap::new(),
-            outgoing: BTreeMap::new(),
-            incoming: BTreeMap::new(),
-            dials: BTreeMap::new(),
+            nodes: SortedMap::new(),
+            links: SortedMap::new(),
+            outgoing: SortedMap::new(),
+            incoming: SortedMap::new(),
+            dials: SortedMap::new(),
             dial_counter: 0,
             events: VecDeque::new(),
             disconnected: Vec::new(),
@@ -181,7 +182,7 @@ impl Links {
             is_closed: false,
             version_min: VERSION_MIN,
             needs_tls: false,
-            certified: BTreeSet::new(),
+            certified: SortedSet::new(),
             roster: MembershipState::default(),
             applicants: VecDeque::new(),
             probes: Probes::default(),

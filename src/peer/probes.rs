@@ -1,12 +1,12 @@
 //! Probes: short-lived connections that identify the process at an address. They do not affect the links between two nodes.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use ringmain_shard::effect::{DialToken, Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Received};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{Identify, Identity, Kind, encode};
@@ -47,8 +47,8 @@ pub(super) enum Outcome {
 #[derive(Debug, Default)]
 pub(super) struct Probes {
     queued: Vec<(Purpose, String)>,
-    dialling: BTreeMap<DialToken, Purpose>,
-    connected: BTreeMap<ConnectionId, Probe>,
+    dialling: SortedMap<DialToken, Purpose>,
+    connected: SortedMap<ConnectionId, Probe>,
     finished: Vec<(Purpose, Outcome)>,
 }
 

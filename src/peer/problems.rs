@@ -1,9 +1,9 @@
 //! Tracks connection problems between nodes for logging: one line when a problem begins to matter, then repeats at a limited rate.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 /// Minimum interval between two identical lines about one node.
@@ -19,7 +19,7 @@ const UNKNOWN_NODE_RETRY_WINDOW: Duration = Duration::from_secs(5);
 /// The current problem of each party.
 #[derive(Debug, Default)]
 pub(super) struct Problems {
-    current: BTreeMap<Party, Problem>,
+    current: SortedMap<Party, Problem>,
 }
 
 /// The other end of a connection with a problem.

@@ -15,7 +15,7 @@ struct Place {
     links: Links,
     port: u16,
     reach: Reach,
-    ends: BTreeMap<ConnectionId, End>,
+    ends: SortedMap<ConnectionId, End>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Net {
 
     fn place(&mut self, this: Introduction, port: u16) -> usize {
         let links = Links::new(this, peers());
-        self.places.push(Place { links, port, reach: Reach::Listening, ends: BTreeMap::new() });
+        self.places.push(Place { links, port, reach: Reach::Listening, ends: SortedMap::new() });
         self.places.len() - 1
     }
 

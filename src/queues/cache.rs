@@ -1,11 +1,12 @@
 //! The results of a share partition's recent reads, so that many small fetches share one read.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchError, BatchHeader, Batches, RecordReader};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
 
 use crate::context::{Context, Effect, Handle, ReadResult};
@@ -75,7 +76,7 @@ pub(crate) struct Cache {
     /// Newest first.
     chunks: VecDeque<Chunk>,
     /// The offsets of the reads in flight.
-    reading: BTreeSet<Offset>,
+    reading: SortedSet<Offset>,
     retry_at: Option<Mono>,
 }
 

@@ -3,7 +3,6 @@
 //! Only unfinished records have an entry, and their number is limited rather than their span. One slow record therefore holds up no others,
 //! and a backlog takes no memory.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use ringmain_metadata::share_settings::{BackoffMode, ShareSettings};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::native::queues::{
     AcknowledgeType, Acknowledgement, AcquiredRange, QueueError, QueuePartition,
@@ -67,11 +67,11 @@ impl Record {
 pub(crate) struct Deliveries {
     /// The first offset that was never delivered.
     next: Offset,
-    unfinished: BTreeMap<Offset, Record>,
+    unfinished: SortedMap<Offset, Record>,
     /// The offsets in the state `Available`.
-    available: BTreeSet<Offset>,
+    available: SortedSet<Offset>,
     /// The offsets in the state `Failed`.
-    failed: BTreeSet<Offset>,
+    failed: SortedSet<Offset>,
     /// When to look for expired locks and delays.
     scan_at: Option<Mono>,
     /// Earlier leaders may have delivered the offsets below this one.

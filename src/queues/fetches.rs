@@ -3,12 +3,13 @@
 //! A fetch first tries one of its partitions, which is enough while there is a backlog. Otherwise it waits at all of them. The first records
 //! end the wait, and whatever exceeds the client's limits is returned without counting as a delivery.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{AcquiredRange, QueueError, QueueFetchRequest, QueueFetchResult};
 use ringmain_wire::peer::queues::{Acquire, LeaderOperation, ShareReply};
@@ -72,11 +73,11 @@ struct Fetch {
     acquire: Acquire,
     /// The partitions to wait at if the first one has no records.
     untried: Vec<PartitionId>,
-    acquiring: BTreeSet<PartitionId>,
+    acquiring: SortedSet<PartitionId>,
     acknowledging: usize,
     is_waiting: bool,
     has_records: bool,
-    results: BTreeMap<PartitionId, (QueueFetchResult, Vec<Bytes>)>,
+    results: SortedMap<PartitionId, (QueueFetchResult, Vec<Bytes>)>,
 }
 
 impl Fetch {
@@ -140,9 +141,9 @@ impl Fetch {
 /// The fetches in progress on a shard, and its share sessions.
 #[derive(Debug, Default)]
 pub struct Fetches {
-    open: BTreeMap<u64, Fetch>,
+    open: SortedMap<u64, Fetch>,
     /// The fetches that may be able to proceed.
-    touched: BTreeSet<u64>,
+    touched: SortedSet<u64>,
     sessions: Sessions,
     /// The fetches that stop waiting because a leader has changed, and when.
     cut_short: VecDeque<(Mono, u64)>,
@@ -152,7 +153,7 @@ pub struct Fetches {
 impl Fetches {
     /// Starts a fetch. It gets exactly one response.
     pub fn handle_fetch(&mut self, ClientFetch { client, ticket, mut request, session }: ClientFetch) {
-        let named: BTreeSet<PartitionId> =
+        let named: SortedSet<PartitionId> =
             request.partitions.iter().map(|&(partition, _)| partition).collect();
         let partitions = match &session {
             Some(session) => self.sessions.advance(client, &mut request, session),
@@ -192,11 +193,11 @@ impl Fetches {
                 prefers_earliest: is_native,
             },
             untried: partitions,
-            acquiring: BTreeSet::new(),
+            acquiring: SortedSet::new(),
             acknowledging: 0,
             is_waiting: records_max > 0 && !is_last,
             has_records: false,
-            results: BTreeMap::new(),
+            results: SortedMap::new(),
         };
         for (partition, ranges) in request.partitions.into_iter().filter(|(_, ranges)| !ranges.is_empty()) {
             let operation =

@@ -1,8 +1,9 @@
 //! The share partitions that a shard leads. They are loaded on first use, and dropped when they are idle or fenced or the leadership ends.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareReply};
 
@@ -26,8 +27,8 @@ struct Entry {
 /// The loaded share partitions, with a timer for each.
 #[derive(Debug, Default)]
 struct Loaded {
-    entries: BTreeMap<Key, Entry>,
-    timers: BTreeSet<(Mono, Key)>,
+    entries: SortedMap<Key, Entry>,
+    timers: SortedSet<(Mono, Key)>,
     bytes: usize,
     instances: u64,
 }

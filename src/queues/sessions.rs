@@ -1,9 +1,8 @@
 //! Kafka's share sessions. A session belongs to a member of a group, holds its partitions on this node, and ends with the connection that
 //! opened it. Idle sessions are never evicted, because their members may hold locks.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_shard::event::ConnectionId;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{QueueError, QueueFetchRequest};
 
@@ -36,7 +35,7 @@ pub struct SessionRequest {
 struct Session {
     client: ClientId,
     next_epoch: i32,
-    partitions: BTreeSet<PartitionId>,
+    partitions: SortedSet<PartitionId>,
     /// Partitions were added since the last fetch that could acquire records.
     has_new_partitions: bool,
 }
@@ -44,7 +43,7 @@ struct Session {
 /// The sessions of a shard, by group and member.
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
-    open: BTreeMap<(String, String), Session>,
+    open: SortedMap<(String, String), Session>,
     partitions: usize,
 }
 
@@ -72,7 +71,7 @@ impl Sessions {
             let session = Session {
                 client,
                 next_epoch: OPENING_EPOCH,
-                partitions: BTreeSet::new(),
+                partitions: SortedSet::new(),
                 has_new_partitions: false,
             };
             self.open.insert(key.clone(), session);

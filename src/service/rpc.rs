@@ -6,13 +6,13 @@
 use core::cell::{Cell, RefCell};
 use core::pin::pin;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::future::{Either, join_all, select};
 use ringmain_metadata::controller::Refusal;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::frame::{self, Body};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
@@ -79,8 +79,8 @@ enum Message {
 pub(crate) struct State {
     /// Starts at a random number, so that a response to an earlier run matches nothing.
     next: Cell<u64>,
-    awaited: RefCell<BTreeMap<u64, oneshot::Sender<Vec<u8>>>>,
-    running: RefCell<BTreeSet<(NodeId, u64)>>,
+    awaited: RefCell<SortedMap<u64, oneshot::Sender<Vec<u8>>>>,
+    running: RefCell<SortedSet<(NodeId, u64)>>,
 }
 
 impl State {
@@ -115,7 +115,7 @@ pub async fn call<T: Body>(
     nodes: &[NodeId],
     rpc: &Rpc,
     timeout: Duration,
-) -> BTreeMap<NodeId, T> {
+) -> SortedMap<NodeId, T> {
     let one = async |node: NodeId| {
         let response = if node == role.node {
             let (reply, response) = oneshot::channel();
@@ -131,7 +131,7 @@ pub async fn call<T: Body>(
 }
 
 /// Like [`call`], for all connected nodes.
-pub async fn call_all<T: Body>(this: &Node, rpc: &Rpc, timeout: Duration) -> BTreeMap<NodeId, T> {
+pub async fn call_all<T: Body>(this: &Node, rpc: &Rpc, timeout: Duration) -> SortedMap<NodeId, T> {
     let role = this.role().await;
     call(this, &role, &[&role.peers[..], &[role.node]].concat(), rpc, timeout).await
 }

@@ -1,11 +1,11 @@
 //! Administrative requests: the state of the tier, and making, listing, verifying and restoring backups.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_service::port::Status;
 use ringmain_service::rpc::{self, Rpc};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 use ringmain_wire::native::storage::{
     BackupReport, NodeTier, PartitionTier, StorageRequest, StorageResponse,
@@ -52,7 +52,7 @@ pub(crate) async fn carry_out(service: &Service, request: StorageRequest) -> Res
             let nodes =
                 rpc::call_all::<Vec<PartitionTier>>(&service.node, &Rpc::DescribeTopic(topic), rpc::TIMEOUT)
                     .await;
-            let partitions: BTreeMap<_, _> =
+            let partitions: SortedMap<_, _> =
                 nodes.into_values().flatten().map(|partition| (partition.index, partition)).collect();
             StorageResponse::Partitions(partitions.into_values().collect())
         }
@@ -132,7 +132,7 @@ async fn verify(service: &Service, at: Option<TimestampMs>, reads_objects: bool)
     let cut = &cut::load(tier, &cut::select(tier, &backup::own_cuts(service).await?, at)?).await?;
     let check = async |entry: &Entry| {
         let mut reader = CutReader::open(tier, cut, entry, entry.start).await?;
-        let objects: BTreeMap<String, u64> =
+        let objects: SortedMap<String, u64> =
             reader.spans.iter().map(|span| (span.object.key(), span.object.bytes)).collect();
         let mut problems = Vec::new();
         while let Some(piece) = if reads_objects {

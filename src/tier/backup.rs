@@ -3,7 +3,7 @@
 use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use crate::admin::{DAMAGED_READS, OVERDUE};
 use futures_channel::oneshot;
@@ -13,6 +13,7 @@ use ringmain_service::rpc::{self, Rpc, Target};
 use ringmain_service::{Notify, compute};
 use ringmain_shard::partition::epochs::EpochTable;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::storage::BackupReport;
 
@@ -56,9 +57,9 @@ pub(crate) struct State {
 struct PendingCut {
     cut: Cut,
     /// Partitions that are backed up as they were in the previous cut.
-    stale: BTreeSet<PartitionId>,
+    stale: SortedSet<PartitionId>,
     /// Partitions whose first records were deleted before they were uploaded.
-    shortened: BTreeSet<PartitionId>,
+    shortened: SortedSet<PartitionId>,
     waiters: Vec<Waiter>,
     is_urgent: bool,
 }
@@ -69,11 +70,11 @@ struct Backups {
     previous: Option<Cut>,
     pending: VecDeque<PendingCut>,
     /// The state of the nodes before the last cut.
-    fingerprints: BTreeMap<NodeId, u64>,
+    fingerprints: SortedMap<NodeId, u64>,
     next_cut: Mono,
     next_upload: Mono,
     /// When a leader last reported on each awaited partition, and how far it had come.
-    reports: BTreeMap<PartitionId, (Mono, Option<Offset>)>,
+    reports: SortedMap<PartitionId, (Mono, Option<Offset>)>,
     progressed_at: Mono,
 }
 
@@ -237,7 +238,7 @@ impl Backups {
         let (waiters, stale) = (service.backup.requests.take(), unknown.into_iter().collect());
         let is_urgent = !waiters.is_empty();
         self.pending.iter_mut().for_each(|earlier| earlier.is_urgent |= is_urgent);
-        self.pending.push_back(PendingCut { cut, stale, shortened: BTreeSet::new(), waiters, is_urgent });
+        self.pending.push_back(PendingCut { cut, stale, shortened: SortedSet::new(), waiters, is_urgent });
         Ok(())
     }
 
@@ -246,7 +247,8 @@ impl Backups {
         let is_urgent = self.is_urgent();
         let cuts = self.pending.iter().filter(|pending| pending.is_urgent == is_urgent);
         let awaited = cuts.flat_map(|pending| &pending.cut.entries).filter(|entry| !entry.is_uploaded());
-        let ends: BTreeMap<PartitionId, Offset> = awaited.map(|entry| (entry.partition, entry.end)).collect();
+        let ends: SortedMap<PartitionId, Offset> =
+            awaited.map(|entry| (entry.partition, entry.end)).collect();
         let targets = ends.iter().map(|(&partition, &end)| Target { partition, end }).collect();
         let nodes =
             rpc::call_all::<Vec<Uploaded>>(&service.node, &Rpc::Upload { targets, is_urgent }, rpc::TIMEOUT)
@@ -254,7 +256,7 @@ impl Backups {
         let mut reports: Vec<Uploaded> = nodes.into_values().flatten().collect();
         // A deposed leader may report too. The later report replaces the earlier.
         reports.sort_by_key(|report| report.location.leader_epoch);
-        let reports: BTreeMap<PartitionId, Uploaded> =
+        let reports: SortedMap<PartitionId, Uploaded> =
             reports.into_iter().map(|report| (report.partition, report)).collect();
         let (now, catalog) = (service.node.now(), service.node.catalog());
         self.reports.retain(|id, _| is_urgent && ends.contains_key(id));
@@ -392,7 +394,7 @@ fn apply_report(entry: &mut Entry, report: &Uploaded) -> bool {
     entry.end >= report.horizon
 }
 
-fn warning(service: &Service, partitions: &BTreeSet<PartitionId>, reason: &str) -> Option<String> {
+fn warning(service: &Service, partitions: &SortedSet<PartitionId>, reason: &str) -> Option<String> {
     let names: Vec<String> =
         partitions.iter().take(NAMED_MAX).map(|&id| service.node.catalog().name_of(id)).collect();
     let more = partitions.len() - names.len();

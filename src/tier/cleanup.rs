@@ -2,10 +2,10 @@
 
 use core::convert::Infallible;
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, TryStreamExt};
 use ringmain_metadata::catalog::Catalog;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use crate::cut::{self, Cut};
@@ -121,7 +121,7 @@ async fn sweep(service: &Service, oldest: Option<&Cut>, keep_from: TimestampMs) 
             if !is_active && last_key().await? != last_key_before {
                 return Ok(false);
             }
-            let keys: BTreeSet<String> =
+            let keys: SortedSet<String> =
                 unneeded.drain(..).filter(|object| !is_needed(object)).map(|object| object.key()).collect();
             let delete = async |key: &String| {
                 service.ownership.token()?;

@@ -4,13 +4,12 @@
 //! cuts/TIME-TOKEN: version | CRC-32C of the rest | an archived Cut, compressed with zstd
 //! ```
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_metadata::catalog::Catalog;
 use ringmain_service::rpc;
 use ringmain_shard::partition::Partition;
 use ringmain_wire::batch::Codec;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId, ProducerId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::storage::BackupReport;
@@ -209,11 +208,11 @@ pub(crate) fn format_time(time: TimestampMs) -> String {
 /// before its freeze.
 pub(crate) fn combine(
     catalog: &Catalog,
-    nodes: BTreeMap<NodeId, Vec<Snapshot>>,
+    nodes: SortedMap<NodeId, Vec<Snapshot>>,
 ) -> (Vec<Entry>, Vec<PartitionId>) {
     let responded: Vec<NodeId> = nodes.keys().copied().collect();
     let known = catalog.partitions().chain([PartitionId::METADATA]);
-    let mut replicas: BTreeMap<PartitionId, Vec<(NodeId, Snapshot)>> =
+    let mut replicas: SortedMap<PartitionId, Vec<(NodeId, Snapshot)>> =
         known.map(|id| (id, Vec::new())).collect();
     for (node, snapshots) in nodes {
         snapshots.into_iter().for_each(|snapshot| {

@@ -1,12 +1,12 @@
 //! Reads a partition as a cut has it.
 
 use core::ops::Range;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use bytes::Bytes;
 use ringmain_metadata::catalog::{Catalog, Record};
 use ringmain_wire::batch::{Batches, Record as BatchRecord, RecordReader};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, ProducerId};
 
 use crate::cut::{Cut, Entry, Location};
@@ -150,7 +150,7 @@ pub(crate) async fn read_commits(
     remote: &Remote,
     cut: &Cut,
     catalog: &Catalog,
-) -> Result<BTreeSet<ProducerId>> {
+) -> Result<SortedSet<ProducerId>> {
     let mut commits = ringmain_coordinators::transactions::PendingCommits::default();
     let topic = catalog.by_name(ringmain_coordinators::transactions::TRANSACTIONS_TOPIC);
     for id in topic.into_iter().flat_map(|topic| topic.partition_ids()) {

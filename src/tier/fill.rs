@@ -6,7 +6,6 @@
 use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -20,6 +19,7 @@ use ringmain_service::compute;
 use ringmain_service::port::{Request, Status};
 use ringmain_shard::reason::Reason;
 use ringmain_wire::batch::{Batches, Marker, blanks, check, stamp, strip_producer};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -35,9 +35,9 @@ const PARTITIONS_MAX: usize = 8;
 
 #[derive(Default)]
 pub(crate) struct State {
-    backups: RefCell<BTreeMap<String, Rc<Backup>>>,
+    backups: RefCell<SortedMap<String, Rc<Backup>>>,
     /// The records that this node could not restore.
-    losses: RefCell<BTreeMap<PartitionId, Vec<String>>>,
+    losses: RefCell<SortedMap<PartitionId, Vec<String>>>,
 }
 
 /// A cut, and what its metadata and transaction logs say.
@@ -45,7 +45,7 @@ pub(crate) struct Backup {
     pub(crate) cut: Cut,
     pub(crate) catalog: Catalog,
     /// The producers whose open transactions count as committed.
-    commits: BTreeSet<ProducerId>,
+    commits: SortedSet<ProducerId>,
 }
 
 /// A leader's report on a partition that is being restored.
@@ -77,14 +77,14 @@ pub(crate) async fn backup(service: &Service, key: &str) -> Result<Rc<Backup>> {
     let (catalog, _) = cut_reader::read_metadata(remote, &cut).await?;
     let has_open = cut.entries.iter().any(|entry| !entry.open.is_empty());
     let commits =
-        if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { BTreeSet::new() };
+        if has_open { cut_reader::read_commits(remote, &cut, &catalog).await? } else { SortedSet::new() };
     let backup = Rc::new(Backup { cut, catalog, commits });
     service.fill.backups.borrow_mut().insert(key.to_owned(), Rc::clone(&backup));
     Ok(backup)
 }
 
 /// Returns the partitions that are being restored, and where from.
-pub(crate) fn restoring(service: &Service) -> BTreeMap<PartitionId, RestoreSource> {
+pub(crate) fn restoring(service: &Service) -> SortedMap<PartitionId, RestoreSource> {
     let catalog = service.node.catalog();
     let topics = catalog.storage().hidden.iter().filter_map(|(&id, hidden)| match hidden {
         Hidden::Restoring(source) => Some((catalog.by_id(id)?, source)),
@@ -161,7 +161,7 @@ async fn fill(service: &Service, backup: &Backup, entry: &Entry, status: Status)
     let is_offsets =
         backup.catalog.topic_of(entry.partition).is_some_and(|topic| topic.name == OFFSETS_TOPIC);
     let offsets_cut = is_offsets.then(|| Arc::new(backup.cut.clone()));
-    let aborted: BTreeMap<_, _> =
+    let aborted: SortedMap<_, _> =
         entry.open.iter().copied().filter(|(producer, _)| !backup.commits.contains(producer)).collect();
     let mut reader = CutReader::open(source(service)?, &backup.cut, entry, end).await?;
     let finish = |batches| Bytes::from(with_final_marker(batches, entry.end, backup.cut.at));
@@ -247,7 +247,7 @@ fn with_final_marker(mut batches: Vec<u8>, log_end: Offset, time: TimestampMs) -
 fn resolve(
     batches: &[u8],
     mut end: Offset,
-    aborted: &BTreeMap<ProducerId, Offset>,
+    aborted: &SortedMap<ProducerId, Offset>,
     offsets_cut: Option<&Cut>,
 ) -> (Vec<u8>, Offset) {
     let (mut out, mut next) = (Vec::with_capacity(batches.len()), end);

@@ -5,11 +5,11 @@
 //! is not in the cut is therefore visible only after all ends were noted, and nothing in the cut can depend on it.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use ringmain_service::port::Role;
 use ringmain_service::rpc::{self, Rpc};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 
 use crate::cut::{self, Cut, Snapshot};
@@ -44,7 +44,7 @@ pub(crate) async fn thaw(service: &Service, cut: u64) -> Option<Vec<Snapshot>> {
 }
 
 /// Returns the nodes that respond, each with a number that changes whenever one of its partitions does.
-pub(crate) async fn fingerprints(service: &Service) -> BTreeMap<NodeId, u64> {
+pub(crate) async fn fingerprints(service: &Service) -> SortedMap<NodeId, u64> {
     rpc::call_all(&service.node, &Rpc::Fingerprint, PING_TIMEOUT).await
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn take_cut(
     let thawed =
         rpc::call::<Option<Vec<Snapshot>>>(&service.node, role, nodes, &Rpc::Thaw(number), rpc::TIMEOUT)
             .await;
-    let snapshots: BTreeMap<_, _> =
+    let snapshots: SortedMap<_, _> =
         thawed.into_iter().filter_map(|(node, snapshot)| Some((node, snapshot?))).collect();
     if let Some(late) = nodes.iter().find(|node| !frozen.contains_key(node) || !snapshots.contains_key(node))
     {

@@ -4,7 +4,7 @@ use core::cell::{Cell, RefCell};
 use core::convert::Infallible;
 use core::pin::pin;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 
 use futures_util::StreamExt;
@@ -16,6 +16,7 @@ use ringmain_service::port::{Request, Status};
 use ringmain_service::rpc::Target;
 use ringmain_shard::store::Pin;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use rkyv::{Archive, Deserialize, Serialize};
 
@@ -45,9 +46,9 @@ const CHAIN_SLACK_BYTES: u64 = 4 << 20;
 
 #[derive(Default)]
 pub(crate) struct State {
-    led: RefCell<BTreeMap<PartitionId, Rc<Led>>>,
+    led: RefCell<SortedMap<PartitionId, Rc<Led>>>,
     /// The progress that was last sent to the shards.
-    published: RefCell<BTreeMap<PartitionId, Progress>>,
+    published: RefCell<SortedMap<PartitionId, Progress>>,
     backs_up_until: Cell<Mono>,
     pub(crate) wake: Notify,
 }
@@ -232,7 +233,7 @@ pub(crate) async fn refresh(service: &Service, partitions: &[PartitionId]) -> Ve
 /// Tells the shards how far these partitions are uploaded, where that has changed, and waits until their pins are in force.
 pub(crate) async fn publish(service: &Service, partitions: &[PartitionId]) {
     for page in partitions.chunks(PAGE_PARTITIONS) {
-        let mut changed: BTreeMap<ShardId, Vec<(PartitionId, Progress)>> = BTreeMap::new();
+        let mut changed: SortedMap<ShardId, Vec<(PartitionId, Progress)>> = SortedMap::new();
         for &id in page {
             let progress = service
                 .leaders
@@ -360,7 +361,7 @@ pub(crate) async fn set_targets(service: &Service, targets: Vec<Target>, is_urge
         return Vec::new();
     }
     service.leaders.backs_up_until.set(service.node.now() + BACKUP_LEASE);
-    let ends: BTreeMap<PartitionId, Offset> =
+    let ends: SortedMap<PartitionId, Offset> =
         targets.iter().map(|target| (target.partition, target.end)).collect();
     let report = async |led: Rc<Led>| {
         let Status { partition, epoch, end: log_end, bytes, .. } = led.status.get();

@@ -2,9 +2,9 @@
 
 use core::cmp::Reverse;
 use core::ops::Range;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
 
 use crate::object::ObjectName;
@@ -20,7 +20,7 @@ pub(crate) struct Span {
 /// has uploaded what took their place.
 pub(crate) fn resolve(mut objects: Vec<ObjectName>) -> Vec<Span> {
     objects.sort_by_key(|object| Reverse((object.leader_epoch, object.offsets.end)));
-    let mut by_end: BTreeMap<Offset, Span> = BTreeMap::new();
+    let mut by_end: SortedMap<Offset, Span> = SortedMap::new();
     for object in objects.into_iter().map(Rc::new) {
         let Range { start: mut from, end } = object.offsets;
         while from < end {

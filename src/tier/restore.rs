@@ -5,7 +5,6 @@
 use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_coordinators::groups::OFFSETS_TOPIC;
 use ringmain_coordinators::transactions::TRANSACTIONS_TOPIC;
@@ -13,6 +12,7 @@ use ringmain_metadata::catalog::{Record, Topic};
 use ringmain_metadata::level::Level;
 use ringmain_metadata::storage::{ClusterRestore, Hidden, RestoreSource, RestoredTopic, StorageChange};
 use ringmain_service::rpc::{self, Rpc};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ConfigEntry;
 use ringmain_wire::native::storage::BackupReport;
@@ -29,7 +29,7 @@ const PRODUCER_ID_GAP: i64 = 1 << 40;
 #[derive(Default)]
 pub(crate) struct State {
     /// What the leaders could not restore, by topic, until it is reported.
-    losses: RefCell<BTreeMap<TopicId, Vec<String>>>,
+    losses: RefCell<SortedMap<TopicId, Vec<String>>>,
 }
 
 fn restored_topic(topic: &Topic, id: TopicId, name: &str, cut: &str) -> StorageChange {
@@ -152,7 +152,7 @@ async fn drive_cluster_restore(service: &Service, source: &Remote, selected: Opt
 async fn poll_progress(
     service: &Service,
     logged_at: &mut ringmain_shard::time::Mono,
-) -> Result<BTreeMap<TopicId, bool>> {
+) -> Result<SortedMap<TopicId, bool>> {
     if !service.node.role().await.is_controller() {
         return Err(Error::Retry("this node is no longer the controller".to_owned()));
     }
@@ -166,9 +166,9 @@ async fn poll_progress(
         }
     }
     reports.sort_by_key(|report| report.high_watermark);
-    let reports: BTreeMap<PartitionId, Filled> =
+    let reports: SortedMap<PartitionId, Filled> =
         reports.into_iter().map(|report| (report.partition, report)).collect();
-    let (mut topics, mut done, mut total, mut leaderless) = (BTreeMap::new(), 0, 0, 0);
+    let (mut topics, mut done, mut total, mut leaderless) = (SortedMap::new(), 0, 0, 0);
     for (id, source) in fill::restoring(service) {
         let is_complete = topics.entry(id.topic).or_insert(true);
         let backup = fill::backup(service, &source.cut).await?;

@@ -16,6 +16,7 @@ use ringmain_metadata::storage::StorageChange;
 use ringmain_service::Node;
 use ringmain_service::rpc::{self, Rpc, encode};
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, ShardId};
 use ringmain_wire::native::storage::{StorageRequest, StorageResponse};
 
@@ -54,7 +55,7 @@ impl ServicePort {
                 stats: Arc::clone(&stats),
                 restores: settings.restore.is_some(),
                 has_tier: settings.tier.is_some(),
-                progress: std::collections::BTreeMap::new(),
+                progress: SortedMap::new(),
                 frozen: None,
                 cache: Cache::new(cache_bytes),
             };

@@ -3,12 +3,12 @@
 use core::cell::RefCell;
 use core::convert::Infallible;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use futures_channel::oneshot;
 use ringmain_metadata::storage::{StartUpdate, StorageChange, TierStart};
 use ringmain_service::Notify;
 use ringmain_service::port::{Request, Status};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use crate::leader::{self, Led, Mode, RETENTION_WAIT};
@@ -37,7 +37,7 @@ pub(crate) async fn run(service: &Service) -> Infallible {
         let queued = service.starts.queue.take();
         for page in queued.chunks(UPDATES_MAX) {
             // Of several updates for a partition, the others fail and are retried.
-            let updates: BTreeMap<_, _> =
+            let updates: SortedMap<_, _> =
                 page.iter().map(|(update, _)| (update.partition, *update)).collect();
             if let Err(error) =
                 service.submit(StorageChange::SetStarts(updates.into_values().collect())).await

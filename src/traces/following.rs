@@ -1,7 +1,6 @@
 //! Follows sampled records on the shard that owns their partition: until their batch completes, and afterwards for fetches.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -9,6 +8,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Ticket};
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::{BatchHeader, Batches};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId};
 use ringmain_wire::trace_context::TraceParent;
 
@@ -38,7 +38,7 @@ pub struct Traces {
     /// When the batches being processed arrived on this node.
     pub received: Mono,
     allowance: SpanRateLimiter,
-    waiting: BTreeMap<Ticket, TracedBatch>,
+    waiting: SortedMap<Ticket, TracedBatch>,
     recent_records: Recent<RecentRecord>,
     out: SpanSender,
     /// The number of batches that were not searched for sampled records.
@@ -115,7 +115,7 @@ impl Traces {
         Self {
             received: Mono::default(),
             allowance: SpanRateLimiter::per_second(outlet.spans_per_second),
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             recent_records: Recent::new(RECENT_RECORDS_MAX),
             out: SpanSender { shard, outlet, dropped: 0 },
             skipped: 0,

@@ -1,7 +1,8 @@
 //! A bounded map of the newest records of all partitions, by offset. Optimized for inserts and lookups near the end of a partition.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 /// This many of a partition's newest entries are scanned before falling back to a binary search.
@@ -10,7 +11,7 @@ const LINEAR_SCAN_MAX: usize = 8;
 #[derive(Debug)]
 pub(super) struct Recent<T> {
     /// No queue is empty.
-    partitions: BTreeMap<PartitionId, VecDeque<(Offset, T)>>,
+    partitions: SortedMap<PartitionId, VecDeque<(Offset, T)>>,
     /// The partition of each entry, oldest first.
     order: VecDeque<PartitionId>,
     records_max: usize,
@@ -18,7 +19,7 @@ pub(super) struct Recent<T> {
 
 impl<T> Recent<T> {
     pub(super) fn new(records_max: usize) -> Self {
-        Self { partitions: BTreeMap::new(), order: VecDeque::new(), records_max }
+        Self { partitions: SortedMap::new(), order: VecDeque::new(), records_max }
     }
 
     /// Inserts an entry, replacing any at that offset. Evicts the oldest entry if there are too many.

@@ -1,8 +1,8 @@
 //! The addresses that the client can connect to: the bootstrap addresses and those of discovered nodes.
 
 use core::fmt;
-use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::leaders::NodeEndpoints;
@@ -78,15 +78,15 @@ pub(super) struct Addresses {
     /// The node that responded at the current address.
     current_node: Option<NodeId>,
     /// Addresses and nodes whose last connection attempt failed, each with the sequence number of that failure.
-    failed: BTreeMap<Endpoint, usize>,
-    lost: BTreeMap<NodeId, usize>,
+    failed: SortedMap<Endpoint, usize>,
+    lost: SortedMap<NodeId, usize>,
     failures: usize,
     /// Failures in the current pass over all addresses.
     pass_failures: usize,
     /// The endpoints of the other nodes, indexed by shard number.
-    other_nodes: BTreeMap<NodeId, Vec<Endpoint>>,
+    other_nodes: SortedMap<NodeId, Vec<Endpoint>>,
     /// Nodes that were reached at those endpoints.
-    reached: BTreeSet<NodeId>,
+    reached: SortedSet<NodeId>,
 }
 
 impl Addresses {
@@ -97,12 +97,12 @@ impl Addresses {
             current: bootstrap.first().expect("an address to begin with").clone(),
             bootstrap,
             current_node: None,
-            failed: BTreeMap::new(),
-            lost: BTreeMap::new(),
+            failed: SortedMap::new(),
+            lost: SortedMap::new(),
             failures: 0,
             pass_failures: 0,
-            other_nodes: BTreeMap::new(),
-            reached: BTreeSet::new(),
+            other_nodes: SortedMap::new(),
+            reached: SortedSet::new(),
         }
     }
 

@@ -2,9 +2,10 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::native::frame::{Api, Body};
 use ringmain_wire::native::layout::{DecommissionRequest, ReassignRequest, RecoverRequest};
 use ringmain_wire::native::storage::StorageRequest;
@@ -75,7 +76,7 @@ type Outcome = Result<Bytes, ClientError>;
 /// The pending administrative requests of one client.
 #[derive(Debug, Default)]
 pub(super) struct AdminRequests {
-    pending: BTreeMap<RequestId, Pending>,
+    pending: SortedMap<RequestId, Pending>,
     responses: VecDeque<(RequestId, Outcome)>,
     /// The completed or discarded requests whose dedicated connections have to be closed.
     unused_lanes: Vec<RequestId>,

@@ -1,9 +1,9 @@
 //! The client's metadata cache: the topics, and the owner and leader of each partition.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, PartitionIndex, ShardId, TopicId};
 use ringmain_wire::native::errors::{ErrorCode, NOT_PERMITTED};
 use ringmain_wire::native::leaders::{LeadersResponse, PartitionLeader};
@@ -45,17 +45,17 @@ pub(crate) struct Cluster {
     /// The node that the client is connected to.
     home: NodeId,
     /// The home node's shard endpoints, using the host that was dialled when the ports were received.
-    shards: BTreeMap<ShardId, Endpoint>,
+    shards: SortedMap<ShardId, Endpoint>,
     cluster_id: [u8; 16],
     /// Whether to request leaders. Not done if the node does not support that request, or if `is_single_node` is set.
     requests_leaders: bool,
     is_single_node: bool,
     /// Partitions whose leader denied its leadership, with the time until which it is avoided.
-    avoided: BTreeMap<PartitionId, Duration>,
+    avoided: SortedMap<PartitionId, Duration>,
     /// Topics with traffic that is not sent directly to the leader.
-    indirect: BTreeSet<TopicId>,
-    topics: BTreeMap<Arc<str>, Entry>,
-    names: BTreeMap<TopicId, Arc<str>>,
+    indirect: SortedSet<TopicId>,
+    topics: SortedMap<Arc<str>, Entry>,
+    names: SortedMap<TopicId, Arc<str>>,
     has_new_topics: bool,
     /// Whether a partition was needed that the last metadata response did not have.
     lacks_owner: bool,
@@ -96,14 +96,14 @@ impl Cluster {
         Self {
             addresses: Addresses::new(bootstrap),
             home: NodeId::default(),
-            shards: BTreeMap::new(),
+            shards: SortedMap::new(),
             cluster_id: [0; 16],
             requests_leaders: true,
             is_single_node: false,
-            avoided: BTreeMap::new(),
-            indirect: BTreeSet::new(),
-            topics: BTreeMap::new(),
-            names: BTreeMap::new(),
+            avoided: SortedMap::new(),
+            indirect: SortedSet::new(),
+            topics: SortedMap::new(),
+            names: SortedMap::new(),
             has_new_topics: false,
             lacks_owner: false,
             has_stale: false,

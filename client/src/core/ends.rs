@@ -1,9 +1,10 @@
 //! Requests the start and end offsets of many partitions in one request to the shard that owns them.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, ShardId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
@@ -43,7 +44,7 @@ pub(crate) type Ends = Vec<Result<PartitionEnds, ErrorCode>>;
 /// The pending offset requests of one client.
 #[derive(Debug, Default)]
 pub(super) struct OffsetRequests {
-    pending: BTreeMap<RequestId, Pending>,
+    pending: SortedMap<RequestId, Pending>,
     responses: VecDeque<(RequestId, Result<Ends, ClientError>)>,
 }
 

@@ -1,9 +1,9 @@
 //! Topics that a consumer reads in full: partitions added to them are assigned automatically.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 
 use super::{ClientCore, ConsumerKey, Topic};
@@ -14,7 +14,7 @@ const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The topics that consumers of one client follow.
 #[derive(Debug, Default)]
 pub(super) struct FollowedTopics {
-    topics: BTreeMap<(ConsumerKey, TopicId), FollowedTopic>,
+    topics: SortedMap<(ConsumerKey, TopicId), FollowedTopic>,
     refresh_at: Duration,
 }
 

@@ -2,9 +2,9 @@
 //! other than the home node go to shards that lead partitions.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 
 use super::backoff::Jitter;
@@ -92,8 +92,8 @@ const DIRECT_BACKOFF_FACTOR: u32 = 10;
 /// All links of one client.
 #[derive(Debug, Default)]
 pub(super) struct Links {
-    links: BTreeMap<Lane, Link>,
-    lanes: BTreeMap<ConnectionId, Lane>,
+    links: SortedMap<Lane, Link>,
+    lanes: SortedMap<ConnectionId, Lane>,
     connection_next: u64,
 }
 

@@ -7,8 +7,8 @@
 
 use core::ops::Bound;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId};
 use ringmain_wire::native::cluster::NO_NODE;
 use ringmain_wire::native::frame::Api;
@@ -66,7 +66,7 @@ pub(super) enum LeaderNeed {
 #[derive(Debug, Default)]
 pub(super) struct Leaders {
     /// For each need, the times of the first and the last request that found no leader.
-    missing: BTreeMap<LeaderNeed, (Duration, Duration)>,
+    missing: SortedMap<LeaderNeed, (Duration, Duration)>,
     /// The number of nodes left in a row, and when the last one was left.
     left: u32,
     last_failover_at: Duration,
@@ -206,7 +206,7 @@ impl ClientCore {
     pub(super) fn leave_if_leaderless(&mut self, now: Duration) {
         if self.leaders.should_fail_over(now) && self.cluster.addresses.has_alternative() {
             let left = self.leaders.left + 1;
-            self.leaders = Leaders { missing: BTreeMap::new(), left, last_failover_at: now };
+            self.leaders = Leaders { missing: SortedMap::new(), left, last_failover_at: now };
             self.leave(
                 now,
                 NodeTarget::Home,

@@ -38,10 +38,11 @@ mod routes;
 mod sending;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::native::errors::ErrorCode;
 
@@ -201,11 +202,11 @@ pub struct ClientCore {
     ends: OffsetRequests,
     admin_requests: AdminRequests,
     groups: GroupRequests,
-    producers: BTreeMap<ProducerKey, Producer>,
-    consumers: BTreeMap<ConsumerKey, Consumer>,
+    producers: SortedMap<ProducerKey, Producer>,
+    consumers: SortedMap<ConsumerKey, Consumer>,
     following: FollowedTopics,
     metadata: MetadataRefresh,
-    pulses: BTreeMap<NodeTarget, Pulse>,
+    pulses: SortedMap<NodeTarget, Pulse>,
     leaders: Leaders,
     /// Whether the shard map was found to be stale, so that it must be fetched with a new handshake.
     is_shard_map_stale: bool,
@@ -372,11 +373,11 @@ impl ClientCore {
             ends: OffsetRequests::default(),
             admin_requests: AdminRequests::default(),
             groups: GroupRequests::default(),
-            producers: BTreeMap::new(),
-            consumers: BTreeMap::new(),
+            producers: SortedMap::new(),
+            consumers: SortedMap::new(),
             following: FollowedTopics::default(),
             metadata: MetadataRefresh::default(),
-            pulses: BTreeMap::new(),
+            pulses: SortedMap::new(),
             leaders: Leaders::default(),
             is_shard_map_stale: false,
             ever_ready: false,

@@ -1,8 +1,9 @@
 //! Tracks lost connections for logging: reports when an address goes down and when it is back, but not each attempt in between.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::NodeId;
 
 use super::Endpoint;
@@ -43,9 +44,9 @@ pub(crate) enum Outage {
 /// The outages of one client.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    disconnected: BTreeSet<Endpoint>,
+    disconnected: SortedSet<Endpoint>,
     /// Unreachable nodes, each with the start of the outage and whether it was reported.
-    unreachable_nodes: BTreeMap<NodeId, (Duration, bool)>,
+    unreachable_nodes: SortedMap<NodeId, (Duration, bool)>,
     unreported: VecDeque<Outage>,
     /// When and why a broker last rejected a connection, unless one has succeeded since.
     last_rejection: Option<(Duration, String)>,

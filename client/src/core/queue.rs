@@ -1,11 +1,11 @@
 //! Queues: decodes acquired records, and batches and retries acknowledgements.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError, QueueFetchResult};
 
@@ -68,8 +68,8 @@ pub(crate) fn read_acquired(
 /// acknowledgements at fault fail.
 #[derive(Debug)]
 pub(crate) struct Acknowledgements<T> {
-    waiting: BTreeMap<PartitionId, Vec<Pending<T>>>,
-    sent: BTreeMap<PartitionId, Vec<Pending<T>>>,
+    waiting: SortedMap<PartitionId, Vec<Pending<T>>>,
+    sent: SortedMap<PartitionId, Vec<Pending<T>>>,
 }
 
 #[derive(Debug)]
@@ -84,7 +84,7 @@ struct Pending<T> {
 
 impl<T> Default for Acknowledgements<T> {
     fn default() -> Self {
-        Self { waiting: BTreeMap::new(), sent: BTreeMap::new() }
+        Self { waiting: SortedMap::new(), sent: SortedMap::new() }
     }
 }
 

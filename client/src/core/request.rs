@@ -1,9 +1,10 @@
 //! Requests about topics and offsets, each with one response, retried where that is safe.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionIndex, TimestampMs};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{self, Api};
@@ -121,7 +122,7 @@ impl Request {
 /// The pending requests of one client.
 #[derive(Debug, Default)]
 pub(super) struct Requests {
-    pending: BTreeMap<RequestId, Pending>,
+    pending: SortedMap<RequestId, Pending>,
     responses: VecDeque<(RequestId, Result<Answer, ClientError>)>,
     next: u64,
 }

@@ -1,8 +1,8 @@
 //! Advances the client: expires overdue work, opens connections, and sends whatever is ready.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::messages::{InitProducerRequest, ListOffsetsPart, MetadataRequest};
@@ -293,8 +293,8 @@ fn by_route(
     cluster: &mut Cluster,
     links: &mut Links,
     producer: &Producer,
-) -> BTreeMap<Route, Vec<PartitionId>> {
-    let mut routes: BTreeMap<Route, Vec<PartitionId>> = BTreeMap::new();
+) -> SortedMap<Route, Vec<PartitionId>> {
+    let mut routes: SortedMap<Route, Vec<PartitionId>> = SortedMap::new();
     for partition in producer.due(now) {
         let found = if producer.expects_responses() {
             route(now, cluster, links, partition, Lane::Requests)

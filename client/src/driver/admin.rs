@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::{
     AddPartitionsRequest, AlterTopicRequest, CreateTopicRequest, DeleteTopicRequest, DescribeTopicRequest,
@@ -143,7 +144,7 @@ impl Client {
         &self,
         topics: &[TopicMetadata],
     ) -> Result<BTreeMap<PartitionId, PartitionEnds>, ClientError> {
-        let mut owned: BTreeMap<ShardId, Vec<PartitionId>> = BTreeMap::new();
+        let mut owned: SortedMap<ShardId, Vec<PartitionId>> = SortedMap::new();
         for topic in topics {
             for partition in &topic.partitions {
                 let id = PartitionId::new(topic.id, partition.index);

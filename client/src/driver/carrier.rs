@@ -1,12 +1,13 @@
 //! The driver task that performs the core's effects, and one task per connection.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ringmain_wire::collections::SortedMap;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
@@ -49,7 +50,7 @@ impl Drop for CloseGuard<'_> {
 /// Performs effects until the client is closed.
 pub(super) async fn carry(shared: Arc<Shared>) {
     let _ending = CloseGuard(&shared);
-    let mut lines = BTreeMap::new();
+    let mut lines = SortedMap::new();
     loop {
         let (deadline, has_room) = {
             let mut state = shared.lock();
@@ -81,7 +82,7 @@ pub(super) async fn carry(shared: Arc<Shared>) {
     }
 }
 
-fn perform_effect(shared: &Arc<Shared>, lines: &mut BTreeMap<ConnectionId, ConnectionTask>, effect: Effect) {
+fn perform_effect(shared: &Arc<Shared>, lines: &mut SortedMap<ConnectionId, ConnectionTask>, effect: Effect) {
     match effect {
         Effect::Connect { connection, endpoint } => {
             lines.retain(|_, line| !line.task.is_finished());

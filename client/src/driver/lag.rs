@@ -1,8 +1,8 @@
 //! Computes consumer lag from the current end offsets that the broker reports.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex};
 
 use super::{Client, Consumer, GroupConsumer};
@@ -52,10 +52,10 @@ impl Client {
             return Ok(Vec::new());
         }
         offsets.sort_unstable();
-        let names: BTreeSet<&str> = offsets.iter().map(|(topic, ..)| &**topic).collect();
+        let names: SortedSet<&str> = offsets.iter().map(|(topic, ..)| &**topic).collect();
         let topics = self.metadata(Some(names.into_iter().map(str::to_owned).collect())).await?;
         let ends = self.ends(&topics).await?;
-        let ids: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
+        let ids: SortedMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic.id)).collect();
         let lag = |(topic, partition, offset): (Arc<str>, _, _)| {
             let ends = ids.get(&*topic).and_then(|&id| ends.get(&PartitionId::new(id, partition))).copied();
             PartitionLag { topic, partition, offset, ends }

@@ -30,13 +30,13 @@ mod trash;
 mod users;
 mod warning;
 
-use std::collections::BTreeMap;
 use std::hash::{BuildHasher, Hasher};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring::rand::{SecureRandom, SystemRandom};
+use ringmain_wire::collections::SortedMap;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
@@ -129,13 +129,13 @@ impl Client {
             state: Mutex::new(State {
                 core,
                 phase: Phase::Connecting,
-                responses: BTreeMap::new(),
-                ends: BTreeMap::new(),
-                admin_requests: BTreeMap::new(),
-                group_responses: BTreeMap::new(),
+                responses: SortedMap::new(),
+                ends: SortedMap::new(),
+                admin_requests: SortedMap::new(),
+                group_responses: SortedMap::new(),
                 idle_queue_connections: Vec::new(),
-                members: BTreeMap::new(),
-                receipts: BTreeMap::new(),
+                members: SortedMap::new(),
+                receipts: SortedMap::new(),
                 wall_clock: WallClock::default(),
             }),
             work: Notify::new(),
@@ -260,13 +260,13 @@ struct Shared {
 struct State {
     core: ClientCore,
     phase: Phase,
-    responses: BTreeMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
-    ends: BTreeMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
-    admin_requests: BTreeMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
-    group_responses: BTreeMap<RequestId, oneshot::Sender<GroupOutcome>>,
+    responses: SortedMap<RequestId, oneshot::Sender<Result<Answer, ClientError>>>,
+    ends: SortedMap<RequestId, oneshot::Sender<Result<Ends, ClientError>>>,
+    admin_requests: SortedMap<RequestId, oneshot::Sender<Result<Bytes, ClientError>>>,
+    group_responses: SortedMap<RequestId, oneshot::Sender<GroupOutcome>>,
     idle_queue_connections: Vec<ConsumerKey>,
-    members: BTreeMap<ConsumerKey, MemberState>,
-    receipts: BTreeMap<ProducerKey, Receipts>,
+    members: SortedMap<ConsumerKey, MemberState>,
+    receipts: SortedMap<ProducerKey, Receipts>,
     wall_clock: WallClock,
 }
 

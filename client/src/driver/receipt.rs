@@ -1,11 +1,11 @@
 //! Delivers a batch's outcome to the futures of its records, with one allocation per batch and none per record.
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs};
 
 use crate::core::{Appended, BatchSerial, Delivery, Stored};
@@ -55,7 +55,7 @@ struct ReceiptState {
 /// The receipts of one producer's incomplete batches for which the caller holds a record's future.
 #[derive(Debug, Default)]
 pub(super) struct Receipts {
-    batches: BTreeMap<BatchSerial, Arc<Receipt>>,
+    batches: SortedMap<BatchSerial, Arc<Receipt>>,
     /// Batches that failed since the last flush, oldest first. Some that a flush would never report are pruned.
     failed: Vec<Arc<Receipt>>,
     /// The length of `failed` after the last pruning.

@@ -1,8 +1,8 @@
 //! Spans for sent records: a `tracing` span if a subscriber enables it, and an OpenTelemetry span if the client has a tracer.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex};
 use tracing::field::{Empty, display};
 use tracing::{Level, Span};
@@ -103,7 +103,7 @@ impl SendSpan {
 /// The spans of one producer's records that have no outcome yet, with each record's index in its batch. Bounded by the producer's buffer.
 #[derive(Debug, Default)]
 pub(super) struct OpenSpans {
-    batches: BTreeMap<BatchSerial, Vec<(u32, Arc<SendSpan>)>>,
+    batches: SortedMap<BatchSerial, Vec<(u32, Arc<SendSpan>)>>,
 }
 
 impl OpenSpans {

@@ -1,6 +1,5 @@
 //! Tests of the driver and the blocking façade over real sockets, against the fake broker.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -147,7 +146,7 @@ async fn records_round_trip_despite_broken_connections() {
     assert_eq!(consumer.assign_all(TOPIC, &partitions).await, Ok(vec![Offset(400); 4]));
     let missing = consumer.assign(TOPIC, PartitionIndex(4), Start::Beginning).await;
     assert!(missing.unwrap_err().to_string().contains("has no partition 4"));
-    let mut read: BTreeMap<u32, Vec<i64>> = BTreeMap::new();
+    let mut read: SortedMap<u32, Vec<i64>> = SortedMap::new();
     while read.values().map(Vec::len).sum::<usize>() < 400 {
         let fetched = tokio::time::timeout(Duration::from_secs(10), consumer.next()).await.unwrap().unwrap();
         let Fetched::Records { records, .. } = fetched else { panic!("{fetched:?}") };

@@ -1,8 +1,7 @@
 //! Decides which records of a batch are retained, and rewrites the batch.
 
-use std::collections::BTreeSet;
-
 use ringmain_wire::batch::{BatchHeader, RecordReader, retain};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, ProducerId, TimestampMs};
 
 use super::CompactionRequest;
@@ -33,7 +32,7 @@ pub(super) struct RecordFilter {
     stays: Vec<bool>,
     aborted: AbortedSet,
     /// Producers whose current transaction has retained records, so that its marker must also be retained.
-    awaiting_marker: BTreeSet<ProducerId>,
+    awaiting_marker: SortedSet<ProducerId>,
 }
 
 /// What remains of a batch after filtering.
@@ -62,7 +61,7 @@ impl RecordFilter {
             delete_horizon: TimestampMs(request.now.get().saturating_add(retention)),
             stays: Vec::new(),
             aborted: request.aborted.clone(),
-            awaiting_marker: BTreeSet::new(),
+            awaiting_marker: SortedSet::new(),
         }
     }
 

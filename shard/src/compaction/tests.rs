@@ -1,7 +1,5 @@
 //! Tests compaction of random logs against a model: which records stay, at which offsets, and when tombstones are removed.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
@@ -11,6 +9,7 @@ use ringmain_wal::state::AbortedTransaction;
 use ringmain_wire::batch::{
     BatchBuilder, BatchHeader, Codec, HEADER_BYTES, Marker, RecordReader, stamp, stamp_append_time,
 };
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, ProducerEpoch, ProducerId, ProducerSequence};
 
 use super::*;
@@ -25,8 +24,8 @@ type Seen = (i64, Option<u8>, Option<Vec<u8>>);
 /// Files by path, and which are open.
 #[derive(Clone, Debug, Default)]
 struct Files {
-    by_path: BTreeMap<String, Vec<u8>>,
-    open: BTreeMap<FileId, String>,
+    by_path: SortedMap<String, Vec<u8>>,
+    open: SortedMap<FileId, String>,
     /// Number of operations until one fails.
     fails_in: Option<usize>,
 }
@@ -182,7 +181,7 @@ impl Log {
                 compaction.handle(outcome);
             }
         };
-        assert_eq!(self.files.open, BTreeMap::new());
+        assert_eq!(self.files.open, SortedMap::new());
         // The owner may cancel before it has learned that the compaction ended.
         compaction.cancel();
         assert!(compaction.poll().is_none() && compaction.poll_news().is_none(), "it ends twice");
@@ -216,7 +215,7 @@ impl Log {
     /// Returns the expected records: the last one of each key below the compacted offset, and all records from there on.
     fn expected(&self, all: &[Seen]) -> Vec<Seen> {
         let upto = self.compacted_upto.get();
-        let mut last = BTreeMap::new();
+        let mut last = SortedMap::new();
         for (offset, key, _) in all.iter().filter(|(offset, ..)| *offset < upto) {
             last.insert(*key, *offset);
         }
@@ -282,7 +281,7 @@ proptest! {
             prop_assert!(log.compacted_upto > compacted_before, "every pass gets further");
             let (records, headers) = log.found();
             prop_assert_eq!(&records, &log.expected(&all));
-            let kept: BTreeSet<Offset> = headers.iter().filter(|header| header.is_idempotent()).map(|header| header.base_offset).collect();
+            let kept: SortedSet<Offset> = headers.iter().filter(|header| header.is_idempotent()).map(|header| header.base_offset).collect();
             prop_assert!(log.remembered.iter().all(|offset| kept.contains(offset)), "copies learn of producers");
             // A batch without records is never larger than the batches it replaces.
             prop_assert!(bytes(&log) <= bytes_before + 12 * records.len() as u64);
@@ -318,8 +317,8 @@ proptest! {
         }
         log.files.fails_in = Some(fails_in);
         let result = log.compact(request);
-        let last: BTreeMap<_, _> = all.iter().map(|record| (record.1, record.clone())).collect();
-        let found: BTreeMap<_, _> = log.found().0.into_iter().map(|record| (record.1, record)).collect();
+        let last: SortedMap<_, _> = all.iter().map(|record| (record.1, record.clone())).collect();
+        let found: SortedMap<_, _> = log.found().0.into_iter().map(|record| (record.1, record)).collect();
         prop_assert_eq!(found, last, "{:?}", result);
         log.files.fails_in = None;
         // The next pass repeats the work.

@@ -1,8 +1,7 @@
-use std::collections::BTreeSet;
-
 use ringmain_wire::batch::{
     BatchBuilder, Codec, ProduceLimits, check, check_produced, retain, stamp, stamp_append_time,
 };
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, Offset, TimestampMs};
 
 use super::*;
@@ -73,7 +72,7 @@ fn no_altered_byte_after_the_header_is_accepted() {
 fn no_nonce_is_used_twice_with_a_key() {
     let (plain, first) = (plain(Codec::None), keyring(&[1], 1));
     let writers = [first.clone(), first.clone(), first, keyring(&[1], 2), keyring(&[2], 1)];
-    let keystreams: BTreeSet<_> =
+    let keystreams: SortedSet<_> =
         writers.iter().map(|writer| encrypted(writer, &plain)[HEADER_BYTES..][..16].to_vec()).collect();
     assert_eq!(keystreams.len(), writers.len());
 }

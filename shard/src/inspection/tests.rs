@@ -1,12 +1,11 @@
 //! Tests of segment inspection on in-memory files.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_wal::block::{BLOCK_BYTES, round_up};
 use ringmain_wal::segment::Index;
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, stamp};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use super::*;
@@ -56,7 +55,7 @@ fn segment(batches: usize) -> (InspectionRequest, Vec<u8>) {
 
 #[derive(Debug, Default)]
 struct Files {
-    contents: BTreeMap<String, Vec<u8>>,
+    contents: SortedMap<String, Vec<u8>>,
     open: Option<String>,
     /// Index of the operation that fails.
     fails_at: Option<usize>,
@@ -67,7 +66,7 @@ struct Files {
 
 impl Files {
     fn of(request: &InspectionRequest, file: Vec<u8>) -> Self {
-        Self { contents: BTreeMap::from([(request.path(), file)]), ..Self::default() }
+        Self { contents: SortedMap::from([(request.path(), file)]), ..Self::default() }
     }
 
     fn inspect(&mut self, request: &InspectionRequest) -> Result<Intact, Unsound> {

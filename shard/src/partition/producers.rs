@@ -1,11 +1,12 @@
 //! A partition's state for idempotent producers, which ensures that a resent batch is stored only once (KIP-98).
 
 use core::ops::Range;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use crate::reason::Reason;
 use ringmain_wal::state::{ProducerSnapshot, RecentBatch};
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId, ProducerSequence};
 
 /// The number of batches tracked per producer: as many as a producer may have in flight (KIP-98).
@@ -25,7 +26,7 @@ const EVICTION_BATCH_SIZE: usize = PRODUCERS_MAX / 8;
 /// The producer state of one partition. It is derived from the batches in the log and outlives their deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProducerTable {
-    producers: BTreeMap<ProducerId, ProducerState>,
+    producers: SortedMap<ProducerId, ProducerState>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

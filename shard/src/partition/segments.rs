@@ -1,9 +1,8 @@
 //! The flushed part of a partition: which records are in which segment file.
 
-use std::collections::BTreeSet;
-
 use ringmain_wal::names::SegmentName;
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, TimestampMs};
 
 /// The segments of one partition, in ascending offset order.
@@ -19,7 +18,7 @@ pub struct Segments {
     compacted_upto: Offset,
     /// The bases of segments whose newest timestamp comes from an earlier run and is unverified. An older version may have taken it from
     /// batch headers, where some producers leave it unset.
-    unverified: BTreeSet<Offset>,
+    unverified: SortedSet<Offset>,
 }
 
 /// What is known about the age of a segment's records.
@@ -165,7 +164,7 @@ impl Segments {
         let gone = self.extents.partition_point(|extent| extent.end <= log_start);
         self.is_last_open &= gone < self.extents.len();
         self.unverified =
-            self.extents.get(gone).map_or_else(BTreeSet::new, |left| self.unverified.split_off(&left.base));
+            self.extents.get(gone).map_or_else(SortedSet::new, |left| self.unverified.split_off(&left.base));
         self.extents.drain(..gone).collect()
     }
 }

@@ -6,10 +6,11 @@
 //! last marker.
 
 use core::ops::Range;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::state::{AbortedTransaction, LastMarker, OpenTransaction, TransactionsState};
 use ringmain_wire::batch::{BatchHeader, CoordinatorPosition, Marker};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, ProducerEpoch, ProducerId};
 
 use super::producers::PRODUCERS_MAX;
@@ -43,10 +44,10 @@ pub struct Transactions {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Table {
-    open: BTreeMap<ProducerId, OpenTransaction>,
+    open: SortedMap<ProducerId, OpenTransaction>,
     /// The first offsets of the open transactions.
-    first_offsets: BTreeSet<Offset>,
-    markers: BTreeMap<ProducerId, LastMarker>,
+    first_offsets: SortedSet<Offset>,
+    markers: SortedMap<ProducerId, LastMarker>,
 }
 
 /// A transactional batch.
@@ -78,7 +79,7 @@ pub enum MarkerCheck {
 
 /// A set of aborted transactions for looking up batches.
 #[derive(Clone, Debug, Default)]
-pub struct AbortedSet(BTreeMap<(ProducerId, Offset), Offset>);
+pub struct AbortedSet(SortedMap<(ProducerId, Offset), Offset>);
 
 impl AbortedSet {
     /// Returns whether a batch belongs to one of these transactions.
@@ -307,7 +308,7 @@ impl Transactions {
 
 impl Table {
     const fn new() -> Self {
-        Self { open: BTreeMap::new(), first_offsets: BTreeSet::new(), markers: BTreeMap::new() }
+        Self { open: SortedMap::new(), first_offsets: SortedSet::new(), markers: SortedMap::new() }
     }
 
     /// Applies an event. For a marker, also stores the transaction's first offset in the event.

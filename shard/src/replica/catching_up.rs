@@ -2,10 +2,10 @@
 //! waiting for such a replica, because there is no majority without it, it is not throttled.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::Effects;
@@ -71,8 +71,8 @@ pub(super) struct SegmentRead {
 /// was down for a minute does not wait until an empty disk is filled.
 #[derive(Debug, Default)]
 struct Queue {
-    lacks: BTreeMap<PartitionId, u64>,
-    order: BTreeSet<(u64, PartitionId)>,
+    lacks: SortedMap<PartitionId, u64>,
+    order: SortedSet<(u64, PartitionId)>,
 }
 
 impl Queue {
@@ -100,7 +100,7 @@ impl Queue {
 #[derive(Debug)]
 pub(super) struct CatchUpReads {
     /// The reads in flight, each with whether it was charged to the throttle.
-    reads: BTreeMap<Ticket, (SegmentRead, bool)>,
+    reads: SortedMap<Ticket, (SegmentRead, bool)>,
     begun: u64,
     /// The configured rate.
     rate: u64,
@@ -121,7 +121,7 @@ pub(super) struct CatchUpReads {
 impl Default for CatchUpReads {
     fn default() -> Self {
         Self {
-            reads: BTreeMap::new(),
+            reads: SortedMap::new(),
             begun: 0,
             rate: CATCH_UP_RATE_DEFAULT,
             live_rate: 0,

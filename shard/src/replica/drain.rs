@@ -4,9 +4,9 @@
 //! replica has caught up, so a drain never makes a partition unavailable.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -57,9 +57,9 @@ pub fn is_drained(replicas: &Replicas, node: NodeId) -> bool {
 }
 
 /// Returns the nodes of a partition's voters and, if it is led here, those of them that lack only what is in flight.
-pub fn voters(replicas: &Replicas, store: &Store, partition: &Partition) -> (Vec<NodeId>, BTreeSet<NodeId>) {
+pub fn voters(replicas: &Replicas, store: &Store, partition: &Partition) -> (Vec<NodeId>, SortedSet<NodeId>) {
     let Voters(voters) = replicas.voters(partition.id(), store);
-    let mut caught_up = BTreeSet::new();
+    let mut caught_up = SortedSet::new();
     if let Some(replica) = replicas.local_replicas.get(&partition.id())
         && let Role::Leader(leading) = &replica.role
     {

@@ -1,10 +1,10 @@
 //! Leader election. A candidate first runs a pre-vote, then makes its own vote durable and requests the votes of the others.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use super::drain::Availability;
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -45,7 +45,7 @@ impl Replicas {
         let (can_lead, voters) = (self.can_lead(id, store), self.voters(id, store));
         let Some(replica) = self.local_replicas.get_mut(&id) else { return };
         let (me, epoch) = (replica.me, next(replica.epoch));
-        let pre_votes = BTreeSet::from([me]);
+        let pre_votes = SortedSet::from([me]);
         let is_enough = can_lead && is_election_quorum(replica.heirs.as_ref(), &voters, &pre_votes);
         if can_lead {
             replica.role = Role::PreCandidate { pre_votes };
@@ -315,7 +315,7 @@ impl Replicas {
         replica.epoch = epoch;
         replica.elections_started += 1;
         replica.note_in_sync(now, position.offset);
-        replica.role = Role::Candidate { votes: BTreeSet::new(), voters: wanted };
+        replica.role = Role::Candidate { votes: SortedSet::new(), voters: wanted };
         self.elections.begin(now, id);
         self.arm_for_retry(now, id);
         let sequence = store.logged_upto();

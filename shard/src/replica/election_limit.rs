@@ -4,8 +4,8 @@
 //! free their slots, so no replica waits forever.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 
 use crate::time::Mono;
@@ -20,7 +20,7 @@ const ELECTION_SLOT_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// The partitions for which a local replica is in a pre-vote or an election, and since when.
 #[derive(Debug, Default)]
-pub(super) struct Elections(BTreeMap<PartitionId, Mono>);
+pub(super) struct Elections(SortedMap<PartitionId, Mono>);
 
 impl Elections {
     /// Returns whether the partition has an election that still holds a slot.

@@ -9,9 +9,9 @@
 
 use core::cmp::Reverse;
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -41,7 +41,7 @@ impl Replicas {
     }
 
     /// Returns the other nodes that currently report a full disk.
-    pub fn full_disks(&self) -> BTreeSet<NodeId> {
+    pub fn full_disks(&self) -> SortedSet<NodeId> {
         let says = |at: Mono| self.checked_at < at + REPORT_AGE_MAX;
         let full = self.liveness.iter().filter(|(_, liveness)| liveness.disk_full_at.is_some_and(says));
         full.map(|(peer, _)| peer.node).collect()
@@ -75,7 +75,7 @@ impl Replicas {
         if full.is_empty() {
             return;
         }
-        let mut stuck = BTreeSet::new();
+        let mut stuck = SortedSet::new();
         for (&id, replica) in self.local_replicas.iter().filter(|(id, _)| **id != PartitionId::METADATA) {
             let (Role::Leader(leading), Some(partition)) = (&replica.role, store.partition(id)) else {
                 continue;
@@ -105,8 +105,8 @@ impl Replicas {
         if !store.lacks_disk_space() || self.availability == Availability::Leaving {
             return;
         }
-        let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
-        let with_space: BTreeSet<NodeId> = liveness
+        let liveness: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        let with_space: SortedSet<NodeId> = liveness
             .into_iter()
             .filter(|node| !self.reported_full_within(DISK_FULL_SHORT_TTL, now, *node))
             .collect();

@@ -2,9 +2,9 @@
 //! can take over as leader.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::store::Store;
@@ -72,7 +72,7 @@ impl Default for LagTracker {
 /// responses in the new epoch.
 #[derive(Debug, Default)]
 pub(super) struct PreviousIsr {
-    local_replicas: BTreeSet<ReplicaId>,
+    local_replicas: SortedSet<ReplicaId>,
     until: Mono,
 }
 

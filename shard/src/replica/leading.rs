@@ -2,9 +2,9 @@
 
 use core::cmp::Reverse;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 
 use crate::effect::Effects;
@@ -33,7 +33,7 @@ pub(super) struct LeaderState {
     /// that was meant for.
     first_round: u32,
     /// The replicas that reported damage, each with the other voters that have not responded since.
-    pub(super) unheard: BTreeMap<ReplicaId, BTreeSet<ReplicaId>>,
+    pub(super) unheard: SortedMap<ReplicaId, SortedSet<ReplicaId>>,
     /// The number of leadership confirmations that it has started.
     pub(super) leadership_checks: u64,
 }
@@ -47,7 +47,7 @@ impl LeaderState {
             since: now,
             followers,
             first_round: 0,
-            unheard: BTreeMap::new(),
+            unheard: SortedMap::new(),
             leadership_checks: 0,
         }
     }
@@ -69,7 +69,7 @@ impl LeaderState {
     }
 
     /// Sets the followers to exactly these replicas.
-    pub(super) fn set_followers(&mut self, wanted: &BTreeSet<ReplicaId>, from: Position, now: Mono) {
+    pub(super) fn set_followers(&mut self, wanted: &SortedSet<ReplicaId>, from: Position, now: Mono) {
         for gone in self.followers.extract_if(.., |follower| !wanted.contains(&follower.id)) {
             self.first_round = self.first_round.max(gone.round.saturating_add(1));
         }

@@ -4,10 +4,9 @@
 //! If several replicas survive but are not a majority, they elect unanimously, including those that were not voters. So two survivors that
 //! were both allowed to continue cannot lead at the same time, and the elected one has everything that any other has.
 
-use std::collections::BTreeSet;
-
 use ringmain_wal::names::partition_directory;
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 use tracing::warn;
 
@@ -39,7 +38,7 @@ pub(super) fn has_undurable_recovery_epoch(partition: &Partition) -> bool {
 impl Replicas {
     /// Removes the `lost` replicas from the voters. Data that only they had is gone. Call this only when none of them can ever respond
     /// again.
-    pub fn remove_lost_voters(&mut self, now: Mono, lost: BTreeSet<ReplicaId>, store: &mut Store) {
+    pub fn remove_lost_voters(&mut self, now: Mono, lost: SortedSet<ReplicaId>, store: &mut Store) {
         for id in self.local_replicas.keys().copied().collect::<Vec<PartitionId>>() {
             self.resign_without(now, id, |voter| lost.contains(voter), store);
         }
@@ -88,7 +87,7 @@ impl Replicas {
         }
         (replica.heirs, replica.ahead) = (Some(heirs), Position::default());
         // Discard the votes so far, which were given in an epoch that lost replicas may also have used.
-        replica.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
+        replica.role = Role::PreCandidate { pre_votes: SortedSet::new() };
         replica.pre_votes_started = 0;
         self.arm_for_retry(now, id);
         true

@@ -4,9 +4,8 @@
 //! The voters are recorded in the start of an epoch, so a leader that changes them stands again: the old voters elect it, and the new ones
 //! commit. A move has four steps: learn, vote, hand over, leave. Only a replica whose node already has another one leaves first.
 
-use std::collections::BTreeSet;
-
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::partition::Partition;
@@ -35,7 +34,7 @@ pub(super) enum MembershipChange {
 
 impl LocalReplica {
     /// Returns the other replicas that the leader replicates to, given these voters.
-    pub(super) fn others(&self, Voters(voters): &Voters) -> BTreeSet<ReplicaId> {
+    pub(super) fn others(&self, Voters(voters): &Voters) -> SortedSet<ReplicaId> {
         let all = voters.iter().chain(&self.wanted.0).chain(self.mandate.learners());
         all.copied().filter(|other| *other != self.me).collect()
     }

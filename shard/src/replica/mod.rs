@@ -64,10 +64,11 @@ mod transfer;
 mod uncommitted_reserve;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::state::Vote;
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -113,23 +114,23 @@ pub struct LeaderChange {
 #[derive(Debug)]
 pub struct Replicas {
     node: NodeId,
-    local_replicas: BTreeMap<PartitionId, LocalReplica>,
+    local_replicas: SortedMap<PartitionId, LocalReplica>,
     outbox: Outbox,
     /// The reachable peers. Lost peers are removed.
-    liveness: BTreeMap<Peer, PeerLiveness>,
+    liveness: SortedMap<Peer, PeerLiveness>,
     /// The election timers of replicas without a leader.
-    timers: BTreeSet<(Mono, PartitionId)>,
+    timers: SortedSet<(Mono, PartitionId)>,
     elections: Elections,
     /// Partitions led here whose followers may need a message.
-    due: BTreeSet<PartitionId>,
+    due: SortedSet<PartitionId>,
     /// Partitions led here whose followers owe a response or do not know the latest high watermark.
-    open: BTreeSet<PartitionId>,
+    open: SortedSet<PartitionId>,
     /// Partitions led here whose committed records are not yet on as many replicas as a request requires.
-    unanswered: BTreeSet<PartitionId>,
+    unanswered: SortedSet<PartitionId>,
     /// Partitions followed here with a batch that could not be appended for lack of capacity, and its size.
-    awaiting_capacity: BTreeMap<PartitionId, usize>,
+    awaiting_capacity: SortedMap<PartitionId, usize>,
     /// Partitions led here that cannot commit because full disks leave no majority.
-    stuck: BTreeSet<PartitionId>,
+    stuck: SortedSet<PartitionId>,
     /// Nodes for which more data is queued than their connections accept.
     congested: Vec<NodeId>,
     changes: VecDeque<LeaderChange>,
@@ -140,23 +141,23 @@ pub struct Replicas {
     /// Local replicas that were to continue without most voters, each with a node that has more data.
     ahead: VecDeque<(PartitionId, NodeId)>,
     /// Partitions whose leadership is being transferred from here to another replica.
-    transfers: BTreeMap<PartitionId, Transfer>,
+    transfers: SortedMap<PartitionId, Transfer>,
     /// Replicas that are no longer voters, regardless of what the logs record.
-    lost: BTreeSet<ReplicaId>,
+    lost: SortedSet<ReplicaId>,
     /// Partitions whose leadership was handed from here to other replicas.
-    successions: BTreeMap<PartitionId, Succession>,
+    successions: SortedMap<PartitionId, Succession>,
     /// Partitions led here whose voters may differ from the desired ones.
-    changing: BTreeSet<PartitionId>,
+    changing: SortedSet<PartitionId>,
     /// Partitions led here with a request waiting for a deletion to be committed: the log end at that point, and since when.
-    deleting: BTreeMap<PartitionId, (Position, Mono)>,
+    deleting: SortedMap<PartitionId, (Position, Mono)>,
     /// Partitions led here instead of by their preferred leader.
-    non_preferred: BTreeSet<PartitionId>,
+    non_preferred: SortedSet<PartitionId>,
     balanced_at: Mono,
     /// The log is stalled, so nothing can be led here.
     is_stalled: bool,
     availability: drain::Availability,
     /// Local replicas that are damaged.
-    damaged_replicas: BTreeSet<PartitionId>,
+    damaged_replicas: SortedSet<PartitionId>,
     damage_reported_at: Mono,
     catching_up: CatchUpReads,
     throttle: Throttle,
@@ -172,31 +173,31 @@ impl Replicas {
     pub fn new(node: NodeId, seed: u64) -> Self {
         Self {
             node,
-            local_replicas: BTreeMap::new(),
+            local_replicas: SortedMap::new(),
             outbox: Outbox::default(),
-            liveness: BTreeMap::new(),
-            timers: BTreeSet::new(),
+            liveness: SortedMap::new(),
+            timers: SortedSet::new(),
             elections: Elections::default(),
-            due: BTreeSet::new(),
-            open: BTreeSet::new(),
-            unanswered: BTreeSet::new(),
-            awaiting_capacity: BTreeMap::new(),
-            stuck: BTreeSet::new(),
+            due: SortedSet::new(),
+            open: SortedSet::new(),
+            unanswered: SortedSet::new(),
+            awaiting_capacity: SortedMap::new(),
+            stuck: SortedSet::new(),
             congested: Vec::new(),
             changes: VecDeque::new(),
             silent: VecDeque::new(),
             refilled: VecDeque::new(),
             ahead: VecDeque::new(),
-            transfers: BTreeMap::new(),
-            lost: BTreeSet::new(),
-            successions: BTreeMap::new(),
-            changing: BTreeSet::new(),
-            deleting: BTreeMap::new(),
-            non_preferred: BTreeSet::new(),
+            transfers: SortedMap::new(),
+            lost: SortedSet::new(),
+            successions: SortedMap::new(),
+            changing: SortedSet::new(),
+            deleting: SortedMap::new(),
+            non_preferred: SortedSet::new(),
             balanced_at: Mono::default(),
             is_stalled: false,
             availability: drain::Availability::Serving,
-            damaged_replicas: BTreeSet::new(),
+            damaged_replicas: SortedSet::new(),
             damage_reported_at: Mono::default(),
             catching_up: CatchUpReads::default(),
             throttle: Throttle::default(),
@@ -544,7 +545,7 @@ impl Replicas {
 
     /// Steps down in every partition whose majority is unreachable. Another replica may lead, and requests must not wait here.
     fn check_leader_quorums(&mut self, now: Mono, store: &mut Store) {
-        let nodes: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        let nodes: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
         let leading = self.local_replicas.iter().filter(|(_, copy)| matches!(copy.role, Role::Leader(_)));
         let alone: Vec<PartitionId> = leading
             .map(|(&id, _)| id)

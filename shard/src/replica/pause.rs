@@ -1,9 +1,9 @@
 //! Handles a pause of this shard, caused by a busy core or a stopped process. A pause says nothing about the peers' liveness.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use super::drain::Availability;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::partition::Partition;
@@ -97,7 +97,7 @@ impl Replicas {
                 self.forget_leader(id);
             } else if let Some(replica) = self.local_replicas.get_mut(&id) {
                 // Votes from before the pause do not prove that no other replica leads now.
-                replica.role = Role::PreCandidate { pre_votes: BTreeSet::new() };
+                replica.role = Role::PreCandidate { pre_votes: SortedSet::new() };
             }
             // Stand as soon as an election slot is free.
             self.arm(id, now);

@@ -18,9 +18,9 @@
 //! a silent voter until the voters change.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::state::{ReplicaId, Vote, Voters};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 
 use crate::partition::Partition;
@@ -202,7 +202,7 @@ impl Replicas {
         };
         leading.is_confirmed
             && now >= leading.since + LEADER_WARM_UP
-            && leading.unheard.get(&damaged).is_some_and(BTreeSet::is_empty)
+            && leading.unheard.get(&damaged).is_some_and(SortedSet::is_empty)
             && voters.0.iter().filter(keeps_up).count() * 2 > voters.0.len()
     }
 

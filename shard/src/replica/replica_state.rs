@@ -1,9 +1,9 @@
 //! The in-memory state of one replica of a partition: its role, as distinct from what its log records.
 
 use core::ops::RangeInclusive;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, Offset};
 use ringmain_wire::peer::Peer;
 
@@ -41,7 +41,7 @@ pub(super) struct LocalReplica {
     /// The log end of another survivor that has more than this replica, as already reported to operators.
     pub(super) ahead: Position,
     /// The other replicas that are damaged, and when each last reported it.
-    pub(super) damaged: BTreeMap<ReplicaId, Mono>,
+    pub(super) damaged: SortedMap<ReplicaId, Mono>,
     /// The number of elections it has stood in since there was a leader.
     pub(super) elections_started: u32,
     /// The number of pre-votes it has started since there was a leader.
@@ -58,12 +58,12 @@ pub(super) enum Role {
     /// The replica is running a pre-vote.
     PreCandidate {
         /// The replicas that granted a pre-vote.
-        pre_votes: BTreeSet<ReplicaId>,
+        pre_votes: SortedSet<ReplicaId>,
     },
     /// The replica is requesting votes.
     Candidate {
         /// The replicas that have voted for it.
-        votes: BTreeSet<ReplicaId>,
+        votes: SortedSet<ReplicaId>,
         /// The new voters, if the election is held to change them.
         voters: Option<Voters>,
     },
@@ -103,7 +103,7 @@ impl LocalReplica {
             elected_since_loss: false,
             heirs: None,
             ahead: Position::default(),
-            damaged: BTreeMap::new(),
+            damaged: SortedMap::new(),
             elections_started: 0,
             pre_votes_started: 0,
             election_at: None,
@@ -134,7 +134,7 @@ impl LocalReplica {
 pub(super) fn is_election_quorum(
     heirs: Option<&Voters>,
     Voters(voters): &Voters,
-    those: &BTreeSet<ReplicaId>,
+    those: &SortedSet<ReplicaId>,
 ) -> bool {
     match heirs {
         Some(Voters(heirs)) => heirs.iter().all(|heir| those.contains(heir)),

@@ -3,9 +3,9 @@
 //! before a node reconnected do not count here, because its disk may have been replaced.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 use ringmain_wire::peer::Peer;
 
@@ -101,7 +101,7 @@ impl Replicas {
         let Some(replica) = self.local_replicas.get(&id) else { return Vec::new() };
         let Role::Leader(leading) = &replica.role else { return Vec::new() };
         let voters = partition.voters().unwrap_or(&replica.initial);
-        let local_replicas: BTreeSet<ReplicaId> =
+        let local_replicas: SortedSet<ReplicaId> =
             replica.others(voters).into_iter().chain([replica.me]).collect();
         let status = |other: ReplicaId| {
             if other == replica.me {
@@ -143,7 +143,7 @@ impl Replicas {
 
     /// Returns the nodes of the lagging replicas.
     pub fn behind(&self, store: &Store) -> Vec<NodeBehind> {
-        let mut partitions: BTreeMap<NodeId, u64> = BTreeMap::new();
+        let mut partitions: SortedMap<NodeId, u64> = SortedMap::new();
         for (_, node) in self.lagging(store) {
             *partitions.entry(node).or_default() += 1;
         }
@@ -181,7 +181,7 @@ impl Replicas {
     /// Returns each under-replicated partition led here with the nodes whose replicas are lacking. The list is empty if the leader does not
     /// know yet.
     pub fn under_replicated_nodes(&self, store: &Store) -> impl Iterator<Item = (PartitionId, Vec<NodeId>)> {
-        let liveness: BTreeSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
+        let liveness: SortedSet<NodeId> = self.liveness.keys().map(|peer| peer.node).collect();
         self.local_replicas.iter().filter_map(move |(&id, replica)| {
             let partition = store.partition(id)?;
             let Voters(voters) = partition.voters().unwrap_or(&replica.initial);

@@ -3,9 +3,9 @@
 //! to, so it is judged by how their nodes respond for other partitions.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::state::Voters;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 
 use crate::store::Store;
@@ -23,7 +23,7 @@ impl Replicas {
         if !store.is_congested() {
             return;
         }
-        let (mut silent, mut idle) = (BTreeSet::<NodeId>::new(), Vec::<PartitionId>::new());
+        let (mut silent, mut idle) = (SortedSet::<NodeId>::new(), Vec::<PartitionId>::new());
         for (&id, replica) in &self.local_replicas {
             let (Role::Leader(leading), Some(partition)) = (&replica.role, store.partition(id)) else {
                 continue;

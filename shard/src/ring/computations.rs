@@ -107,8 +107,8 @@ impl Drop for Computations {
 #[cfg(test)]
 mod tests {
     use core::time::Duration;
-    use std::collections::BTreeSet;
 
+    use ringmain_wire::collections::SortedSet;
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
     use super::*;
@@ -136,7 +136,7 @@ mod tests {
             let computation = Computation::new(move || number * number);
             computations.start(ComputationToken::Other(number), computation).expect("few are under way");
         }
-        let mut met = BTreeSet::new();
+        let mut met = SortedSet::new();
         for _ in 0..100 {
             let (token, result) = next(&mut computations);
             let ComputationToken::Other(number) = token else { panic!("{token:?} was not asked for") };

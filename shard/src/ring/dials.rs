@@ -1,7 +1,9 @@
 //! Tracks pending outgoing connections: the current address, the remaining ones, and the deadlines.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
+
+use ringmain_wire::collections::SortedMap;
 
 use super::tokens::OperationId;
 use crate::effect::DialToken;
@@ -36,7 +38,7 @@ impl Target {
 /// All pending outgoing connections of a shard.
 #[derive(Debug, Default)]
 pub(super) struct Dials {
-    under_way: BTreeMap<DialToken, Dial>,
+    under_way: SortedMap<DialToken, Dial>,
 }
 
 #[derive(Debug)]

@@ -1,10 +1,10 @@
 //! Tracks the files that the logic has open and translates its file operations into system calls.
 
-use std::collections::BTreeMap;
 use std::ffi::CString;
 use std::os::fd::{AsRawFd, IntoRawFd, OwnedFd, RawFd};
 
 use bytes::{Buf, BytesMut};
+use ringmain_wire::collections::SortedMap;
 
 use super::operations::FileCall;
 use crate::effect::{FileId, FileOperation, OpenMode};
@@ -19,12 +19,12 @@ pub(super) struct Files {
     /// The data directory; all paths are relative to it.
     directory: OwnedFd,
     direct_io: bool,
-    open: BTreeMap<FileId, OwnedFd>,
+    open: SortedMap<FileId, OwnedFd>,
 }
 
 impl Files {
     pub(super) const fn in_directory(directory: OwnedFd, direct_io: bool) -> Self {
-        Self { directory, direct_io, open: BTreeMap::new() }
+        Self { directory, direct_io, open: SortedMap::new() }
     }
 
     /// Translates `operation` into a system call request.

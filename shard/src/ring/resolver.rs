@@ -1,10 +1,11 @@
 //! Resolves host names on separate threads, because a name server may be slow and the event loop must not block.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::Builder;
+
+use ringmain_wire::collections::SortedSet;
 
 use super::doorbell::Doorbell;
 use crate::event::DialError;
@@ -16,7 +17,7 @@ const LOOKUPS_MAX: usize = 16;
 #[derive(Debug)]
 pub(super) struct Resolver {
     doorbell: Doorbell,
-    under_way: BTreeSet<String>,
+    under_way: SortedSet<String>,
     results: Receiver<Resolution>,
     /// Cloned for each lookup thread.
     sender: Sender<Resolution>,
@@ -34,7 +35,7 @@ impl Resolver {
     /// Creates a resolver that rings `doorbell` when a result is ready.
     pub(super) fn ringing(doorbell: Doorbell) -> Self {
         let (sender, results) = channel();
-        Self { doorbell, under_way: BTreeSet::new(), results, sender }
+        Self { doorbell, under_way: SortedSet::new(), results, sender }
     }
 
     /// Starts resolving `host`. [`poll`](Self::poll) returns the result.

@@ -4,9 +4,8 @@
 //! The check runs with every scan for partitions to compact. Due partitions are flushed a few at a time, in addition to the flush cycles
 //! that free log space.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::{PartitionEntry, PartitionLimits, Store};
@@ -17,11 +16,11 @@ const FLUSH_BATCH_MAX: usize = 64;
 
 /// Arrival time of the oldest record of each uncompacted segment started in this run, by base offset.
 #[derive(Debug, Default)]
-pub(super) struct Arrivals(BTreeMap<Offset, TimestampMs>);
+pub(super) struct Arrivals(SortedMap<Offset, TimestampMs>);
 
 /// Partitions with records that are due to be flushed because of their age.
 #[derive(Debug, Default)]
-pub(super) struct AgedPartitions(BTreeSet<PartitionId>);
+pub(super) struct AgedPartitions(SortedSet<PartitionId>);
 
 /// The reference times for computing the age of records.
 #[derive(Clone, Copy, Debug)]

@@ -5,10 +5,10 @@
 //! result intact, and the next startup removes unreferenced files.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wal::names::SegmentName;
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, TimestampMs};
 
 use super::aging::Clock;
@@ -40,7 +40,7 @@ pub(super) struct Compactions {
     began: Option<TimestampMs>,
     under_way: Option<RunningCompaction>,
     /// Partitions with an unreadable segment. They are skipped until the next restart.
-    unreadable: BTreeSet<PartitionId>,
+    unreadable: SortedSet<PartitionId>,
 }
 
 #[derive(Debug)]

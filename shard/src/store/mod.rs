@@ -41,13 +41,14 @@ mod under_way;
 mod upkeep;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use crate::reason::Reason;
 use ringmain_wal::commit::{GroupCommit, GroupCommitConfig, Refused};
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::log_file_name;
 use ringmain_wal::segment::IndexBuilder;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 
 use crate::effect::{Effect, Effects, FileId, FileOperation, StopReason};
@@ -121,7 +122,7 @@ struct Slot(usize);
 struct PartitionEntry {
     partition: Partition,
     /// Fetches to wake when the high watermark moves.
-    watchers: BTreeSet<Ticket>,
+    watchers: SortedSet<Ticket>,
     limits: PartitionLimits,
     /// End of the last batch that is acknowledged only once it is on stable storage.
     synced_upto: Offset,
@@ -132,7 +133,7 @@ struct PartitionEntry {
     /// Whether the partition's directory is known to exist.
     has_directory: bool,
     /// Segments that were started but are not, or no longer, listed in a logged state. Their files may exist.
-    begun: BTreeSet<Offset>,
+    begun: SortedSet<Offset>,
     /// Positions of the batches in the open segment.
     open_index: Option<IndexBuilder>,
     /// Arrival times of the records that await compaction.
@@ -150,12 +151,12 @@ impl PartitionEntry {
         Self {
             has_directory: !partition.segments().extents().is_empty(),
             partition,
-            watchers: BTreeSet::new(),
+            watchers: SortedSet::new(),
             limits: PartitionLimits::default(),
             synced_upto: Offset::ZERO,
             truncated: None,
             flushed_at: None,
-            begun: BTreeSet::new(),
+            begun: SortedSet::new(),
             open_index: None,
             arrivals: Arrivals::default(),
             fully_replicated_upto: Offset::ZERO,
@@ -176,7 +177,7 @@ pub struct Store {
     file_oldest: u32,
     partition_entries: Vec<Option<PartitionEntry>>,
     free: Vec<Slot>,
-    slots: BTreeMap<PartitionId, Slot>,
+    slots: SortedMap<PartitionId, Slot>,
     pending: Pending,
     flushing: FlushState,
     sharing: Sharing,
@@ -208,9 +209,9 @@ pub struct Store {
     stages: StoreStages,
     faults: VecDeque<StorageFault>,
     /// Partitions with batches that cannot be served.
-    damaged: BTreeSet<PartitionId>,
+    damaged: SortedSet<PartitionId>,
     /// Segments with records that could not be served to readers, or were withheld.
-    unserved: BTreeSet<(PartitionId, Offset)>,
+    unserved: SortedSet<(PartitionId, Offset)>,
     ready: bool,
     closing: bool,
     failed: bool,
@@ -230,7 +231,7 @@ impl Store {
             file_oldest: 0,
             partition_entries: Vec::new(),
             free: Vec::new(),
-            slots: BTreeMap::new(),
+            slots: SortedMap::new(),
             pending: Pending::default(),
             flushing: FlushState::new(
                 &config.settle,
@@ -257,8 +258,8 @@ impl Store {
             counters: StoreCounters::default(),
             stages: StoreStages::default(),
             faults: VecDeque::new(),
-            damaged: BTreeSet::new(),
-            unserved: BTreeSet::new(),
+            damaged: SortedSet::new(),
+            unserved: SortedSet::new(),
             ready: false,
             closing: false,
             failed: false,

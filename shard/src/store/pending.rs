@@ -1,8 +1,9 @@
 //! Tracks the entries and requests that wait for commit groups to become durable.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::group::Sequence;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
 
 use crate::replica::position::Position;
@@ -269,7 +270,7 @@ impl Pending {
     }
 
     /// Returns the partitions with entries that are not durable yet.
-    pub(super) fn slots(&self) -> BTreeSet<Slot> {
+    pub(super) fn slots(&self) -> SortedSet<Slot> {
         let entries = self.groups.iter().flat_map(|group| &group.entries);
         entries.filter(|entry| !entry.cut).map(|entry| entry.slot).collect()
     }

@@ -1,6 +1,6 @@
 //! Removes obsolete files, one step at a time, once the log durably records that they are obsolete.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::Sequence;
@@ -8,6 +8,7 @@ use ringmain_wal::names::{
     SegmentName, index_file_name, partition_directory, segment_file_name, spare_file_name, stray_file_name,
 };
 use ringmain_wal::segment::shared::TRAILER_BYTES;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::{Effect, Effects, FileOperation};
@@ -31,7 +32,7 @@ pub(super) struct Removal {
     steps: VecDeque<(Target, Option<FileOperation>)>,
     /// Number of remaining steps per target, plus one for each promised removal. This avoids a scan per lookup when thousands of partitions
     /// are being removed.
-    left: BTreeMap<Target, usize>,
+    left: SortedMap<Target, usize>,
     under_way: Option<(Target, FileOperation)>,
     /// Files that have a spare's name, which is not durable yet.
     becoming_spare: Vec<String>,

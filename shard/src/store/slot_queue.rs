@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::Slot;
 
-/// A first-in, first-out queue that holds each slot at most once. Every batch passes through it, and a `BTreeSet` costs ten times as much.
+/// A first-in, first-out queue that holds each slot at most once. Every batch passes through it, and a `SortedSet` costs ten times as much.
 #[derive(Debug, Default)]
 pub(super) struct SlotQueue {
     order: VecDeque<Slot>,

@@ -3,10 +3,11 @@
 //! One inspection of each kind runs at a time, in the background. Only the removal of the inspected segment waits for it, and cancels it.
 
 use core::time::Duration;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::names::{index_file_name, segment_file_name};
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use super::{Store, resident};
@@ -70,11 +71,11 @@ pub(super) struct Upkeep {
     /// Segments known to lack an index file, in order of discovery.
     unsealed: VecDeque<SegmentName>,
     /// The segments in `unsealed`, as a set for lookups.
-    unsealed_set: BTreeSet<SegmentName>,
+    unsealed_set: SortedSet<SegmentName>,
     under_way: Vec<RunningInspection>,
     scrub: Scrub,
     /// Segments found corrupt and not found sound since.
-    corrupt: BTreeSet<SegmentName>,
+    corrupt: SortedSet<SegmentName>,
     /// After a failed attempt, no inspection starts before this time.
     backoff_until: Option<Mono>,
     /// The next backoff.
@@ -109,10 +110,10 @@ impl Upkeep {
         Self {
             config,
             unsealed: VecDeque::new(),
-            unsealed_set: BTreeSet::new(),
+            unsealed_set: SortedSet::new(),
             under_way: Vec::new(),
             scrub: Scrub::default(),
-            corrupt: BTreeSet::new(),
+            corrupt: SortedSet::new(),
             backoff_until: None,
             rest: BACKOFF,
             lacked_disk_space: false,

@@ -1,6 +1,6 @@
 //! Limits the accepted connections whose handshake is incomplete. Their peers are unauthenticated, so they share one fixed budget.
 
-use std::collections::BTreeSet;
+use ringmain_wire::collections::SortedSet;
 
 use crate::event::ConnectionId;
 use crate::time::Mono;
@@ -13,8 +13,8 @@ pub(super) const BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Pending connections, ordered by deadline so that the oldest comes first.
 #[derive(Debug, Default)]
 pub(super) struct PendingSet {
-    silent: BTreeSet<(Mono, ConnectionId)>,
-    active: BTreeSet<(Mono, ConnectionId)>,
+    silent: SortedSet<(Mono, ConnectionId)>,
+    active: SortedSet<(Mono, ConnectionId)>,
     bytes: usize,
 }
 

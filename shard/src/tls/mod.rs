@@ -28,10 +28,10 @@ mod translating;
 use core::fmt;
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use rustls::{ClientConfig, Error, ServerConfig};
 
 use crate::computation::ComputationToken;
@@ -121,11 +121,11 @@ pub struct TlsHost<H: Host> {
     table: Table<Entry>,
     arrivals: PendingHandshakes,
     /// Outgoing connections that the host has requested and that are not established yet.
-    dials: BTreeMap<DialToken, Dial>,
+    dials: SortedMap<DialToken, Dial>,
     /// Addresses of nodes that have used TLS. Breaking a later handshake cannot downgrade connections to them to plaintext.
-    tls_peers: BTreeSet<String>,
+    tls_peers: SortedSet<String>,
     /// Deadlines at which stalled connections are closed.
-    due: BTreeSet<(Mono, ConnectionId)>,
+    due: SortedSet<(Mono, ConnectionId)>,
     /// Connections on which the host has requested data that is already buffered.
     ready: Vec<ConnectionId>,
     pace: EncryptionThrottle,
@@ -175,9 +175,9 @@ impl<H: Host> TlsHost<H> {
             config,
             table: Table::default(),
             arrivals: PendingHandshakes::default(),
-            dials: BTreeMap::new(),
-            tls_peers: BTreeSet::new(),
-            due: BTreeSet::new(),
+            dials: SortedMap::new(),
+            tls_peers: SortedSet::new(),
+            due: SortedSet::new(),
             ready: Vec::new(),
             pace: EncryptionThrottle::default(),
             failures: Failures::default(),

@@ -1,10 +1,11 @@
 //! The coordinator of the groups in one partition of `__consumer_offsets`.
 
 use core::ops::Bound;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use ringmain_metadata::coordinator_settings::GroupSettings;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::commits::Commit;
@@ -44,10 +45,10 @@ pub struct Coordinator {
     pub(super) sweep: Sweep,
     pub(super) topic_changes: Vec<PendingChange>,
     /// Offsets whose value in the log may differ from the one in memory.
-    pub(super) uncertain_keys: BTreeSet<GroupOffsetKey>,
+    pub(super) uncertain_keys: SortedSet<GroupOffsetKey>,
     pub(super) pending: Pending,
     /// Groups whose leader may not notice when a topic gains partitions.
-    may_miss_growth: BTreeSet<Name>,
+    may_miss_growth: SortedSet<Name>,
     pub(super) ids: MemberIds,
     pub(super) shares: ShareGroups,
     /// The log of topic changes.
@@ -80,9 +81,9 @@ impl Coordinator {
             out,
             sweep: Sweep::default(),
             topic_changes: Vec::new(),
-            uncertain_keys: BTreeSet::new(),
+            uncertain_keys: SortedSet::new(),
             pending: Pending::default(),
-            may_miss_growth: BTreeSet::new(),
+            may_miss_growth: SortedSet::new(),
             ids: MemberIds::new(seed),
             shares: ShareGroups::default(),
             topic_log: TopicLog::default(),
@@ -423,7 +424,7 @@ impl Coordinator {
         };
         let name = Name::from(delete.group);
         let in_flight = self.out.journal.unapplied_of(&name).filter_map(Record::group_offset_key);
-        let in_flight: BTreeSet<GroupOffsetKey> = in_flight.chain(self.pending.of(&name).cloned()).collect();
+        let in_flight: SortedSet<GroupOffsetKey> = in_flight.chain(self.pending.of(&name).cloned()).collect();
         let mut records = Vec::new();
         let results = delete.partitions.into_iter().map(|(topic, partition)| {
             if is_read(&topic) {
@@ -462,7 +463,7 @@ impl Coordinator {
     }
 
     /// Returns the partitions for which a group has committed, in-flight or transactional offsets.
-    pub(super) fn partitions(&self, name: &Name) -> BTreeSet<(String, PartitionIndex)> {
+    pub(super) fn partitions(&self, name: &Name) -> SortedSet<(String, PartitionIndex)> {
         let held = self.groups.get(name).into_iter().flat_map(|group| group.offsets.iter());
         let held = held.map(|(topic, partition, _)| (topic.to_owned(), partition));
         let in_flight = self.out.journal.unapplied_of(name).filter_map(Record::group_offset_key);

@@ -1,8 +1,7 @@
 //! The complete state of one group, whichever protocol its members use.
 
-use std::collections::BTreeSet;
-
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use super::consumer::{ConsumerGroup, end_of_group};
@@ -68,7 +67,7 @@ impl Group {
     }
 
     /// Returns the topics that the members subscribe to, or `None` if any member's subscription is unknown.
-    pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
+    pub(super) fn topics(&self) -> Option<SortedSet<&str>> {
         match &self.consumers {
             Some(consumers) => consumers.topics(),
             None => self.membership.topics(),

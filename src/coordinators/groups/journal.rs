@@ -3,11 +3,12 @@
 //! Records accumulate until they are handed to the log as a batch. Whatever the results and the order in which they arrive, records take
 //! effect in log order.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 pub use ringmain_metadata::offsets_topic::BATCH_BYTES_MAX;
 use ringmain_wire::batch::{BatchBuilder, Codec, CoordinatorPosition, Marker, NO_PRODUCER_SEQUENCE};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
 
 use super::record::{Record, TOPIC_ID_HEADER};
@@ -50,7 +51,7 @@ pub(super) enum AppendAction {
     Fetch(Ticket, FetchOffsets, Vec<String>),
     /// Hand out a generation's assignments. The leader's id distinguishes the generation from one with the same number in an earlier group
     /// of the same name.
-    Assign { group: Name, generation: (i32, Option<Name>), assignments: BTreeMap<Name, Bytes> },
+    Assign { group: Name, generation: (i32, Option<Name>), assignments: SortedMap<Name, Bytes> },
     /// Let a static member continue under a new id.
     Replace { group: Name, replaced: Replaced },
     /// Respond to a consumer protocol heartbeat. Succeeds only if all appends that were in flight have been stored.
@@ -158,7 +159,7 @@ pub(super) struct Journal {
     /// The oldest append has been applied only in part.
     is_partly_applied: bool,
     /// The number of queued or in-flight records of each group.
-    pending_by_group: BTreeMap<Name, usize>,
+    pending_by_group: SortedMap<Name, usize>,
     next: u64,
     failure_count: FailureCount,
 }

@@ -1,9 +1,8 @@
 //! Rebuilds a coordinator's groups from its partition of `__consumer_offsets`.
 
-use std::collections::BTreeMap;
-
 use ringmain_shard::time::Now;
 use ringmain_wire::batch::{BatchError, Codec, Marker, RecordReader};
+use ringmain_wire::collections::SortedMap;
 
 use super::consumer::ConsumerRecords;
 use super::group::Group;
@@ -26,7 +25,7 @@ pub struct Passed {
 /// The groups built from the records read so far.
 #[derive(Debug, Default)]
 pub struct Loading {
-    groups: BTreeMap<Name, LoadedGroup>,
+    groups: SortedMap<Name, LoadedGroup>,
     pending: Pending,
     shares: ShareGroups,
     passed: Passed,

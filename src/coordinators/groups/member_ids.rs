@@ -44,6 +44,8 @@ const fn mix(state: u64) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use ringmain_wire::collections::SortedSet;
+
     use super::*;
 
     #[test]
@@ -63,7 +65,7 @@ mod tests {
             (0..50).map(move |_| ids.make("app"))
         });
         let ids: Vec<_> = ids.collect();
-        let different: std::collections::BTreeSet<_> = ids.iter().collect();
+        let different: SortedSet<_> = ids.iter().collect();
         assert_eq!(different.len(), ids.len());
     }
 }

@@ -1,7 +1,8 @@
 //! The offsets that a group has committed.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use ringmain_wire::collections::{Entry, SortedMap};
 
 use ringmain_wire::ids::{PartitionIndex, TimestampMs, TopicId};
 
@@ -13,7 +14,7 @@ const OFFSET_BYTES: usize = 96;
 /// Committed offsets by topic and partition. Contains only what is durable in the log.
 #[derive(Debug, Default)]
 pub struct Offsets {
-    topics: BTreeMap<String, BTreeMap<PartitionIndex, Committed>>,
+    topics: SortedMap<String, SortedMap<PartitionIndex, Committed>>,
     bytes: usize,
 }
 
@@ -33,7 +34,7 @@ impl Offsets {
 
     /// Returns the number of offsets for one topic.
     pub(super) fn count_of(&self, topic: &str) -> usize {
-        self.topics.get(topic).map_or(0, BTreeMap::len)
+        self.topics.get(topic).map_or(0, SortedMap::len)
     }
 
     /// Returns an upper bound on the number of offsets.
@@ -79,7 +80,7 @@ impl Offsets {
         match self.topics.entry(topic) {
             Entry::Vacant(entry) => {
                 let topic = entry.key().clone();
-                entry.insert(BTreeMap::from([(partition, committed)]));
+                entry.insert(SortedMap::from([(partition, committed)]));
                 Some(topic)
             }
             Entry::Occupied(mut entry) => {
@@ -105,7 +106,7 @@ impl Offsets {
                 topics.iter().map(|(topic, partitions)| self.fetch_topic(topic, partitions)).collect()
             }
             None => {
-                let all = |(topic, partitions): (&String, &BTreeMap<PartitionIndex, Committed>)| {
+                let all = |(topic, partitions): (&String, &SortedMap<PartitionIndex, Committed>)| {
                     let partitions =
                         partitions.iter().map(|(&partition, committed)| (partition, Some(committed.clone())));
                     TopicOffsets {

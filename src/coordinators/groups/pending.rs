@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::time::Now;
 use ringmain_wire::batch::{CoordinatorPosition, Marker};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionIndex, ProducerId};
 
 use super::coordinator::Coordinator;
@@ -18,14 +19,14 @@ use super::{Committed, Enrolment, Name, TopicOffsets};
 #[derive(Debug, Default)]
 pub(super) struct Pending {
     /// The pending values of each offset, in log order.
-    by_key: BTreeMap<GroupOffsetKey, Vec<(ProducerId, Committed)>>,
-    producers: BTreeMap<ProducerId, ProducerOffsets>,
+    by_key: SortedMap<GroupOffsetKey, Vec<(ProducerId, Committed)>>,
+    producers: SortedMap<ProducerId, ProducerOffsets>,
     bytes: usize,
 }
 
 #[derive(Debug, Default)]
 struct ProducerOffsets {
-    by_key: BTreeSet<GroupOffsetKey>,
+    by_key: SortedSet<GroupOffsetKey>,
     bytes: usize,
     /// The position at which the transaction coordinator added these offsets to the transaction. Unknown for offsets from before this
     /// coordinator started.

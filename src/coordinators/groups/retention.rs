@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{TimestampMs, TopicId};
 
 use super::coordinator::Coordinator;
@@ -101,7 +102,7 @@ impl Coordinator {
         };
         let requested =
             requested.iter().flat_map(|(topic, partitions)| partitions.iter().map(move |&it| (topic, it)));
-        let mut used: BTreeMap<GroupOffsetKey, Committed> = BTreeMap::new();
+        let mut used: SortedMap<GroupOffsetKey, Committed> = SortedMap::new();
         for (topic, partition) in requested {
             let committed = group.offsets.get(topic, partition).filter(|held| is_old(held));
             if let Some(committed) = committed

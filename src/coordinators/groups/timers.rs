@@ -1,8 +1,7 @@
 //! The timers of a coordinator.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::Name;
 
@@ -53,8 +52,8 @@ pub(super) enum Timer {
 /// The active timers, each with one deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
-    deadlines: BTreeMap<Timer, Mono>,
-    queue: BTreeSet<(Mono, Timer)>,
+    deadlines: SortedMap<Timer, Mono>,
+    queue: SortedSet<(Mono, Timer)>,
 }
 
 impl Timers {

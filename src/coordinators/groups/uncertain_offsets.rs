@@ -5,9 +5,9 @@
 //! reported value is logged again after the uncertain one.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionIndex;
 
 use super::Name;
@@ -32,7 +32,7 @@ impl Coordinator {
     /// Logs the reported value of every offset that is marked as uncertain.
     pub(super) fn rewrite_uncertain_offsets(&mut self, now: Now) {
         let in_flight = self.out.journal.unsettled().filter_map(Record::group_offset_key);
-        let in_flight: BTreeSet<GroupOffsetKey> = in_flight.collect();
+        let in_flight: SortedSet<GroupOffsetKey> = in_flight.collect();
         for key in core::mem::take(&mut self.uncertain_keys) {
             if in_flight.contains(&key) || self.pending.has(&key) {
                 // The record would follow the newer, unfinished commit and undo it.

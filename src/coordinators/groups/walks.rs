@@ -4,10 +4,11 @@
 //! the outstanding changes are applied to that group.
 
 use core::ops::{Bound, Range};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs, TopicId};
 
 use super::coordinator::Coordinator;
@@ -54,7 +55,7 @@ pub(super) enum TopicEvent {
 
 /// The groups that have offsets for a topic, by topic name.
 #[derive(Debug, Default)]
-pub(super) struct GroupsByTopic(BTreeMap<String, BTreeSet<Name>>);
+pub(super) struct GroupsByTopic(SortedMap<String, SortedSet<Name>>);
 
 impl GroupsByTopic {
     /// Records whether `group` has any offsets for `topic`.
@@ -74,7 +75,7 @@ impl GroupsByTopic {
 }
 
 /// The in-flight offsets of one topic, by group.
-type InFlightOffsets<'a> = BTreeMap<&'a Name, BTreeMap<PartitionIndex, &'a Committed>>;
+type InFlightOffsets<'a> = SortedMap<&'a Name, SortedMap<PartitionIndex, &'a Committed>>;
 
 impl Coordinator {
     /// Starts applying an event to the groups, one after another.
@@ -143,7 +144,12 @@ impl Coordinator {
         // A group may have only offsets that are pending in a transaction.
         let waiting = self.pending.last().map(|((name, ..), _)| name).filter(|name| last < Some(*name));
         let held = self.groups.range::<Name, _>(behind).take(GROUPS_PER_CHUNK).map(|(name, _)| name);
-        held.chain(waiting).collect::<BTreeSet<&Name>>().into_iter().take(GROUPS_PER_CHUNK).cloned().collect()
+        held.chain(waiting)
+            .collect::<SortedSet<&Name>>()
+            .into_iter()
+            .take(GROUPS_PER_CHUNK)
+            .cloned()
+            .collect()
     }
 
     /// Logs the records that result from an event for these groups.
@@ -176,7 +182,7 @@ impl Coordinator {
                         let is_gone = id.map_or(committed.at <= *at, |id| ids.contains(&id));
                         is_gone.then_some((topic.as_str(), id, *at))
                     });
-                    let deleted: BTreeSet<(&str, Option<TopicId>, TimestampMs)> = deleted.collect();
+                    let deleted: SortedSet<(&str, Option<TopicId>, TimestampMs)> = deleted.collect();
                     for (topic, id, at) in deleted {
                         let records = self.topic_tombstones(core::slice::from_ref(group), topic, id, at);
                         let pending = PendingChange::deleted(topic, id, Some(at), at);
@@ -203,7 +209,7 @@ impl Coordinator {
                             existing.is_none() || committed.topic_id.is_some_and(|id| existing != Some(id));
                         is_gone.then_some((topic, committed.topic_id))
                     });
-                    let gone: BTreeSet<(&str, Option<TopicId>)> = gone.collect();
+                    let gone: SortedSet<(&str, Option<TopicId>)> = gone.collect();
                     for (topic, id) in gone {
                         // Offsets without a topic id are deleted if no topic has that name, regardless of their commit time.
                         let at = TimestampMs(if id.is_some() { i64::MIN } else { i64::MAX });
@@ -257,7 +263,7 @@ impl Coordinator {
                 let held = |partition| Some((partition, group.offsets.get(topic, partition)?));
                 group.offsets.of_topic(topic).filter_map(held)
             });
-            let mut committed: BTreeMap<PartitionIndex, &Committed> = held.collect();
+            let mut committed: SortedMap<PartitionIndex, &Committed> = held.collect();
             committed.extend(in_flight_offsets.remove(name).unwrap_or_default());
             let gone = committed.into_iter().filter(|(_, committed)| committed.belongs_to(id, upto));
             gone.map(|(partition, _)| Record::forget(name, topic, partition)).collect()

@@ -1,9 +1,9 @@
 //! The work that a coordinator does incrementally, so that the shard can serve other clients in between.
 
 use core::ops::Bound;
-use std::collections::BTreeSet;
 
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedSet;
 
 use super::consumer::{Heard, Next};
 use super::coordinator::Coordinator;
@@ -17,7 +17,7 @@ const EXPIRY_STEPS: usize = 1_000;
 /// Groups with pending work, which are served round-robin.
 #[derive(Debug, Default)]
 pub(super) struct Busy {
-    groups: BTreeSet<Name>,
+    groups: SortedSet<Name>,
     last: Option<Name>,
 }
 

@@ -4,11 +4,12 @@
 //! change may still be in the log, so it is rewritten until it is confirmed, and nothing else is decided before then.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchError, Codec, CoordinatorPosition, Marker, RecordReader};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::transactions::{TransactionDescription, TransactionErrorCode as Code};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
@@ -62,15 +63,15 @@ pub struct Delivery {
 #[derive(Debug)]
 pub struct Coordinator {
     epoch: LeaderEpoch,
-    ids: BTreeMap<Name, Entry>,
+    ids: SortedMap<Name, Entry>,
     bytes: usize,
     /// The ids that may have work to do now.
-    dirty_ids: BTreeSet<Name>,
+    dirty_ids: SortedSet<Name>,
     /// The deadlines of the other ids.
-    timers: BTreeSet<(Mono, Name)>,
+    timers: SortedSet<(Mono, Name)>,
     /// The records for the next batch, with the ids that they change.
     gathering: Option<(BatchBuilder, Vec<(Name, u32)>)>,
-    in_flight: BTreeMap<u64, Vec<(Name, u32)>>,
+    in_flight: SortedMap<u64, Vec<(Name, u32)>>,
     appended: u64,
     deliveries: VecDeque<Delivery>,
     responses: VecDeque<(Ticket, Answer)>,
@@ -85,9 +86,9 @@ struct Entry {
     is_being_written: bool,
     queued_requests: VecDeque<QueuedRequest>,
     /// The partitions that are not known to have their markers.
-    unmarked: BTreeSet<PartitionId>,
+    unmarked: SortedSet<PartitionId>,
     /// The unmarked partitions that have no marker in flight.
-    unsent: BTreeSet<PartitionId>,
+    unsent: SortedSet<PartitionId>,
     /// When the logged state took effect, as far as this coordinator knows.
     since: Mono,
     /// The earliest time for the next retry of an append or marker, and the last backoff.
@@ -212,12 +213,12 @@ impl Coordinator {
     pub fn new(epoch: LeaderEpoch) -> Self {
         Self {
             epoch,
-            ids: BTreeMap::new(),
+            ids: SortedMap::new(),
             bytes: 0,
-            dirty_ids: BTreeSet::new(),
-            timers: BTreeSet::new(),
+            dirty_ids: SortedSet::new(),
+            timers: SortedSet::new(),
             gathering: None,
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             appended: 0,
             deliveries: VecDeque::new(),
             responses: VecDeque::new(),

@@ -5,6 +5,7 @@
 
 use bytes::{Buf, BufMut};
 use ringmain_wire::batch::{BatchBuilder, Record};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionIndex, ProducerEpoch, ProducerId, TimestampMs, TopicId};
 use ringmain_wire::native::transactions::Incarnation;
 
@@ -96,7 +97,7 @@ fn take_incarnation(bytes: &mut &[u8]) -> Option<Incarnation> {
 
 /// Finds the transactions that are committed but may lack markers, by replaying the log.
 #[derive(Debug, Default)]
-pub struct PendingCommits(std::collections::BTreeMap<Name, ProducerId>);
+pub struct PendingCommits(SortedMap<Name, ProducerId>);
 
 impl PendingCommits {
     /// Applies the next record.

@@ -1,7 +1,6 @@
 //! The state transitions of a transactional id that has no change in progress: Kafka's rules, for both of its transaction protocols.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, TimestampMs};
 use ringmain_wire::native::transactions::{
     AbortTarget, Incarnation, TransactionErrorCode as Code, TransactionTopic,
@@ -139,7 +138,7 @@ fn init(
         before: held,
         timeout_ms,
         state: State::Empty,
-        topics: BTreeMap::new(),
+        topics: SortedMap::new(),
         started: TimestampMs(-1),
         updated: now,
     };

@@ -1,7 +1,6 @@
 //! The state of a transactional id: its holder and the status of its last transaction.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionDescription, TransactionTopic};
 
@@ -64,7 +63,7 @@ pub(super) struct Transaction {
     pub(super) timeout_ms: u32,
     pub(super) state: State,
     /// The transaction's topics, each with its name and partitions.
-    pub(super) topics: BTreeMap<TopicId, (String, BTreeSet<PartitionIndex>)>,
+    pub(super) topics: SortedMap<TopicId, (String, SortedSet<PartitionIndex>)>,
     /// When the transaction got its first partition; -1 if it has had none.
     pub(super) started: TimestampMs,
     pub(super) updated: TimestampMs,
@@ -91,7 +90,7 @@ impl Transaction {
 
     pub(super) fn add(&mut self, topics: &[TransactionTopic]) {
         for TransactionTopic { name, id, partitions } in topics {
-            let (_, held) = self.topics.entry(*id).or_insert_with(|| (name.clone(), BTreeSet::new()));
+            let (_, held) = self.topics.entry(*id).or_insert_with(|| (name.clone(), SortedSet::new()));
             held.extend(partitions);
         }
     }
@@ -108,9 +107,9 @@ impl Transaction {
         &self,
         id: &str,
         now: TimestampMs,
-        unmarked: &BTreeSet<PartitionId>,
+        unmarked: &SortedSet<PartitionId>,
     ) -> TransactionDescription {
-        let topic = |(&id, (name, indexes)): (&TopicId, &(String, BTreeSet<PartitionIndex>))| {
+        let topic = |(&id, (name, indexes)): (&TopicId, &(String, SortedSet<PartitionIndex>))| {
             let is_left = |index: &PartitionIndex| {
                 !self.state.is_ending() || unmarked.contains(&PartitionId::new(id, *index))
             };

@@ -1,8 +1,7 @@
 //! Applies decided changes to the layout. A change that is no longer valid when it is applied is ignored, identically on every node.
 
-use std::collections::BTreeSet;
-
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::layout::Recovery;
 
@@ -191,7 +190,7 @@ impl Catalog {
 
     /// Updates the replication factor of the topics of these partitions. As in Kafka, it is that of the first partition.
     fn update_replication_factors(&mut self, affected: &[PartitionId]) {
-        let topics: BTreeSet<TopicId> = affected.iter().map(|id| id.topic).collect();
+        let topics: SortedSet<TopicId> = affected.iter().map(|id| id.topic).collect();
         for id in topics {
             let Some(topic) = self.topics.get_mut(&id) else { continue };
             let copies = |index| topic.places.settled(PartitionIndex(index)).len();

@@ -4,8 +4,7 @@
 //! would compute a different placement, so that record requires every member to read level 6. A node that is down cannot report its level,
 //! so a second record stores the last known protocol version of each member. Older releases skip that one.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 use crate::catalog::Catalog;
@@ -14,7 +13,7 @@ use crate::catalog::Catalog;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Availability {
     pub(crate) unavailable: Vec<NodeId>,
-    pub(crate) protocols: BTreeMap<NodeId, u16>,
+    pub(crate) protocols: SortedMap<NodeId, u16>,
 }
 
 impl Availability {

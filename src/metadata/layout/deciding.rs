@@ -1,8 +1,7 @@
 //! The controller's decisions on requests to change the layout.
 
-use std::collections::BTreeSet;
-
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::plural::counted;
 
@@ -57,7 +56,7 @@ impl MoveError {
 /// Checks that a partition can be moved to these nodes.
 pub fn check_move(catalog: &Catalog, id: PartitionId, nodes: &[NodeId]) -> Result<(), MoveError> {
     let topic = catalog.topic_of(id).ok_or(MoveError::Unknown)?;
-    let (copies, mut named) = (topic.copies(id.index), BTreeSet::new());
+    let (copies, mut named) = (topic.copies(id.index), SortedSet::new());
     for &node in nodes {
         if !named.insert(node) {
             return Err(MoveError::Twice(node));

@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::replica::moves::VoterChangePolicy;
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, TimestampMs};
 use ringmain_wire::native::layout::Recovery;
 pub use ringmain_wire::peer::Site;
@@ -44,8 +45,8 @@ use super::level::Level;
 pub struct Layout {
     /// Incremented on every change.
     edition: u64,
-    sites: BTreeMap<NodeId, Site>,
-    joined: BTreeMap<NodeId, TimestampMs>,
+    sites: SortedMap<NodeId, Site>,
+    joined: SortedMap<NodeId, TimestampMs>,
     leaving: BTreeSet<NodeId>,
     /// The nodes that have left, with their disk ids.
     former: BTreeMap<NodeId, u64>,
@@ -55,7 +56,7 @@ pub struct Layout {
     /// The throttle rate for moves in bytes per second. Cleared once no moves remain.
     throttle: Option<u64>,
     /// The throttle rates set by Kafka's tools, per node or cluster-wide. They stay until they are removed.
-    rates: BTreeMap<(Option<NodeId>, Rate), u64>,
+    rates: SortedMap<(Option<NodeId>, Rate), u64>,
     /// The number of partitions placed so far, so that each topic continues the rotation where the previous one ended.
     placed: u64,
     recoveries: Vec<Recovery>,

@@ -1,9 +1,8 @@
 //! The placement of one topic's partitions: their initial nodes, and the current nodes of those that have moved since.
 
-use std::collections::BTreeMap;
-
 use ringmain_shard::replica::moves::VoterChangePolicy;
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionIndex};
 
 use super::Step;
@@ -13,7 +12,7 @@ use super::Step;
 pub struct Places {
     /// The initial placements, each with the first partition index it applies to. Empty on a node that has never had a peer.
     first: Vec<(u32, ReplicaLists)>,
-    moved: BTreeMap<PartitionIndex, Placed>,
+    moved: SortedMap<PartitionIndex, Placed>,
 }
 
 /// Replica lists that are assigned to partitions round-robin.

@@ -1,7 +1,6 @@
 //! Plans automatic moves: away from nodes that are being decommissioned, and to add replicas to topics that had too few for lack of nodes.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 
 use super::Move;
@@ -14,8 +13,8 @@ const REPLICAS_WANTED: usize = REPLICATION_FACTOR_DEFAULT as usize;
 /// The number of replicas and leaderships per node, including planned ones.
 #[derive(Debug, Default)]
 struct Counts {
-    copies: BTreeMap<NodeId, usize>,
-    leaderships: BTreeMap<NodeId, usize>,
+    copies: SortedMap<NodeId, usize>,
+    leaderships: SortedMap<NodeId, usize>,
 }
 
 impl Counts {
@@ -52,7 +51,7 @@ pub fn unplanned(catalog: &Catalog) -> impl Iterator<Item = (PartitionId, usize)
 
 /// Plans at most `moves_max` new moves, only to nodes that are available.
 pub fn plan(catalog: &Catalog, is_there: impl Fn(NodeId) -> bool, moves_max: usize) -> Vec<Move> {
-    let unplanned: BTreeMap<PartitionId, usize> = unplanned(catalog).collect();
+    let unplanned: SortedMap<PartitionId, usize> = unplanned(catalog).collect();
     if unplanned.is_empty() {
         return Vec::new();
     }
@@ -96,7 +95,7 @@ fn choose(
     let stays = |node: &NodeId| staying.iter().copied().find(|(other, _)| other == node);
     let mut chosen: Vec<NodeRack<'_>> = before.iter().filter_map(stays).collect();
     let keeps_leader = chosen.first().map(|(node, _)| node) == before.first() && wanted == before.len();
-    let count = |counts: &BTreeMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
+    let count = |counts: &SortedMap<NodeId, usize>, node| counts.get(&node).copied().unwrap_or(0);
     while chosen.len() < wanted {
         let others = free.iter().copied().filter(|other| !chosen.contains(other));
         let best = others.min_by_key(|&other| (sharing(other, &chosen), count(&counts.copies, other.0)))?;

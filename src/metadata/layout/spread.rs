@@ -3,8 +3,7 @@
 //! Every node independently computes the placement of a new topic and the voters of the metadata log, and recomputes them at each start. So
 //! `rows` and `voters` are part of the metadata log's format, and their results must never change.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::NodeId;
 
 /// A node and its rack. A node without a rack counts as a rack of its own.
@@ -48,7 +47,7 @@ pub(super) fn rows(
     avoided: Avoided<'_>,
 ) -> Vec<Vec<NodeId>> {
     // Order by the first node of each rack, then the second, and so on, so that neighbours are in different racks.
-    let mut counted: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut counted: SortedMap<&str, usize> = SortedMap::new();
     let mut rank = |rack| {
         let count = counted.entry(rack).or_default();
         *count += 1;

@@ -3,13 +3,12 @@
 //! Nodes report their setting to each other when they connect, and the controller [records](ringmain_metadata::auth) it, so that it also
 //! counts while its node is down. Only `--auth-bypass` exempts a node, and every node's health reports that.
 
-use std::collections::BTreeMap;
-
 use ringmain_access::login::{Demand, Logins};
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::level::Level;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{AuthMode, SAFEGUARDS_VERSION};
@@ -23,7 +22,7 @@ use crate::host::mail::Mail;
 
 /// On shard 0: what each other node has last reported.
 #[derive(Debug, Default)]
-pub(super) struct PeerModes(BTreeMap<NodeId, AuthMode>);
+pub(super) struct PeerModes(SortedMap<NodeId, AuthMode>);
 
 const fn auth_mode_of(mode: AuthMode) -> Demand {
     Demand::of_number(mode.demand)

@@ -1,11 +1,10 @@
 //! Lets clients find partitions that another node leads: nodes exchange their client addresses, and leaders announce themselves to the
 //! nodes without a replica.
 
-use std::collections::BTreeMap;
-
 use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::event::Listener;
 use ringmain_shard::replica::LeaderChange;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::leaders::NodeEndpoints;
@@ -24,9 +23,9 @@ const LEADERSHIPS_PER_FRAME_MAX: usize = 16_384;
 #[derive(Debug, Default)]
 pub(super) struct Announcements {
     /// Their Kafka addresses, by listener.
-    kafka: BTreeMap<(NodeId, Listener), (String, u16)>,
+    kafka: SortedMap<(NodeId, Listener), (String, u16)>,
     /// Their native addresses.
-    native: BTreeMap<NodeId, ShardPorts>,
+    native: SortedMap<NodeId, ShardPorts>,
     /// The host advertised to native clients for this node; if empty, the one at which other nodes reach it.
     native_host: String,
     /// Leader changes that the other shards of this node have not been notified of.
@@ -82,7 +81,7 @@ impl ShardHost {
         let Some(links) = &self.state.links else { return Vec::new() };
         // The announcements of disconnected nodes may be stale.
         let others = links.status().filter(|status| status.connected > 0).map(|status| status.node);
-        let mut sharing: BTreeMap<_, Vec<NodeId>> = BTreeMap::new();
+        let mut sharing: SortedMap<_, Vec<NodeId>> = SortedMap::new();
         for node in others.chain([self.state.identity.node]) {
             let Some((host, port)) = self.advertised_kafka_address(node) else { continue };
             // Loopback addresses differ per host. Nodes that are reached over loopback are on this host.

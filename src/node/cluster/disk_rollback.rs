@@ -12,12 +12,12 @@
 
 use core::cmp::Ordering;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_peer::{Introduction, Kind, Links, Loss, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
 use ringmain_wal::checkpoint::LogExtent;
 use ringmain_wal::group::Generation;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{DISK_PROGRESS_VERSION, DiskProgress};
@@ -54,9 +54,9 @@ pub(crate) struct RollbackDetector {
     start: u64,
     shard: ShardId,
     pub(crate) history: StartHistory,
-    heard: BTreeSet<NodeId>,
+    heard: SortedSet<NodeId>,
     /// Unreachable nodes.
-    away: BTreeSet<NodeId>,
+    away: SortedSet<NodeId>,
     begun: Option<Mono>,
     has_started: bool,
     pub(super) is_set_back: bool,
@@ -72,8 +72,8 @@ impl RollbackDetector {
             start,
             shard: this.shard,
             history: StartHistory::default(),
-            heard: BTreeSet::new(),
-            away: BTreeSet::new(),
+            heard: SortedSet::new(),
+            away: SortedSet::new(),
             begun: None,
             has_started: false,
             is_set_back: false,
@@ -137,7 +137,7 @@ impl RollbackDetector {
 /// On shard 0: what this node remembers about the disks of other nodes.
 #[derive(Debug, Default)]
 pub(super) struct PeerDisks {
-    disks: BTreeMap<NodeId, DiskProgress>,
+    disks: SortedMap<NodeId, DiskProgress>,
 }
 
 impl PeerDisks {

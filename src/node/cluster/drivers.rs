@@ -1,8 +1,7 @@
 //! Exchanges each node's IO driver between nodes, so that it can be reported to operators.
 
-use std::collections::BTreeMap;
-
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::cluster::{DriversResponse, NodeDriver};
 use ringmain_wire::native::frame;
@@ -15,7 +14,7 @@ use crate::host::components::ShardState;
 #[derive(Debug, Default)]
 pub(crate) struct Drivers {
     here: RunsOn,
-    others: BTreeMap<NodeId, RunsOn>,
+    others: SortedMap<NodeId, RunsOn>,
 }
 
 impl Drivers {
@@ -29,7 +28,7 @@ impl ShardHost {
     /// Sets the driver that this shard reports.
     #[doc(hidden)]
     pub fn set_driver(&mut self, runs_on: RunsOn) {
-        self.state.drivers = Drivers { here: runs_on, others: BTreeMap::new() };
+        self.state.drivers = Drivers { here: runs_on, others: SortedMap::new() };
     }
 }
 

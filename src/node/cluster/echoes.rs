@@ -2,11 +2,11 @@
 //! vain. Each node that owes a response is therefore also sent a minimal request, and its requests are abandoned if it responds to nothing.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_peer::{Kind, Peer, QUEUE_BYTES_MAX, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::peer::AskReplicas;
 
@@ -25,7 +25,7 @@ const NO_TOPIC: TopicId = TopicId([0xff; 16]);
 pub(super) struct Echoes {
     checked_at: Mono,
     /// When each peer was sent the echo request since which it has not responded.
-    sent_at: BTreeMap<Peer, Mono>,
+    sent_at: SortedMap<Peer, Mono>,
 }
 
 impl Echoes {
@@ -39,7 +39,7 @@ impl Echoes {
     }
 
     /// Returns the peers among `owing` that have not responded to an echo request in time.
-    fn find_unresponsive(&mut self, now: Mono, owing: &BTreeSet<Peer>) -> BTreeSet<Peer> {
+    fn find_unresponsive(&mut self, now: Mono, owing: &SortedSet<Peer>) -> SortedSet<Peer> {
         if now.since(self.checked_at) > 2 * POLL_INTERVAL {
             // This shard was paused, so responses may be waiting unread.
             self.sent_at.values_mut().for_each(|since| *since = now);
@@ -58,7 +58,7 @@ impl ShardHost {
             return;
         };
         cluster.forwarded.note_controller(now, cluster.leaders.of(PartitionId::METADATA).is_some());
-        let owing: BTreeSet<Peer> = cluster.remote.peers().collect();
+        let owing: SortedSet<Peer> = cluster.remote.peers().collect();
         let unresponsive = cluster.echoes.find_unresponsive(now, &owing);
         for &peer in owing.difference(&unresponsive) {
             // Behind a long queue, the echo request would itself be late.
@@ -89,8 +89,8 @@ mod tests {
     /// Checks the peer at each of `looks`, in milliseconds after the request, and returns the times at which it counts as unresponsive.
     fn deaf_at(looks: &[u64], responded_at: Option<u64>) -> Vec<u64> {
         let at = |millis| Mono(1_000_000_000) + Duration::from_millis(millis);
-        let owing = BTreeSet::from([PEER]);
-        let mut echoes = Echoes { checked_at: at(0), sent_at: BTreeMap::from([(PEER, at(0))]) };
+        let owing = SortedSet::from([PEER]);
+        let mut echoes = Echoes { checked_at: at(0), sent_at: SortedMap::from([(PEER, at(0))]) };
         let mut unresponsive = Vec::new();
         for &millis in looks {
             if responded_at.is_some_and(|responded_at| responded_at < millis) {
@@ -117,8 +117,8 @@ mod tests {
 
     #[test]
     fn peer_without_outstanding_requests_need_not_respond() {
-        let mut echoes = Echoes { checked_at: Mono(0), sent_at: BTreeMap::from([(PEER, Mono(0))]) };
-        assert!(echoes.find_unresponsive(Mono(0) + ECHO_TIMEOUT, &BTreeSet::new()).is_empty());
+        let mut echoes = Echoes { checked_at: Mono(0), sent_at: SortedMap::from([(PEER, Mono(0))]) };
+        assert!(echoes.find_unresponsive(Mono(0) + ECHO_TIMEOUT, &SortedSet::new()).is_empty());
         assert!(echoes.sent_at.is_empty());
     }
 }

@@ -4,11 +4,10 @@
 //! topics, or else the one with the lowest ID. Its metadata log becomes the first replica of the cluster's; the others replicate it, and
 //! vote once they have caught up. A node whose disk was replaced learns that its peers are in a cluster, and joins that one.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_metadata::catalog::Record;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::Standing;
@@ -22,8 +21,8 @@ use crate::host::components::ShardState;
 #[derive(Debug)]
 pub(super) struct Founding {
     pub(super) me: ReplicaId,
-    nodes: BTreeSet<NodeId>,
-    pub(super) heard: BTreeMap<NodeId, Standing>,
+    nodes: SortedSet<NodeId>,
+    pub(super) heard: SortedMap<NodeId, Standing>,
     /// The last problem that was logged.
     reported: Option<String>,
     /// A cluster has admitted this node, so it never founds one.
@@ -48,7 +47,7 @@ impl Founding {
         Self {
             me,
             nodes: peers.chain([me.node]).collect(),
-            heard: BTreeMap::new(),
+            heard: SortedMap::new(),
             reported: None,
             is_admitted: false,
             has_founded: false,
@@ -195,7 +194,7 @@ impl ShardState {
     /// Describes the nodes in `--peers` that the cluster was founded without, if any.
     pub(super) fn extra_nodes(&self) -> Option<String> {
         let founding = self.cluster.as_ref()?.founding.as_ref()?;
-        let members: BTreeSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
+        let members: SortedSet<NodeId> = self.catalog.members().iter().map(|member| member.node).collect();
         let former = self.catalog.layout().former();
         let further: Vec<&NodeId> =
             founding.nodes.difference(&members).filter(|node| !former.contains_key(node)).collect();

@@ -1,9 +1,8 @@
 //! Builds the errors for producers when disks are full. They name the disks, since the full one may be on another node than the one that
 //! responds.
 
-use std::collections::BTreeSet;
-
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::plural::agreeing;
 
@@ -44,7 +43,7 @@ impl ShardState {
     fn full_disks(&self) -> String {
         let here = self.store.lacks_disk_space().then_some(self.identity.node);
         let others = self.cluster.iter().flat_map(|cluster| cluster.replicas.full_disks());
-        let full: BTreeSet<NodeId> = others.chain(here).collect();
+        let full: SortedSet<NodeId> = others.chain(here).collect();
         let full: Vec<NodeId> = full.into_iter().collect();
         if self.cluster.is_none() || full.is_empty() {
             return "the disk is full".to_owned();

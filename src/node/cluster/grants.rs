@@ -6,13 +6,13 @@
 //! hold one.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
@@ -32,13 +32,13 @@ pub(super) struct LeaseGrants {
     /// Every revocation that this node has applied lies below this offset of the metadata log.
     pub(super) revoked: Offset,
     /// The newest request of each node in this iteration.
-    requests: BTreeMap<NodeId, LeaseRequest>,
+    requests: SortedMap<NodeId, LeaseRequest>,
     /// The end offset of the last revocation by another controller, and when all earlier leases have expired.
     inherited: (Offset, Mono),
     /// Requests that wait until a majority confirms the controller.
     unconfirmed: AwaitingConfirmation<(NodeId, LeaseRequest)>,
     /// How far each node has applied the metadata log, according to its requests to this controller.
-    applied: BTreeMap<NodeId, Offset>,
+    applied: SortedMap<NodeId, Offset>,
     /// A node that has applied less than this holds no lease: the controller has already waited out its expiry once.
     expired: Offset,
     /// The end offset of the unacknowledged revocation, and when all earlier leases have expired.
@@ -149,7 +149,7 @@ impl ShardState {
         self.cluster.as_ref().is_some_and(|cluster| cluster.grants.unacknowledged.is_some())
     }
 
-    fn grant_as_controller(&mut self, now: Mono, requests: BTreeMap<NodeId, LeaseRequest>) {
+    fn grant_as_controller(&mut self, now: Mono, requests: SortedMap<NodeId, LeaseRequest>) {
         let Some(cluster) = &mut self.cluster else { return };
         let mut unconfirmed = core::mem::take(&mut cluster.grants.unconfirmed);
         let mut released = unconfirmed.release(now, Some(cluster), &self.store, false);
@@ -172,7 +172,7 @@ impl ShardState {
         }
     }
 
-    fn relay_lease(&mut self, requests: BTreeMap<NodeId, LeaseRequest>) {
+    fn relay_lease(&mut self, requests: SortedMap<NodeId, LeaseRequest>) {
         let Some(cluster) = self.cluster.as_ref().filter(|cluster| !cluster.is_given_up) else { return };
         let (Some(remaining), revoked) = (cluster.lease.remaining(), cluster.grants.revoked) else { return };
         for (node, request) in requests {

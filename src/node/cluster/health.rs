@@ -1,13 +1,13 @@
 //! Detects cluster problems and describes each in one sentence, for health queries and, if they persist, for the log.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::health::{leaderless_message, under_replicated_message};
 use ringmain_peer::{Kind, Peer, PeerFrame, PeerStatus, encode};
 use ringmain_shard::replica::status::NodeBehind;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::cluster::{ClusterDescription, NO_NODE, NodeDescription};
 use ringmain_wire::native::frame;
@@ -37,8 +37,8 @@ const CLOCK_OFFSET_MS_MAX: u64 = 10_000;
 pub(crate) struct Watch {
     checked_at: Option<Mono>,
     clock_sent: Option<Mono>,
-    clocks: BTreeMap<NodeId, PeerClock>,
-    standing: BTreeMap<Condition, ConditionState>,
+    clocks: SortedMap<NodeId, PeerClock>,
+    standing: SortedMap<Condition, ConditionState>,
     pub(super) reports: SyncReports,
 }
 

@@ -2,11 +2,12 @@
 //! majority of the replicas has [confirmed its leadership](ringmain_shard::replica::leadership_check).
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_shard::replica::leadership_check::{Attendance, LeadershipCheck};
 use ringmain_shard::store::Store;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 
 use super::Cluster;
@@ -24,11 +25,11 @@ pub(crate) struct Released<T> {
 
 /// Responses that wait for leadership confirmation, oldest first for each partition.
 #[derive(Debug)]
-pub(crate) struct AwaitingConfirmation<T>(BTreeMap<PartitionId, VecDeque<(LeadershipCheck, Mono, T)>>);
+pub(crate) struct AwaitingConfirmation<T>(SortedMap<PartitionId, VecDeque<(LeadershipCheck, Mono, T)>>);
 
 impl<T> Default for AwaitingConfirmation<T> {
     fn default() -> Self {
-        Self(BTreeMap::new())
+        Self(SortedMap::new())
     }
 }
 

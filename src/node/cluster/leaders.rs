@@ -1,11 +1,12 @@
 //! Tracks the leader of each partition, as far as this node knows. Every shard has the full map, because every shard serves clients.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_metadata::controller::{Refusal, unknown_topic};
 use ringmain_shard::reason::Reason;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 
 use super::Cluster;
@@ -19,7 +20,7 @@ const DELETED_MAX: usize = 1_000;
 /// Leaders by partition.
 #[derive(Debug, Default)]
 pub struct Leaders {
-    known: BTreeMap<PartitionId, (LeaderEpoch, Option<NodeId>)>,
+    known: SortedMap<PartitionId, (LeaderEpoch, Option<NodeId>)>,
     /// The most recently deleted topics. Other shards and nodes may announce their leaders before learning of the deletion.
     deleted: VecDeque<TopicId>,
     /// A controller is known, and all earlier decisions are applied on this shard.

@@ -9,13 +9,13 @@
 //! remainder of their leases. Shard 0 renews the lease and publishes it to the other shards, after the changes that it covers.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_access::login::Demand;
 use ringmain_peer::{Kind, LinkEvent, Loss, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::HEARTBEAT_EVERY;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LeaseGrant, LeaseRequest, SAFEGUARDS_VERSION};
@@ -65,7 +65,7 @@ struct Renewal {
     /// See [`LeaseRequest::confirmed`].
     confirmed: Option<Offset>,
     /// Nodes whose hosts refuse connections: no broker runs there.
-    stopped: BTreeSet<NodeId>,
+    stopped: SortedSet<NodeId>,
     majority_down_since: Option<Mono>,
     published: LeaseStatus,
 }

@@ -6,10 +6,10 @@
 //! same.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_shard::partition::Partition;
 use ringmain_wal::state::{ReplicaId, Voters};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use tracing::warn;
 
@@ -176,7 +176,7 @@ impl ShardState {
     /// for each.
     pub(crate) fn recover_partitions(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
-        let mut outcomes: BTreeMap<(&str, String), Vec<String>> = BTreeMap::new();
+        let mut outcomes: SortedMap<(&str, String), Vec<String>> = SortedMap::new();
         let here: Vec<PartitionId> =
             self.store.partitions().filter(|log| log.is_replicated()).map(Partition::id).collect();
         for id in here {
@@ -221,7 +221,7 @@ impl ShardState {
     /// Logs the local replicas that do not continue despite --accept-loss, because another node has more records.
     pub(super) fn log_nodes_ahead(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
-        let mut ahead: BTreeMap<NodeId, Vec<String>> = BTreeMap::new();
+        let mut ahead: SortedMap<NodeId, Vec<String>> = SortedMap::new();
         while let Some((id, node)) = cluster.replicas.poll_ahead() {
             ahead.entry(node).or_default().push(self.catalog.name_of(id));
         }
@@ -243,7 +243,7 @@ impl ShardState {
         let known = voters.chain(self.catalog.members()).copied().chain(first);
         let own =
             self.store.partitions().filter_map(|partition| cluster.replicas.local_replica_id(partition.id()));
-        let own: BTreeSet<ReplicaId> = own.chain([me]).collect();
+        let own: SortedSet<ReplicaId> = own.chain([me]).collect();
         let lost = known.filter(|copy| !own.contains(copy)).collect();
         cluster.replicas.remove_lost_voters(cluster.now, lost, &mut self.store);
     }

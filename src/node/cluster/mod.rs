@@ -50,8 +50,6 @@ pub(crate) mod testing;
 mod tombstone_horizon;
 mod watermarks;
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_metadata::placement;
 use ringmain_peer::{Introduction, Kind, LinkEvent, Loss, Peer, PeerFrame, copy_of, encode};
@@ -61,6 +59,7 @@ use ringmain_shard::replica::drain::{handle_drained, is_drained};
 use ringmain_shard::replica::{HEARTBEAT_EVERY, Replicas};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId};
 use ringmain_wire::peer::GROUP_SETTINGS_VERSION;
 
@@ -106,9 +105,9 @@ pub struct Cluster {
     /// Since when this shard has been expecting current metadata shortly.
     behind_since: Option<Mono>,
     /// Kafka clients that wait until all topics are known here, with their deadlines.
-    listings: BTreeMap<ConnectionId, Mono>,
+    listings: SortedMap<ConnectionId, Mono>,
     /// Kafka clients that wait for topics that they requested by name, with their deadlines.
-    topic_waiters: BTreeMap<ConnectionId, Mono>,
+    topic_waiters: SortedMap<ConnectionId, Mono>,
     /// When to next check the progress of the replicas of compacted partitions.
     compaction_check_due: Mono,
     /// On shard 0: what it knows about the other nodes for forming the cluster.
@@ -123,7 +122,7 @@ pub struct Cluster {
     is_given_up: bool,
     /// Local replicas that would lose records to their leader, with the leader's node, while it is unknown whether the cluster has
     /// continued without this node's data. `None` once this run has heard from a controller and has all earlier decisions.
-    held_back: Option<BTreeMap<PartitionId, NodeId>>,
+    held_back: Option<SortedMap<PartitionId, NodeId>>,
     /// On shard 0: when to next check which partitions are leaderless because of lost disks. `None` until the metadata log has a leader.
     loss_due: Option<Mono>,
     /// On shard 0: the metadata below this offset is applied.
@@ -162,15 +161,15 @@ impl Cluster {
             grants: grants::LeaseGrants::default(),
             peer_modes: auth::PeerModes::default(),
             behind_since: None,
-            listings: BTreeMap::new(),
-            topic_waiters: BTreeMap::new(),
+            listings: SortedMap::new(),
+            topic_waiters: SortedMap::new(),
             compaction_check_due: Mono::default(),
             founding,
             memory: (this.shard == ShardId(0)).then(PeerDisks::default),
             past: RollbackDetector::new(this, seed),
             accepts_loss: None,
             is_given_up: false,
-            held_back: Some(BTreeMap::new()),
+            held_back: Some(SortedMap::new()),
             loss_due: None,
             applied: Offset::ZERO,
             logged: Offset::ZERO,

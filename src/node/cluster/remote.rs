@@ -1,13 +1,12 @@
 //! Tracks this shard's outstanding requests to other nodes: one table for all kinds, and one place that fails those without a response.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_metadata::controller::Origin;
 use ringmain_peer::Peer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::QueueError;
 use ringmain_wire::native::transactions::TransactionErrorCode;
@@ -66,12 +65,12 @@ pub(super) const fn requesting_shard_of(number: u64) -> ShardId {
 #[derive(Debug, Default)]
 pub(crate) struct RemoteRequests {
     last: u64,
-    open: BTreeMap<u64, (Peer, Mono, RemoteRequest)>,
-    due: BTreeSet<(Mono, u64)>,
+    open: SortedMap<u64, (Peer, Mono, RemoteRequest)>,
+    due: SortedSet<(Mono, u64)>,
     /// The number of forwarded batches in flight.
     produces: usize,
     /// Their bytes, for each shard that was ever sent any.
-    produced_bytes: BTreeMap<Peer, u64>,
+    produced_bytes: SortedMap<Peer, u64>,
 }
 
 impl RemoteRequests {

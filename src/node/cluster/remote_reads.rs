@@ -4,7 +4,6 @@
 //! Records that arrive too late for one fetch are available to the next, which requests the same offset.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
@@ -14,6 +13,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{ReadOn, RecordsOn};
@@ -42,7 +42,7 @@ pub(crate) type Place = (PartitionId, Offset);
 /// This shard's reads on other nodes, by position.
 #[derive(Debug, Default)]
 pub(crate) struct RemoteReads {
-    reads: BTreeMap<Place, RemoteRead>,
+    reads: SortedMap<Place, RemoteRead>,
     cached_bytes: usize,
     /// Nothing expires before this time.
     due: Option<Mono>,

@@ -1,11 +1,11 @@
 //! Gathers the state of a topic's replicas. Only leaders know it, so every node is queried for the partitions that it leads.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Topic;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::replica::status::ReplicaSyncStatus;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TopicId};
 use ringmain_wire::native::cluster::{NO_NODE, PartitionReplicas, ReplicaStatus, TopicReplicas};
 use ringmain_wire::native::frame;
@@ -95,7 +95,7 @@ impl ShardState {
 
     /// Merges the leaders' reports for all partitions of a topic. If two nodes claim to lead, the newer epoch wins.
     pub fn topic_replicas(&self, topic: &Topic, reported: Vec<PartitionReplicas>) -> TopicReplicas {
-        let mut known: BTreeMap<_, PartitionReplicas> = BTreeMap::new();
+        let mut known: SortedMap<_, PartitionReplicas> = SortedMap::new();
         for partition in reported {
             let is_newer =
                 known.get(&partition.index).is_none_or(|other| other.leader_epoch < partition.leader_epoch);

@@ -4,11 +4,11 @@
 //! all of them are in sync. A node counts as in sync only while all its shards have recently reported that.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::health::ROLLOUT_PREFIX;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::native::messages::Counter;
@@ -21,7 +21,7 @@ const VALID_FOR: Duration = Duration::from_millis(2_500);
 
 /// On shard 0: the shards of other nodes whose last report was positive, and when it arrived.
 #[derive(Debug, Default)]
-pub(super) struct SyncReports(BTreeMap<Peer, Mono>);
+pub(super) struct SyncReports(SortedMap<Peer, Mono>);
 
 impl SyncReports {
     /// Handles a report from a shard of another node.

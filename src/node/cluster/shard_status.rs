@@ -1,9 +1,9 @@
 //! Collects what the shards of all nodes store and lead, over the links between nodes.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LedPartition, STATUS_VERSION, ShardStatus, StatusRequest, StatusResponse};
@@ -28,7 +28,7 @@ pub fn is_up(state: &ShardState, node: NodeId) -> bool {
 pub(crate) fn local(host: &ShardHost) -> ShardStatus {
     let state = &host.state;
     let replicas = state.cluster.as_ref().map(|cluster| &cluster.replicas);
-    let lacking: BTreeMap<_, _> =
+    let lacking: SortedMap<_, _> =
         replicas.iter().flat_map(|replicas| replicas.under_replicated_nodes(&state.store)).collect();
     let mut sizes = state.sizes();
     sizes.retain(|&(id, _)| id != PartitionId::METADATA);

@@ -4,12 +4,12 @@
 //! Only the leader knows this offset, and it notifies the others.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::config::Cleanup;
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::replica::status::ReplicaSyncStatus;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::Held;
@@ -40,7 +40,7 @@ impl ShardState {
             (partition.id(), min_replica_end(partition.end(), &replicas))
         });
         let held: Vec<(PartitionId, Offset)> = held.collect();
-        let mut news: BTreeMap<Peer, Vec<(PartitionId, Offset)>> = BTreeMap::new();
+        let mut news: SortedMap<Peer, Vec<(PartitionId, Offset)>> = SortedMap::new();
         for &(id, offset) in &held {
             let others = self.catalog.copies(id).into_iter();
             for node in others.filter(|&node| node != self.identity.node) {

@@ -2,10 +2,10 @@
 //! with the next append or periodic check, which is late for local readers.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_peer::{Kind, encode};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId};
 use ringmain_wire::peer::ReadOn;
 
@@ -24,7 +24,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// has arrived.
 #[derive(Debug, Default)]
 pub(crate) struct Watermarks {
-    queries: BTreeMap<PartitionId, (u64, WatermarkQuery)>,
+    queries: SortedMap<PartitionId, (u64, WatermarkQuery)>,
 }
 
 /// A query for whether more of a partition is committed than this replica knows.

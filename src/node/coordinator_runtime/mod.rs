@@ -6,10 +6,9 @@
 
 mod slot;
 
-use std::collections::BTreeMap;
-
 use ringmain_metadata::controller::Decision;
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, ShardId};
 
 pub(crate) use self::slot::{LoadStep, Log, Phase, RETRY_AFTER, Slot, SlotId};
@@ -42,7 +41,7 @@ pub(crate) trait StateMachine {
 /// The slots of one kind of coordinator on a shard.
 #[derive(Debug)]
 pub(crate) struct Slots<S> {
-    pub(crate) open: BTreeMap<PartitionIndex, Slot<S>>,
+    pub(crate) open: SortedMap<PartitionIndex, Slot<S>>,
     /// Partitions may have been created or may have changed leaders.
     pub(crate) has_leadership_changed: bool,
     /// A client needs the topic.
@@ -55,7 +54,7 @@ pub(crate) struct Slots<S> {
 impl<S: StateMachine> Slots<S> {
     pub(crate) fn new() -> Self {
         Self {
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             has_leadership_changed: true,
             is_topic_wanted: false,
             is_creating_topic: false,
@@ -94,8 +93,8 @@ impl<S: StateMachine> Slots<S> {
         owned: &[PartitionId],
         mut is_stale: impl FnMut(&Slot<S>) -> bool,
         mut open: impl FnMut(PartitionId, LeaderEpoch) -> (S, Option<Offset>),
-    ) -> BTreeMap<PartitionIndex, Slot<S>> {
-        let mut closed: BTreeMap<_, _> = self.open.extract_if(.., |_, slot| is_stale(slot)).collect();
+    ) -> SortedMap<PartitionIndex, Slot<S>> {
+        let mut closed: SortedMap<_, _> = self.open.extract_if(.., |_, slot| is_stale(slot)).collect();
         for &partition in owned {
             let epoch = (shard.remote_leader(partition) == Ok(None)).then(|| shard.leader(partition).1);
             if self.open.get(&partition.index).map(|slot| slot.epoch) == epoch {

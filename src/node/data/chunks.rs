@@ -1,10 +1,11 @@
 //! Tracks produce requests that are too large for the store to accept at once, and are therefore appended one chunk after another.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 
 use super::ProducedPart;
 
@@ -16,7 +17,7 @@ const CAPACITY_WAIT_MAX: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub struct ChunkedProduces {
     /// The request of each connection that has one.
-    pub requests: BTreeMap<ConnectionId, Progress>,
+    pub requests: SortedMap<ConnectionId, Progress>,
     /// Connections whose current chunk has completed, with the completion time. An entry stays until the next chunk starts.
     ready: VecDeque<(Mono, ConnectionId)>,
 }

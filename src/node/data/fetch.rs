@@ -4,7 +4,6 @@
 //! A connection has one fetch at a time, which starts only when all earlier responses have been sent. Fetch memory is therefore bounded by
 //! one response per connection, even if the client never reads. The total is bounded by each shard's limit on borrowed memory (`lending`).
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::tier::reads;
@@ -14,6 +13,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 
 use super::fetch_messages::FetchMail;
@@ -51,7 +51,7 @@ impl ShardHost {
         request: FetchRequest,
         effects: &mut Effects<Mail>,
     ) -> Flow {
-        let mut sub_fetches: BTreeMap<ShardId, Vec<(u32, FetchPart)>> = BTreeMap::new();
+        let mut sub_fetches: SortedMap<ShardId, Vec<(u32, FetchPart)>> = SortedMap::new();
         let mut parts = vec![(FetchedPart::PENDING, Vec::new()); request.parts.len()];
         let (api, mut has_refused) = (form.native_api(), false);
         let Some(connection) = self.clients.connections.get_mut(&from.connection) else { return Flow::Next };
@@ -258,7 +258,7 @@ impl ShardHost {
             Allowance::Bytes(bytes) => self.serve_within(here, bytes, effects),
             Allowance::Wait => {
                 here.parts.iter_mut().for_each(|(_, part)| part.bytes_max = 0);
-                self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
+                self.deliver_sub_fetch(&here, &SortedMap::new(), effects);
             }
         }
     }
@@ -409,7 +409,7 @@ impl ShardHost {
             .take(SEGMENT_READS_MAX)
             .collect();
         let Some(&first_in_segment) = in_segments.first() else {
-            self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
+            self.deliver_sub_fetch(&here, &SortedMap::new(), effects);
             return;
         };
         // The first part with records always gets one batch. The parts before `first_in_segment` have their records in memory.
@@ -425,7 +425,7 @@ impl ShardHost {
         let budget = here.bytes_max.saturating_sub(in_memory.sum::<usize>().max(first_batch.unwrap_or(0)));
         if budget == 0 && first_batch.is_some() {
             // A segment read returns at least one batch, for which no budget is left.
-            self.deliver_sub_fetch(&here, &BTreeMap::new(), effects);
+            self.deliver_sub_fetch(&here, &SortedMap::new(), effects);
         } else {
             in_segments.truncate((budget / SEGMENT_READ_BYTES).max(1));
             self.read_segments(here, &in_segments, budget, effects);
@@ -436,7 +436,7 @@ impl ShardHost {
     pub(crate) fn deliver_sub_fetch(
         &mut self,
         here: &LocalFetch,
-        found: &BTreeMap<usize, Result<Bytes, Reason>>,
+        found: &SortedMap<usize, Result<Bytes, Reason>>,
         effects: &mut Effects<Mail>,
     ) {
         let mut fetched: FetchedParts = Vec::with_capacity(here.parts.len());

@@ -4,8 +4,7 @@
 //! rotate in step with the responses that a quota leaves empty. So each connection keeps a queue, as Kafka does in a fetch session: a
 //! partition that was served moves to the back.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 
 use super::FetchPart;
@@ -14,7 +13,7 @@ use super::FetchPart;
 #[derive(Debug, Default)]
 pub(crate) struct FetchOrder {
     /// The sequence number at which each partition was last served. A partition that is missing goes before all others.
-    last_served: BTreeMap<PartitionId, u64>,
+    last_served: SortedMap<PartitionId, u64>,
     sequence: u64,
     /// The largest number of partitions in one fetch so far. At most twice as many are remembered.
     partitions_max: usize,
@@ -89,7 +88,7 @@ mod tests {
         let (mut order, mut totals) = (FetchOrder::default(), vec![0; partitions as usize]);
         for _ in 0..120 {
             order.begin(&parts(0..partitions));
-            let given: BTreeMap<u32, usize> = order.indexes().zip(amounts.iter().copied()).collect();
+            let given: SortedMap<u32, usize> = order.indexes().zip(amounts.iter().copied()).collect();
             order.finish(|index| given.get(&index).copied().unwrap_or(0));
             given.iter().for_each(|(&index, bytes)| totals[index as usize] += bytes);
         }

@@ -1,9 +1,8 @@
 //! Applies the minimum and maximum size of a fetch whose partitions belong to several shards.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_shard::event::ConnectionId;
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::ShardId;
 
 use super::FetchedPart;
@@ -18,7 +17,7 @@ use crate::host::connection::Segment;
 #[derive(Debug)]
 pub(crate) struct FetchProgress {
     wanted_bytes: usize,
-    reported_bytes: BTreeMap<ShardId, usize>,
+    reported_bytes: SortedMap<ShardId, usize>,
     sub_fetches: usize,
     step_bytes: usize,
 }
@@ -45,7 +44,7 @@ impl FetchProgress {
     /// Creates a tally for `sub_fetches` sub-fetches, of which there are at least two.
     pub(crate) fn new(wanted_bytes: usize, sub_fetches: usize) -> Self {
         let step_bytes = step(wanted_bytes, sub_fetches);
-        Self { wanted_bytes, reported_bytes: BTreeMap::new(), sub_fetches, step_bytes }
+        Self { wanted_bytes, reported_bytes: SortedMap::new(), sub_fetches, step_bytes }
     }
 
     /// Returns the step in which sub-fetches are to report.
@@ -110,7 +109,7 @@ impl ShardHost {
             return;
         }
         let kept = parts.iter().flat_map(|(_, segments)| segments);
-        let in_response: BTreeSet<ShardId> = kept.filter_map(|segment| segment.owner).collect();
+        let in_response: SortedSet<ShardId> = kept.filter_map(|segment| segment.owner).collect();
         let mut over = Vec::new();
         for Segment { bytes, owner, .. } in left_out {
             match owner.filter(|owner| in_response.contains(owner)) {

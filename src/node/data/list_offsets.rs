@@ -1,7 +1,7 @@
 //! Serves ListOffsets: looks up the start and end of partitions, and the first record at or after a timestamp.
 
 use core::iter::Enumerate;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::vec;
 
 use crate::tier::{self, PendingCall};
@@ -14,6 +14,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, TimestampQuery};
 use ringmain_shard::time::Mono;
 use ringmain_tier::port::Call;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ShardId, TimestampMs};
 
 use super::{OffsetFound, OffsetLookup, PartError, Position};
@@ -100,7 +101,7 @@ impl ShardHost {
         let here = self.state.identity.shard;
         let mut parts: Vec<Listed> = vec![Err(Reason::TimedOut); wanted.len()];
         let api = form.native_api();
-        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, OffsetLookup)>> = BTreeMap::new();
+        let mut sub_requests: SortedMap<ShardId, Vec<(u32, OffsetLookup)>> = SortedMap::new();
         for (place, part) in (0_u32..).zip(wanted) {
             let refused = api.and_then(|api| {
                 refuse_records(self.authorizer(), from, &api, Operation::Describe, part.partition)

@@ -7,7 +7,6 @@
 //! retriable error.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::controller::NAME_BYTES_MAX;
 use ringmain_shard::event::ConnectionId;
@@ -17,6 +16,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ProducerEpoch, ProducerId, ProducerSequence};
 
 use super::produce::Begun;
@@ -64,8 +64,8 @@ pub struct Refusals {
 /// The first rejected batch of each producer for each key `P`.
 #[derive(Debug)]
 struct RefusalTable<P> {
-    newer: BTreeMap<(P, ProducerId), FirstRefused>,
-    older: BTreeMap<(P, ProducerId), FirstRefused>,
+    newer: SortedMap<(P, ProducerId), FirstRefused>,
+    older: SortedMap<(P, ProducerId), FirstRefused>,
     /// When `newer` is rotated into `older`.
     due: Mono,
 }
@@ -78,7 +78,7 @@ struct FirstRefused {
 
 impl<P> Default for RefusalTable<P> {
     fn default() -> Self {
-        Self { newer: BTreeMap::new(), older: BTreeMap::new(), due: Mono(0) }
+        Self { newer: SortedMap::new(), older: SortedMap::new(), due: Mono(0) }
     }
 }
 

@@ -1,8 +1,6 @@
 //! Administrative tasks on single partitions: deleting old records and describing producers. Each shard runs the tasks for its own
 //! partitions, and the client's shard gathers the results.
 
-use std::collections::BTreeMap;
-
 use crate::host::components::ShardState;
 use crate::tier::{self, PendingCall};
 use ringmain_access::audit::Description;
@@ -12,6 +10,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Appended;
 use ringmain_tier::port::Call;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{
     LeaderEpoch, Offset, PartitionId, ProducerEpoch, ProducerId, ProducerSequence, ShardId,
 };
@@ -62,7 +61,7 @@ pub struct ActiveProducerState {
 /// Returns the producers for which a partition remembers batches or an open transaction.
 fn producers_of(partition: &Partition) -> Vec<ActiveProducerState> {
     let transactions = partition.transactions();
-    let mut known: BTreeMap<_, _> =
+    let mut known: SortedMap<_, _> =
         transactions.open().map(|open| (open.producer, (open.epoch, None))).collect();
     let numbered = partition.producers().snapshot().into_iter();
     known.extend(numbered.map(|it| (it.producer, (it.epoch, it.batches.last().map(|batch| batch.last)))));
@@ -176,7 +175,7 @@ impl ShardHost {
     ) -> Flow {
         let here = self.state.identity.shard;
         let missing = tasks.len();
-        let mut sub_requests: BTreeMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = BTreeMap::new();
+        let mut sub_requests: SortedMap<ShardId, Vec<(u32, PartitionId, PartitionTask)>> = SortedMap::new();
         for (index, &(partition, task)) in (0_u32..).zip(&tasks) {
             sub_requests.entry(self.state.owner(partition)).or_default().push((index, partition, task));
         }

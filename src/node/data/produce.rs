@@ -1,7 +1,5 @@
 //! Serves produce requests: routes batches to the shards that own their partitions, and responds once when all are durable.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_access::permissions::Operation;
 use ringmain_metadata::config::MAX_MESSAGE_BYTES_LIMIT;
@@ -13,6 +11,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, ProduceOutcome, Terms, Ticket, Until, keyring};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{ProduceLimits, TimestampType, check_produced, stamp_max_timestamp};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs};
 
 use super::records::{RecordRules, refuse_batch};
@@ -129,7 +128,7 @@ impl ShardHost {
             bulk_slots,
         }));
         self.trace_received(arrived);
-        let mut forwarded: BTreeMap<ShardId, Vec<ForwardedBatch>> = BTreeMap::new();
+        let mut forwarded: SortedMap<ShardId, Vec<ForwardedBatch>> = SortedMap::new();
         for (place, ProducePart { partition, order, sender, batch }) in parts.enumerate() {
             if is_for_leader && self.state.is_led_by_other_node(partition) {
                 self.handle_produced(now.mono, number, place, Err(Reason::NotLeader.into()));

@@ -1,12 +1,11 @@
 //! Starts segment reads for fetches, and routes completed reads to the requests that wait for them.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::partition::with_records;
 use ringmain_shard::store::{Found, Read, ReadCompletion};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
 
 use super::FetchPart;
@@ -49,7 +48,7 @@ impl ShardHost {
             indexes.iter().map(|&place| (place, here.parts[place].1)).collect();
         let discarded_aborts =
             wanted.iter().map(|(place, part)| (*place, self.state.last_forgotten(part))).collect();
-        let reading = FetchReading { here, found: BTreeMap::new(), discarded_aborts, missing: 0, room };
+        let reading = FetchReading { here, found: SortedMap::new(), discarded_aborts, missing: 0, room };
         self.data.lending.acquire(reading.reservation_bytes());
         let number = self.requests.insert(Waiting::FetchReading(reading));
         for (place, part) in wanted {
@@ -239,7 +238,7 @@ mod tests {
         let id = PartitionId::new(TOPIC, PartitionIndex(0));
         let mut partition = Partition::new(id, EPOCH);
         let place = LogPosition { generation: Generation(1), sequence: Sequence(1) };
-        let mut files = BTreeMap::new();
+        let mut files = SortedMap::new();
         for batches in segments {
             let base = partition.end();
             for batch in *batches {

@@ -1,7 +1,6 @@
 //! Handles groups that another node coordinates: the client's request is forwarded verbatim, and the response is relayed unchanged.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
@@ -9,6 +8,7 @@ use ringmain_coordinators::groups::{Answer, GroupError, ListGroups, Request, nat
 use ringmain_peer::{Kind, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::native::frame::{self, Api, NativeHeader};
 use ringmain_wire::peer::{AskGroup, GroupAnswered};
@@ -178,7 +178,7 @@ impl ShardHost {
 
 impl ShardState {
     /// Returns the shards of other nodes that coordinate groups.
-    fn other_coordinators(&self) -> Result<BTreeSet<Peer>, GroupError> {
+    fn other_coordinators(&self) -> Result<SortedSet<Peer>, GroupError> {
         let partitions =
             self.catalog.by_name(OFFSETS_TOPIC).into_iter().flat_map(|topic| topic.partition_ids());
         let leaders = partitions.map(|id| self.remote_leader(id).map_err(|_| GroupError::NotCoordinator));

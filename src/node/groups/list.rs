@@ -2,8 +2,8 @@
 //!
 //! There may be any number of groups. Each is reported in the state it has when its page is built.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use ringmain_wire::collections::{Entry, SortedMap};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
@@ -34,7 +34,7 @@ const LISTS_MAX: usize = 4;
 
 /// The number of listings in progress for each connection.
 #[derive(Debug, Default)]
-pub(super) struct Lists(BTreeMap<ConnectionId, usize>);
+pub(super) struct Lists(SortedMap<ConnectionId, usize>);
 
 impl Lists {
     /// Registers a new listing if the connection is below its limit, and returns whether it was.
@@ -315,7 +315,7 @@ impl ShardHost {
 
     /// Returns the next page of the groups coordinated on this shard, in name order.
     pub(super) fn list_local_groups(&self, list: &ListGroups) -> Result<Vec<GroupSummary>, GroupError> {
-        let mut next = BTreeMap::new();
+        let mut next = SortedMap::new();
         for slot in self.groups.slots.open.values() {
             let mut groups = slot.serving()?.list(&list.prefix, list.after.as_deref());
             if let Some(first) = groups.next() {

@@ -16,7 +16,7 @@ mod share;
 mod slot;
 mod topic;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 pub(crate) use self::routing::commit_for_mirror;
 pub(crate) use self::share::submit_share_operation;
@@ -26,6 +26,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, MemoryOwner};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionIndex, ShardId, TimestampMs, TopicId};
 
 use self::confirmed_offsets::HeldOffsets;
@@ -81,11 +82,11 @@ pub struct Groups {
     seed: u64,
     slots: Slots<GroupState>,
     /// The coordinator slots that may have work to do.
-    touched: BTreeSet<PartitionIndex>,
+    touched: SortedSet<PartitionIndex>,
     /// The earliest deadline of any coordinator.
     deadline: Option<Mono>,
     /// The sender of each open request, and whether it wants stable offsets to resume from.
-    request_senders: BTreeMap<Ticket, (RequestSender, bool)>,
+    request_senders: SortedMap<Ticket, (RequestSender, bool)>,
     unconfirmed: AwaitingConfirmation<HeldOffsets>,
     tickets: u64,
     group_outbox: Outbox<GroupPost>,
@@ -103,7 +104,7 @@ pub struct Groups {
     /// partitions.
     partition_increases: Vec<(TimestampMs, TopicChange)>,
     /// Slots whose partitions may contain a marker that will never be reported to them. They are reloaded.
-    outdated: BTreeSet<PartitionIndex>,
+    outdated: SortedSet<PartitionIndex>,
     topic_creation: TopicCreation,
     is_closing: bool,
 }
@@ -121,9 +122,9 @@ impl Groups {
             settings: GroupSettings::default(),
             seed: seed ^ u64::from(shard.get()) << 48,
             slots: Slots::new(),
-            touched: BTreeSet::new(),
+            touched: SortedSet::new(),
             deadline: None,
-            request_senders: BTreeMap::new(),
+            request_senders: SortedMap::new(),
             unconfirmed: AwaitingConfirmation::default(),
             tickets: 0,
             group_outbox: Outbox::new(shards),
@@ -133,7 +134,7 @@ impl Groups {
             topic_changes: Vec::new(),
             deletions: BTreeMap::new(),
             partition_increases: Vec::new(),
-            outdated: BTreeSet::new(),
+            outdated: SortedSet::new(),
             topic_creation: TopicCreation::default(),
             is_closing: false,
         }

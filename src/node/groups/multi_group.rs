@@ -3,9 +3,10 @@
 //!
 //! The number of requests in flight is limited, so that other clients are served in between and few responses wait to be encoded.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_coordinators::groups::{Answer, Request};
+use ringmain_wire::collections::SortedMap;
 
 use crate::host::audit::PendingChange;
 use crate::host::permissions::AclEvaluator;
@@ -21,7 +22,7 @@ pub struct MultiGroupGather {
     pub(super) from: Requester,
     reply: Reply,
     /// The audit lines of the requests in flight, by position.
-    pub(super) changes: BTreeMap<u32, PendingChange>,
+    pub(super) changes: SortedMap<u32, PendingChange>,
     /// The responses to the requests from position `first_index` on. Each is encoded once all earlier ones have been.
     responses: VecDeque<Option<Answer>>,
     first_index: u32,
@@ -36,7 +37,7 @@ impl MultiGroupGather {
         Self {
             from,
             reply,
-            changes: BTreeMap::new(),
+            changes: SortedMap::new(),
             responses: VecDeque::new(),
             first_index: 0,
             has_sent_all: false,

@@ -8,10 +8,10 @@ pub(crate) mod testing;
 use core::cell::{Cell, RefCell};
 use core::net::IpAddr;
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_scheduling::timers::{Task, Timers};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 
 pub use self::changes::{Impact, Outcome, PendingChange, log_change, quoted};
 use ringmain_access::permissions::{ANONYMOUS, Wish};
@@ -45,7 +45,7 @@ pub struct Audit {
     pending: RefCell<Vec<Refused>>,
     refused: Cell<u64>,
     /// When each denial was last logged, and how often it has occurred since.
-    told: BTreeMap<Refused, (Mono, u64)>,
+    told: SortedMap<Refused, (Mono, u64)>,
     throttle: changes::Throttle,
     timers: Timers,
 }

@@ -1,6 +1,6 @@
 //! The parts of a [`ShardHost`](super::ShardHost). Code that needs only one of them is a method of that part, and cannot reach the others.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::metadata::first_user::FirstUser;
 use ringmain_access::wrong_port::WrongPorts;
@@ -12,6 +12,7 @@ use ringmain_scheduling::timers::Timers;
 use ringmain_scheduling::turns::Iterations;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::Store;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, PartitionId};
 
 use super::audit::Audit;
@@ -74,7 +75,7 @@ pub struct ShardState {
 pub struct Clients {
     pub(crate) protocols: Protocols,
     /// The open connections.
-    pub connections: BTreeMap<ConnectionId, Connection>,
+    pub connections: SortedMap<ConnectionId, Connection>,
     /// Connections that may have a send, receive or close to start.
     pub(crate) touched: Vec<ConnectionId>,
     /// Connections whose next frame is no longer blocked.

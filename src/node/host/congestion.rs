@@ -4,7 +4,7 @@
 //! other shards and nodes have forwarded are held here. Requests are admitted in order of arrival, except that those with
 //! [`Priority::High`] do not join the queue while the store can accept them, and that a full window holds back only its own partition.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::{MemoryOwner, Store};
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, ShardId};
 
 use super::ShardHost;
@@ -37,7 +38,7 @@ pub struct Congestion {
     /// The connection that was at the head of the queue and is being processed again.
     pub(crate) admitted: Option<Admitted>,
     /// Connections that reached the head of the queue and then had to wait for another shard.
-    passed: BTreeSet<ConnectionId>,
+    passed: SortedSet<ConnectionId>,
     /// Total size of the queued forwarded batches, in bytes.
     forwarded_bytes: usize,
     /// The number of requests that have had to wait.
@@ -254,7 +255,7 @@ impl Congestion {
 
     /// Finds the first request whose window is not full, and whose forwarded batches would overtake none of the same partition.
     fn first_unblocked(&self, is_window_full: impl Fn(PartitionId) -> bool) -> Option<usize> {
-        let mut blocked = BTreeSet::new();
+        let mut blocked = SortedSet::new();
         self.waiting.iter().take(OVERTAKEN_MAX).position(|Waiting { source, demand, .. }| {
             let is_blocked = matches!(demand.priority, Priority::Bulk(partition) if is_window_full(partition))
                 || source.forwarded_partitions().any(|partition| blocked.contains(&partition));

@@ -4,7 +4,6 @@
 //! hello and gets an error. The HTTP gateway connects as a native client, and stops counting once it has presented its secret.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ringmain_access::connection_permits::{ConnectionPermits, Full, Seat};
@@ -12,6 +11,7 @@ use ringmain_scheduling::timers::Task;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::native::messages::Counter;
 
@@ -33,10 +33,10 @@ pub struct ConnectionLimiter {
     permits: Arc<ConnectionPermits>,
     /// This shard's own connection limit, regardless of the settings; 0 if unknown.
     room: u64,
-    permitted: BTreeMap<ConnectionId, Seat>,
+    permitted: SortedMap<ConnectionId, Seat>,
     /// Connections over the limit, with the reason and the time at which they are closed.
-    over_limit: BTreeMap<ConnectionId, (Full, Mono)>,
-    ends: BTreeSet<(Mono, ConnectionId)>,
+    over_limit: SortedMap<ConnectionId, (Full, Mono)>,
+    ends: SortedSet<(Mono, ConnectionId)>,
     opened: u64,
     closed: u64,
     refused: u64,

@@ -1,11 +1,11 @@
 //! Logs storage faults: the first occurrence immediately, repeats at a limited rate.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_shard::store::{HeldBack, StorageFault};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::plural::{agreeing, counted};
 
@@ -21,7 +21,7 @@ const FILES_MAX: usize = 1024;
 /// rate-limited.
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
-    places: BTreeMap<String, Place>,
+    places: SortedMap<String, Place>,
     /// Faults since the last log line in files that could not be tracked.
     untold: u64,
     total: u64,

@@ -5,12 +5,13 @@
 //! arrive at a rate that any network achieves and must not stall for long; otherwise its connection is closed. Each size class has its own
 //! queue, so that a few very large frames cannot block ordinary produce requests.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::native::frame::FRAME_BYTES_MAX_DEFAULT;
 
 /// Budget for frames of up to [`MEDIUM_FRAME_BYTES`].
@@ -43,7 +44,7 @@ pub struct FrameBudget {
 struct SizeClass {
     bytes_max: usize,
     bytes: usize,
-    holders: BTreeMap<ConnectionId, Holder>,
+    holders: SortedMap<ConnectionId, Holder>,
     /// In order of arrival, with the bytes that each needs.
     waiting: VecDeque<(ConnectionId, usize)>,
 }
@@ -163,7 +164,7 @@ pub(super) fn buffer_bytes(frame_bytes: usize, received: usize) -> usize {
 
 impl SizeClass {
     const fn of(bytes_max: usize) -> Self {
-        Self { bytes_max, bytes: 0, holders: BTreeMap::new(), waiting: VecDeque::new() }
+        Self { bytes_max, bytes: 0, holders: SortedMap::new(), waiting: VecDeque::new() }
     }
 
     fn ask(&mut self, connection: ConnectionId, bytes: usize, now: Mono) -> bool {

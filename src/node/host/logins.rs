@@ -1,7 +1,7 @@
 //! Authenticates the client connections of a shard.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ringmain_access::failure_log::{FailureLog, Source};
@@ -14,6 +14,7 @@ use ringmain_shard::computation::{Computation, ComputationError, ComputationToke
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::native::messages::Counter;
 use ringmain_wire::native::vouching::Hidden;
 
@@ -52,9 +53,9 @@ pub struct LoginManager {
     awaiting_keys: VecDeque<(Mono, ConnectionId)>,
     /// Connections whose failed login is not reported yet, keyed by when it will be. Each has an empty response reserved ahead of the
     /// rejection, which holds it back.
-    delayed: BTreeMap<(Mono, ConnectionId), AnswerKey>,
+    delayed: SortedMap<(Mono, ConnectionId), AnswerKey>,
     /// Password checks in progress, by check number.
-    checks: BTreeMap<u64, Check>,
+    checks: SortedMap<u64, Check>,
     checks_begun: u64,
     failed: u64,
     failure_log: FailureLog,

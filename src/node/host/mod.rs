@@ -46,7 +46,7 @@ pub mod views;
 #[cfg(test)]
 pub(crate) mod testing;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 pub use self::node_info::set_keyring;
@@ -64,6 +64,7 @@ use ringmain_shard::partition::Partition;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Appended, Completion, Store, StoreConfig, Ticket};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::native::messages::ShardEndpoint;
 
@@ -241,7 +242,7 @@ impl ShardHost {
             },
             clients: Clients {
                 protocols,
-                connections: BTreeMap::new(),
+                connections: SortedMap::new(),
                 frame_memory_budget: FrameBudget::new(
                     Protocol::Kafka.frame_bytes_max(identity.frame_bytes_max),
                 ),

@@ -1,10 +1,11 @@
 //! Limits this shard's outstanding requests to the other shards, so that no queue between them ever fills.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_scheduling::outbox::Outbox;
 use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::ConnectionId;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::ShardId;
 
 use super::mail::{Mail, PRODUCES_MAX, REQUESTS_MAX};
@@ -69,7 +70,7 @@ struct Lane {
     /// Connections whose next request waits for capacity, in order of arrival.
     stalled: VecDeque<ConnectionId>,
     /// The set of `stalled` connections, so that each is queued once however often its request is retried.
-    waiting: BTreeSet<ConnectionId>,
+    waiting: SortedSet<ConnectionId>,
 }
 
 impl Peers {
@@ -168,7 +169,7 @@ impl Peers {
 
 impl Lane {
     const fn new(open_max: usize) -> Self {
-        Self { open: 0, open_max, stalled: VecDeque::new(), waiting: BTreeSet::new() }
+        Self { open: 0, open_max, stalled: VecDeque::new(), waiting: SortedSet::new() }
     }
 
     const fn has_room(&self) -> bool {

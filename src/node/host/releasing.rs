@@ -1,11 +1,10 @@
 //! Releases resources when responses have been sent or their connection has closed.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
@@ -59,7 +58,7 @@ impl ShardHost {
 
     /// Returns borrowed memory to the shards that own it. Bytes encoded for a response are simply dropped.
     pub(crate) fn release(&mut self, segments: impl Iterator<Item = (Option<ShardId>, Bytes)>) {
-        let mut foreign: BTreeMap<ShardId, Vec<Bytes>> = BTreeMap::new();
+        let mut foreign: SortedMap<ShardId, Vec<Bytes>> = SortedMap::new();
         for (owner, bytes) in segments {
             match owner {
                 None => {}

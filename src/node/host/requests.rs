@@ -1,13 +1,12 @@
 //! Tracks pending requests: those waiting for the log, for other shards or for a deadline.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use ringmain_coordinators::groups::AppendNumber;
 use ringmain_peer::Peer;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, ShardId, TimestampMs, TopicId};
 use ringmain_wire::kafka::ELEMENTS_MAX;
 
@@ -136,7 +135,7 @@ pub(crate) struct FetchGather {
     /// Results so far, with their batches.
     pub(crate) parts: Vec<(FetchedPart, Vec<Segment>)>,
     /// Shards whose results are missing.
-    pub(crate) shards: BTreeSet<ShardId>,
+    pub(crate) shards: SortedSet<ShardId>,
     /// The missing shards were asked to respond immediately.
     pub(crate) cancelled: bool,
     /// The bytes available to the sub-fetches so far, if one alone may not reach the minimum.
@@ -198,7 +197,7 @@ pub(crate) struct FetchReading {
     /// The sub-fetch.
     pub(crate) here: LocalFetch,
     /// The read results, by index in the sub-fetch.
-    pub(crate) found: BTreeMap<usize, Result<Bytes, Reason>>,
+    pub(crate) found: SortedMap<usize, Result<Bytes, Reason>>,
     /// For each of these partitions, the last aborted transaction that it had discarded when reading began.
     pub(crate) discarded_aborts: Vec<(usize, Option<Offset>)>,
     /// The number of reads in flight.
@@ -213,11 +212,11 @@ pub(crate) type FetchedParts = Vec<(u32, FetchedPart, Vec<Bytes>)>;
 /// The pending requests of a shard, and the deadlines of those that have one.
 #[derive(Debug, Default)]
 pub(crate) struct Requests {
-    waiting: BTreeMap<RequestNumber, Waiting>,
+    waiting: SortedMap<RequestNumber, Waiting>,
     /// The sub-fetches among them, by gathering shard and its request.
-    sub_fetches: BTreeMap<(ShardId, RequestNumber), RequestNumber>,
+    sub_fetches: SortedMap<(ShardId, RequestNumber), RequestNumber>,
     next: RequestNumber,
-    deadlines: BTreeSet<(Mono, RequestNumber)>,
+    deadlines: SortedSet<(Mono, RequestNumber)>,
 }
 
 impl Requests {

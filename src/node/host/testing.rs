@@ -1,6 +1,6 @@
 //! A multi-shard node without disk or network, for testing responses to clients.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -15,6 +15,7 @@ use ringmain_shard::store::{StoreConfig, UpkeepConfig};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wal::commit::GroupCommitConfig;
 use ringmain_wal::group::{Generation, LogId, LogSalt};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame::{self, Api, Body, FRAME_BYTES_MAX_DEFAULT, PROTOCOL_VERSION};
 use ringmain_wire::native::messages::HelloRequest;
@@ -48,13 +49,13 @@ pub(crate) fn connect_with_other(host: &mut ShardHost) {
 pub(crate) struct TestNode {
     shards: Vec<ShardHost>,
     /// File contents returned by reads, by path. All other files read as empty.
-    pub(crate) files: BTreeMap<String, Vec<u8>>,
-    open: BTreeMap<(usize, FileId), String>,
+    pub(crate) files: SortedMap<String, Vec<u8>>,
+    open: SortedMap<(usize, FileId), String>,
     pub(crate) now: Now,
     queued: VecDeque<QueuedEvent>,
     /// Bytes sent on each connection that the test has not taken yet.
-    sent: BTreeMap<ConnectionId, Vec<u8>>,
-    closed: BTreeSet<ConnectionId>,
+    sent: SortedMap<ConnectionId, Vec<u8>>,
+    closed: SortedSet<ConnectionId>,
     next_slot: u32,
     /// Cross-shard traffic since a test last took this value.
     pub(crate) crossings: Crossings,
@@ -65,7 +66,7 @@ pub(crate) struct TestNode {
 pub(crate) struct Crossings {
     pub(crate) messages: usize,
     /// Shards that received messages and would have needed a wakeup.
-    pub(crate) receivers: BTreeSet<ShardId>,
+    pub(crate) receivers: SortedSet<ShardId>,
     /// Bytes of batches copied in order to send them to another shard.
     pub(crate) copied_bytes: usize,
 }
@@ -87,12 +88,12 @@ impl TestNode {
     pub(crate) fn of(shards: Vec<ShardHost>) -> Self {
         let mut node = Self {
             shards,
-            files: BTreeMap::new(),
-            open: BTreeMap::new(),
+            files: SortedMap::new(),
+            open: SortedMap::new(),
             now: Now { mono: Mono(1_000_000_000), wall: TimestampMs(1_800_000_000_000) },
             queued: VecDeque::new(),
-            sent: BTreeMap::new(),
-            closed: BTreeSet::new(),
+            sent: SortedMap::new(),
+            closed: SortedSet::new(),
             next_slot: 0,
             crossings: Crossings::default(),
         };

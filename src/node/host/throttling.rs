@@ -4,7 +4,6 @@
 //! therefore get the quota's rate, however many connections and shards they use.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_access::quotas::meters::{Account, Meters, Usage};
 use ringmain_access::quotas::{Key, Quotas};
@@ -14,6 +13,7 @@ use ringmain_shard::effect::{Effect, Effects};
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::ShardId;
 
 use super::ShardHost;
@@ -30,7 +30,7 @@ pub struct Throttling {
     meters: Meters,
     quota_outbox: Outbox<Usage>,
     /// Muted connections, ordered by when they are read again.
-    muted: BTreeSet<(Mono, ConnectionId)>,
+    muted: SortedSet<(Mono, ConnectionId)>,
     /// The edition of the quotas under which they were muted.
     edition: u64,
     throttled: u64,
@@ -40,7 +40,7 @@ pub struct Throttling {
 impl Throttling {
     /// Creates the state for one of `shards` shards.
     pub(crate) fn new(shards: u16) -> Self {
-        let (meters, quota_outbox, muted) = (Meters::default(), Outbox::new(shards), BTreeSet::new());
+        let (meters, quota_outbox, muted) = (Meters::default(), Outbox::new(shards), SortedSet::new());
         Self { meters, quota_outbox, muted, edition: 0, throttled: 0, waited: Duration::ZERO }
     }
 

@@ -1,6 +1,5 @@
 //! The requests of this shard's clients, independent of their protocol. The protocol handlers have authorized them.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_queues::{ClientFetch, Fetched, Key, SessionRequest};
 use ringmain_shard::event::ConnectionId;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::queues::{
     MEMBER_ID_BYTES_MAX, QueueError, QueueFetchRequest, QueueFetchResponse, QueueGroupRequest,
@@ -32,10 +32,10 @@ const OVERLOAD_DELAY: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Default)]
 pub(super) struct ClientRequests {
-    fetches: BTreeMap<u64, PendingFetch>,
-    groups: BTreeMap<u64, PendingGroups>,
+    fetches: SortedMap<u64, PendingFetch>,
+    groups: SortedMap<u64, PendingGroups>,
     /// The shards that have served fetches of each connection.
-    shards: BTreeMap<ConnectionId, BTreeSet<ShardId>>,
+    shards: SortedMap<ConnectionId, SortedSet<ShardId>>,
     /// The number of records sent to clients.
     pub(super) delivered: u64,
 }

@@ -9,7 +9,7 @@ mod clients;
 mod partitions;
 mod routing;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_peer::Peer;
@@ -19,6 +19,7 @@ use ringmain_queues::{
 use ringmain_shard::effect::Effects;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::ShardId;
 use ringmain_wire::peer::queues::{LeaderOperation, ShareOperation, ShareReply};
 
@@ -84,10 +85,10 @@ pub(crate) struct Queues {
     clients: ClientRequests,
     tasks: VecDeque<Task>,
     /// The requests in progress, by ticket.
-    origins: BTreeMap<u64, Origin>,
+    origins: SortedMap<u64, Origin>,
     last_ticket: u64,
     /// The replies of local coordinators that wait for their records to be committed, by ticket.
-    uncommitted: BTreeMap<u64, ShareReply>,
+    uncommitted: SortedMap<u64, ShareReply>,
     unconfirmed: AwaitingConfirmation<Held>,
     is_closing: bool,
 }
@@ -99,10 +100,10 @@ impl Queues {
             fetches: Fetches::default(),
             clients: ClientRequests::default(),
             tasks: VecDeque::new(),
-            origins: BTreeMap::new(),
+            origins: SortedMap::new(),
             // Leaders tell the fetches of all shards and nodes apart by their tickets.
             last_ticket: (seed ^ u64::from(shard.get()) << 48) >> 1,
-            uncommitted: BTreeMap::new(),
+            uncommitted: SortedMap::new(),
             unconfirmed: AwaitingConfirmation::default(),
             is_closing: false,
         }

@@ -3,14 +3,13 @@
 pub(crate) mod calls;
 pub(crate) mod reads;
 
-use std::collections::BTreeMap;
-
 use ringmain_metadata::catalog::Record;
 use ringmain_metadata::storage::StorageChange;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
 use ringmain_tier::port::Request;
 use ringmain_tier::shard::{self, ShardPort};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TopicId;
 
 pub(crate) use self::calls::{PendingCall, call};
@@ -23,13 +22,13 @@ use crate::services::respond;
 #[derive(Debug)]
 pub(crate) struct Tier {
     pub(crate) port: ShardPort,
-    calls: BTreeMap<u64, PendingCall>,
+    calls: SortedMap<u64, PendingCall>,
     calls_made: u64,
 }
 
 impl Tier {
     pub(crate) const fn new(port: ShardPort) -> Self {
-        Self { port, calls: BTreeMap::new(), calls_made: 0 }
+        Self { port, calls: SortedMap::new(), calls_made: 0 }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Holds a transaction's first batch for a partition until the coordinator has confirmed that the partition belongs to the transaction
 //! (KIP-890). A late batch would otherwise open a transaction that is never ended. The producer's subsequent batches wait too.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +11,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::Ticket;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::transactions::{Incarnation, TransactionErrorCode as Code, TransactionTopic};
 use ringmain_wire::peer::{TransactionReply as Answer, TransactionalIdAction as Wish};
@@ -45,7 +45,7 @@ pub(crate) type GateKey = (PartitionId, Incarnation);
 /// Batches that wait for coordinators.
 #[derive(Debug, Default)]
 pub(super) struct Gates {
-    held: BTreeMap<GateKey, Vec<HeldBatch>>,
+    held: SortedMap<GateKey, Vec<HeldBatch>>,
     bytes: usize,
 }
 

@@ -16,7 +16,7 @@ mod slot;
 mod topic;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_shard::effect::Effects;
@@ -24,6 +24,7 @@ use ringmain_shard::reason::Reason;
 use ringmain_shard::store::{Found, MemoryOwner};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::Marker;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, ShardId};
 use ringmain_wire::peer::{TransactionOperation as Question, TransactionReply as Answer};
 
@@ -107,7 +108,7 @@ enum Task {
 pub struct Transactions {
     tasks: VecDeque<Task>,
     /// The requesters that wait for a transaction or group coordinator of this shard, or for another shard.
-    origins: BTreeMap<u64, Origin>,
+    origins: SortedMap<u64, Origin>,
     request_counter: u64,
     shard_outbox: Outbox<TransactionPost>,
     slots: Slots<Coordinator>,
@@ -125,7 +126,7 @@ impl Transactions {
     pub(crate) fn new(shards: u16) -> Self {
         Self {
             tasks: VecDeque::new(),
-            origins: BTreeMap::new(),
+            origins: SortedMap::new(),
             request_counter: 0,
             shard_outbox: Outbox::new(shards),
             slots: Slots::new(),

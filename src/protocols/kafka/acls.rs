@@ -1,7 +1,6 @@
 //! DescribeAcls, CreateAcls and DeleteAcls: manage ACLs, as used by `kafka-acls`.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 
 use ringmain_access::permissions::{Acl, AclFilter, AlterAcls, CLUSTER, Kind, NamedBy, Operation};
@@ -13,6 +12,7 @@ use ringmain_node::host::components::{Clients, ShardState};
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::create_acls::{
     AclCreation, AclCreationResult, CreateAclsRequest, CreateAclsResponse,
 };
@@ -210,7 +210,7 @@ impl Creating {
 
 impl Deleting {
     /// Returns the ACLs in the order in which they are submitted. Several filters may match the same ACL.
-    fn distinct_acls(&self) -> BTreeSet<&Acl> {
+    fn distinct_acls(&self) -> SortedSet<&Acl> {
         self.0.iter().flatten().flatten().collect()
     }
 
@@ -228,7 +228,7 @@ impl Deleting {
 /// Builds the result for the ACLs that a filter matched.
 fn deleted<'a>(
     found: &'a Result<Vec<Acl>, Refused>,
-    failed: &BTreeMap<&Acl, &Refused>,
+    failed: &SortedMap<&Acl, &Refused>,
 ) -> DeleteAclsFilterResult<'a> {
     let (acls, refused) = match found {
         Ok(acls) => (&acls[..], acls.iter().find_map(|acl| failed.get(acl).copied())),
@@ -369,12 +369,12 @@ struct AclListBuilder {
     /// The last ACL that was scanned.
     last: Option<Acl>,
     has_scanned: bool,
-    found: BTreeMap<(Kind, String, bool), Vec<Acl>>,
+    found: SortedMap<(Kind, String, bool), Vec<Acl>>,
 }
 
 impl AclListBuilder {
     fn new(filter: AclFilter) -> Self {
-        Self { filter, last: None, has_scanned: false, found: BTreeMap::new() }
+        Self { filter, last: None, has_scanned: false, found: SortedMap::new() }
     }
 
     fn continue_scan(&mut self, state: &ShardState) {

@@ -1,6 +1,6 @@
 //! AlterClientQuotas: changes quotas, as used by `kafka-configs --alter`. Each entity is decided separately.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_access::permissions::Kind;
 use ringmain_access::quotas::{AlterQuota, Entity};
@@ -10,6 +10,7 @@ use ringmain_node::host::components::Clients;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_client_quotas::{
     AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredEntity, AlteredEntry, EntityData, EntryData,
@@ -37,7 +38,7 @@ pub(super) fn kafka_alter_quotas(
     effects: &mut Effects<Mail>,
 ) -> Result<Flow, Closing> {
     let request: AlterClientQuotasRequest<'_> = asked.decode()?;
-    let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), BTreeSet::new());
+    let (mut commands, mut changing, mut seen) = (VecDeque::new(), Vec::new(), SortedSet::new());
     for entry in &request.entries {
         let refused = match parse_change(entry) {
             Ok(alter) if !seen.insert(alter.owner()) => {

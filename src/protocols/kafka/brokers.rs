@@ -3,12 +3,12 @@
 //! Each response is built from one state of this shard. Anything unknown is reported as unknown, so that clients retry.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use ringmain_metadata::catalog::Topic;
 use ringmain_node::host::components::ShardState;
 use ringmain_node::host::kafka_settings::KafkaSettings;
 use ringmain_node::host::requester::Requester;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, NodeId, PartitionId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
@@ -26,7 +26,7 @@ pub(super) struct Broker {
 
 /// The brokers listed in one response.
 #[derive(Debug, Default)]
-pub(super) struct Brokers(BTreeMap<NodeId, Broker>);
+pub(super) struct Brokers(SortedMap<NodeId, Broker>);
 
 impl Brokers {
     /// Iterates over the brokers in order of ID.
@@ -134,7 +134,7 @@ pub(super) fn fallback_brokers(
         // Without a cluster there are no members, so use the configured peers.
         let peers = state.links.iter().filter(|_| is_left_out).flat_map(|links| links.status());
         let nodes = other_members(state).chain(peers.map(|peer| peer.node));
-        nodes.filter_map(other).collect::<BTreeMap<_, _>>()
+        nodes.filter_map(other).collect::<SortedMap<_, _>>()
     };
     let is_of_no_use = is_left_out || state.is_without_quorum();
     is_of_no_use.then(others).filter(|others| !others.is_empty()).map(Brokers)

@@ -1,12 +1,11 @@
 //! Logic shared by AlterConfigs and IncrementalAlterConfigs: changes some or all settings of a topic or group.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_access::internal_topics::OFFSETS_TOPIC;
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::controller::{AlterTopic, Command, Decision, check_alter};
 use ringmain_metadata::group_settings::{GroupSetting, stored_key};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_configs::AlterConfigsResourceResponse;
 use ringmain_wire::native::messages::ConfigEntry;
@@ -75,7 +74,7 @@ impl Changing {
         validate_only: bool,
     ) -> Self {
         let wanted: Vec<Wanted<'a>> = wanted.collect();
-        let mut times: BTreeMap<(i8, &str), usize> = BTreeMap::new();
+        let mut times: SortedMap<(i8, &str), usize> = SortedMap::new();
         wanted.iter().for_each(|wanted| *times.entry((wanted.kind, wanted.name)).or_default() += 1);
         let resource = |wanted: &Wanted<'a>| {
             let change = if times[&(wanted.kind, wanted.name)] > 1 {
@@ -231,7 +230,7 @@ impl Wanted<'_> {
 
     /// Rejects changes that are invalid for any type of resource.
     fn check(&self) -> Result<(), Refused> {
-        let mut named = BTreeSet::new();
+        let mut named = SortedSet::new();
         self.changes.iter().try_for_each(|&(key, change)| match change {
             _ if !named.insert(key) => {
                 Err(refuse(KafkaError::InvalidRequest, "Error due to duplicate config keys"))

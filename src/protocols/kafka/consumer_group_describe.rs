@@ -1,8 +1,6 @@
 //! ConsumerGroupDescribe: describes groups of the consumer protocol with their members (KIP-848). Tools try this first for any group, and
 //! fall back to DescribeGroups for groups of other types.
 
-use std::collections::BTreeSet;
-
 use ringmain_coordinators::groups::{
     ConsumerGroupDescription, ConsumerMemberDescription, GroupError, GroupType, TopicShare,
 };
@@ -10,6 +8,7 @@ use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, DescribedGroup, Member, TopicPartitions,
 };
@@ -38,7 +37,7 @@ pub(super) fn seen<'a>(
 ) -> Result<&'a ConsumerGroupDescription, GroupError> {
     let assignments =
         description.members.iter().flat_map(|member| member.assigned.iter().chain(&member.target));
-    let topics: BTreeSet<&str> = assignments.map(|assigned_topic| &*assigned_topic.topic).collect();
+    let topics: SortedSet<&str> = assignments.map(|assigned_topic| &*assigned_topic.topic).collect();
     let is_seen = topics.into_iter().all(|topic| sight.is_topic_visible(topic));
     if is_seen { Ok(description) } else { Err(GroupError::HiddenTopic) }
 }

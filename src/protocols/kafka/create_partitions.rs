@@ -1,7 +1,6 @@
 //! CreatePartitions: adds partitions to existing topics.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use ringmain_access::permissions::Kind;
 use ringmain_metadata::controller::{AddPartitions, Command, Decision, PARTITIONS_MAX};
@@ -11,6 +10,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::metadata::assignment::validate;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::create_partitions::{
     CreatePartitionsRequest, CreatePartitionsResponse, CreatePartitionsTopic, CreatePartitionsTopicResult,
@@ -55,7 +55,7 @@ pub(super) fn kafka_create_partitions(
     };
     let validate_only = request.validate_only;
     // A topic that is listed twice gets one response entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut raising = PartitionIncreases { topics: topics.map(wanted).collect(), validate_only };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);

@@ -1,7 +1,6 @@
 //! CreateTopics: creates topics one after another, each with its own result.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 use std::vec;
 
 use ringmain_access::permissions::{Operation, Resource};
@@ -20,6 +19,7 @@ use ringmain_node::host::requester::Requester;
 use ringmain_node::metadata::assignment::validate;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::create_topics::{
     CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse,
@@ -60,7 +60,7 @@ pub(super) fn kafka_create_topics(
     let request: CreateTopicsRequest<'_> = asked.decode()?;
     let names = || request.topics.iter().map(|topic| topic.name);
     let twice = duplicates(names());
-    let is_too_much = names().collect::<BTreeSet<_>>().len() > TOPICS_MAX;
+    let is_too_much = names().collect::<SortedSet<_>>().len() > TOPICS_MAX;
     let wanted = |topic: &CreatableTopic<'_>| {
         let wanted = if is_too_much {
             let message = format!("One request creates at most {TOPICS_MAX} topics.");
@@ -75,7 +75,7 @@ pub(super) fn kafka_create_topics(
         (topic.name.to_owned(), wanted)
     };
     // A topic that is listed twice gets one response entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let topics = request.topics.iter().filter(|topic| seen.insert(topic.name));
     let mut creating = Creating { from: asked.from.clone(), topics: topics.map(wanted).collect() };
     let mut mutations = host.mutations(asked.now.mono, asked.from, asked.header.version >= VERSION_OF_QUOTAS);
@@ -128,7 +128,7 @@ fn requested_topic(
         );
         return Err(Refused::new(KafkaError::InvalidReplicationFactor, message));
     }
-    let mut configs = BTreeMap::new();
+    let mut configs = SortedMap::new();
     for config in &topic.configs {
         if !is_known(config.name) {
             let message = format!("Unknown topic config name: {}", config.name);
@@ -160,7 +160,7 @@ fn requested_assignment(topic: &CreatableTopic<'_>) -> Result<Assignment, Refuse
         let message = format!("A manual partition assignment was specified, but {field} was not set to -1.");
         return Err(Refused::new(KafkaError::InvalidRequest, message));
     }
-    let mut partitions = BTreeMap::new();
+    let mut partitions = SortedMap::new();
     for assigned in &topic.assignments {
         let index = assigned.partition_index;
         if partitions.insert(index, &assigned.broker_ids).is_some() {

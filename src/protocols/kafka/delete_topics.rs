@@ -1,7 +1,6 @@
 //! DeleteTopics: deletes topics by name or by ID.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use ringmain_access::permissions::{Kind, Operation, Resource};
 use ringmain_metadata::controller::{Command, Decision, DeleteTopic};
@@ -11,6 +10,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::delete_topics::{DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -51,7 +51,7 @@ pub(super) fn kafka_delete_topics(
     let topics: Vec<_> = names.chain(states).collect();
     let twice = duplicates(topics.iter().copied().filter(has_name_xor_id));
     // A topic that is listed twice gets one response entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let topics = topics.iter().filter(|topic| !has_name_xor_id(topic) || seen.insert(*topic));
     let wanted = topics.map(|topic| topic_to_delete(host.authorizer(), asked, topic, twice.contains(topic)));
     let mut deleting = Deleting(wanted.collect());

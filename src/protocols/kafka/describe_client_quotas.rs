@@ -1,7 +1,5 @@
 //! DescribeClientQuotas: lists quotas, as used by `kafka-configs --describe`.
 
-use std::collections::BTreeMap;
-
 use ringmain_access::quotas::{Entity, Name, Quotas, Rate, Subject};
 use ringmain_coordinators::groups::Allowance;
 use ringmain_node::host::ShardHost;
@@ -10,6 +8,7 @@ use ringmain_node::host::incremental_responses::IncrementalResponse;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_client_quotas::{
     ComponentData, DescribeClientQuotasRequest, DescribeClientQuotasResponse, EntityData, EntryData,
@@ -24,7 +23,7 @@ use super::{Closing, IncomingRequest};
 #[derive(Debug)]
 struct Filter {
     /// The required entity types; `None` matches any name.
-    names: BTreeMap<Subject, Option<Name>>,
+    names: SortedMap<Subject, Option<Name>>,
     /// Exclude entities that have any other entity type.
     is_strict: bool,
 }
@@ -62,7 +61,7 @@ pub(super) fn kafka_describe_quotas(
 impl Filter {
     fn of(request: &DescribeClientQuotasRequest<'_>) -> Result<Self, Refused> {
         let invalid = |problem: String| Err(Refused::new(KafkaError::InvalidRequest, problem));
-        let mut names = BTreeMap::new();
+        let mut names = SortedMap::new();
         for &ComponentData { entity_type, match_type, r#match } in &request.components {
             if entity_type.is_empty() {
                 return invalid("Invalid empty entity type.".to_owned());

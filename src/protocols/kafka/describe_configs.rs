@@ -1,7 +1,6 @@
 //! DescribeConfigs: lists the settings of topics, of groups and of this broker.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use std::vec;
 
 use ringmain_access::permissions;
@@ -16,6 +15,7 @@ use ringmain_node::host::protocol::{Flow, REQUEST_BYTES_MAX};
 use ringmain_node::host::requester::Requester;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::event::Listener;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse, DescribeConfigsResult,
 };
@@ -54,7 +54,7 @@ struct Resource {
     kind: i8,
     name: String,
     /// The requested keys; `None` means all.
-    keys: Option<BTreeSet<String>>,
+    keys: Option<SortedSet<String>>,
 }
 
 impl Resource {
@@ -73,7 +73,7 @@ struct PartialResponse {
     left: vec::IntoIter<Resource>,
     needs: RequiredAcls,
     /// A resource that is listed twice gets one entry, because an entry is far larger than its request.
-    answered: BTreeSet<(i8, String)>,
+    answered: SortedSet<(i8, String)>,
     synonyms: bool,
     documentation: bool,
 }
@@ -132,7 +132,7 @@ pub(super) fn kafka_describe_configs(
         from: asked.from.clone(),
         needs: asked.needs,
         left: resources.into_iter(),
-        answered: BTreeSet::new(),
+        answered: SortedSet::new(),
         synonyms: request.include_synonyms,
         documentation: request.include_documentation,
     };

@@ -1,7 +1,6 @@
 //! DescribeLogDirs: reports the size of each partition in this broker's single data directory.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_coordinators::groups::Allowance;
 use ringmain_metadata::catalog::Topic;
@@ -11,6 +10,7 @@ use ringmain_node::host::connection::AnswerKey;
 use ringmain_node::host::mail::{Mail, Question};
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::kafka::describe_log_dirs::{
     DescribableLogDirTopic, DescribeLogDirsPartition, DescribeLogDirsRequest, DescribeLogDirsResponse,
@@ -25,7 +25,7 @@ use super::{Closing, IncomingRequest};
 
 /// The requested partitions, by topic. `None` selects all partitions.
 #[derive(Debug)]
-pub(super) struct Wanted(Option<BTreeMap<String, BTreeSet<i32>>>);
+pub(super) struct Wanted(Option<SortedMap<String, SortedSet<i32>>>);
 
 /// The state of a response that is built incrementally.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ struct ResponseBuilder {
 
 impl ResponseBuilder {
     /// Returns the sizes of a topic's partitions. Partitions not stored on this broker are omitted.
-    fn partitions(&self, topic: &Topic, wanted: Option<&BTreeSet<i32>>) -> Vec<DescribeLogDirsPartition> {
+    fn partitions(&self, topic: &Topic, wanted: Option<&SortedSet<i32>>) -> Vec<DescribeLogDirsPartition> {
         let first = self.sizes.partition_point(|(id, _)| id.topic < topic.id);
         let sizes = self.sizes[first..].iter().take_while(|(id, _)| id.topic == topic.id);
         let partition = |&(id, bytes): &(PartitionId, u64)| DescribeLogDirsPartition {

@@ -1,12 +1,11 @@
 //! DescribeProducers: reports the idempotent producers that partitions keep state for.
 
-use std::collections::BTreeSet;
-
 use ringmain_node::data::partition_tasks::{ActiveProducerState, PartitionTask, TaskDone, TaskResult};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::describe_producers::{
@@ -28,7 +27,7 @@ pub(super) fn kafka_describe_producers(
 ) -> Result<Flow, Closing> {
     let request: DescribeProducersRequest<'_> = context.decode()?;
     // Deduplicate partitions, because a response entry is far larger than a request entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut topics = Topics::new(request.topics.iter().map(|topic| {
         let indexes = topic.partition_indexes.iter().copied();
         let indexes = indexes.filter(|&index| seen.insert((topic.name, index)));

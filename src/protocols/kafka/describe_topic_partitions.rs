@@ -1,7 +1,6 @@
 //! DescribeTopicPartitions: describes topics in name order, paginated by the client's partition limit.
 
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
@@ -14,6 +13,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::kafka::describe_topic_partitions::{
     DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse,
@@ -50,7 +50,7 @@ pub(super) fn kafka_describe_topic_partitions(
         None => ("", 0),
     };
     let names = request.topics.iter().map(|topic| topic.name).filter(|&name| name >= first_name);
-    let names: Option<BTreeSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
+    let names: Option<SortedSet<String>> = (!is_for_all).then(|| names.map(str::to_owned).collect());
     let denied = names
         .iter()
         .flatten()
@@ -96,9 +96,9 @@ fn described_partition(
 struct ResponseBuilder {
     from: Requester,
     /// `None`: all topics.
-    names: Option<BTreeSet<String>>,
+    names: Option<SortedSet<String>>,
     /// Requested topics that the client is not authorized to describe.
-    denied: BTreeSet<String>,
+    denied: SortedSet<String>,
     /// The topic and partition at which this page begins.
     first: (String, u32),
     /// Iterates over all topics if the request names none.

@@ -1,13 +1,12 @@
 //! DescribeTransactions: describes transactional ids that this node coordinates.
 
-use std::collections::BTreeSet;
-
 use ringmain_access::permissions::Resource;
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::ForwardScope;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::describe_transactions::{
     DescribeTransactionsRequest, DescribeTransactionsResponse, TopicData, TransactionState,
 };
@@ -26,7 +25,7 @@ pub(super) fn kafka_describe_transactions(
 ) -> Result<Flow, Closing> {
     let request: DescribeTransactionsRequest<'_> = context.decode()?;
     // Deduplicate ids, because a response entry can be far larger than a request entry.
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let ids = request.transactional_ids.into_iter().filter(|id| seen.insert(*id));
     let (mut kept, mut requests) = (Vec::new(), Vec::new());
     for id in ids {

@@ -3,7 +3,6 @@
 
 use core::time::Duration;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 use ringmain_access::audit::Description;
 use ringmain_access::permissions::Kind;
@@ -16,6 +15,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::reply::PendingResponse;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::elect_leaders::{
@@ -44,7 +44,7 @@ struct PendingElection {
 }
 
 /// By topic: each partition that is to get a new leader, or the error to return for it.
-type Outcomes = BTreeMap<String, Vec<(i32, Result<PartitionId, Refused>)>>;
+type Outcomes = SortedMap<String, Vec<(i32, Result<PartitionId, Refused>)>>;
 
 fn awaited(outcomes: &Outcomes) -> impl Iterator<Item = PartitionId> {
     outcomes.values().flatten().filter_map(|(_, outcome)| outcome.as_ref().ok().copied())

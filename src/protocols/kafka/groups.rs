@@ -1,7 +1,5 @@
 //! Code shared by all consumer group requests: routing to the coordinator and mapping of error codes.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::{Answer, GroupError, Request};
@@ -10,6 +8,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
 use super::client_authorizer::ClientAuthorizer;
@@ -26,7 +25,7 @@ use super::{
 pub(super) struct Named {
     pub(super) topics: Vec<(String, Vec<i32>)>,
     /// Errors of the partitions that are not forwarded to the coordinator, by position among all partitions.
-    refused: BTreeMap<usize, KafkaError>,
+    refused: SortedMap<usize, KafkaError>,
     count: usize,
 }
 

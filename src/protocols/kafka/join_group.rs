@@ -1,7 +1,6 @@
 //! JoinGroup: adds a member to a group. The response is sent when the next generation begins.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use ringmain_coordinators::groups::{GroupError, JoinGroup, Joined, JoinedMember, Protocol, Request};
@@ -9,6 +8,7 @@ use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::join_group::{JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember};
 
 use super::groups::code_of;
@@ -36,7 +36,7 @@ pub(super) fn kafka_join_group(
         given => given,
     };
     // Members are counted per protocol, so remove duplicate protocols.
-    let mut named = BTreeSet::new();
+    let mut named = SortedSet::new();
     let protocols = request.protocols.iter().filter(|protocol| named.insert(protocol.name));
     let protocols = protocols.map(|protocol| Protocol {
         name: protocol.name.to_owned(),

@@ -1,10 +1,10 @@
 //! ListPartitionReassignments: lists the partitions that are being reassigned.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::RequestContext;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::NodeId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::list_partition_reassignments::{
@@ -30,13 +30,13 @@ pub(super) fn kafka_list_partition_reassignments(
             &ListPartitionReassignmentsResponse { error_code, ..Default::default() },
         ));
     }
-    let wanted: Option<BTreeSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
+    let wanted: Option<SortedSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics
             .iter()
             .flat_map(|topic| topic.partition_indexes.iter().map(|&index| (topic.name, index)))
             .collect()
     });
-    let mut topics: BTreeMap<&str, Vec<OngoingPartitionReassignment>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<OngoingPartitionReassignment>> = SortedMap::new();
     for &id in context.state.catalog.layout().moving() {
         let Some(topic) = context.state.catalog.visible_topic_of(id) else { continue };
         let (name, partition_index) = (topic.name.as_str(), id.index.get().cast_signed());

@@ -1,7 +1,5 @@
 //! ListTransactions: lists the transactional ids that this node coordinates. Clients query every node.
 
-use std::collections::BTreeSet;
-
 use regex_lite::{Regex, RegexBuilder};
 use ringmain_coordinators::transactions::State;
 use ringmain_node::host::ShardHost;
@@ -9,6 +7,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::transactions::ForwardScope;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse, TransactionState,
@@ -29,8 +28,8 @@ const PATTERN_BYTES_MAX: usize = 16 * 1024;
 /// The request's filters on transactional ids. An empty filter matches all.
 #[derive(Debug)]
 pub(super) struct Filter {
-    states: BTreeSet<String>,
-    producers: BTreeSet<i64>,
+    states: SortedSet<String>,
+    producers: SortedSet<i64>,
     open_for_ms: Option<u64>,
     pattern: Option<Regex>,
 }

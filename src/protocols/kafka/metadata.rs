@@ -1,7 +1,5 @@
 //! Metadata: reports the brokers and the leader of each partition. Requested topics may be auto-created.
 
-use std::collections::BTreeSet;
-
 use ringmain_access::internal_topics::{OFFSETS_TOPIC, is_internal};
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::controller::{Command, CreateTopic, check_name};
@@ -11,6 +9,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::metadata::MetadataRequest;
@@ -117,10 +116,10 @@ fn take_creation_denied(
     authorizer: Authorizer<'_>,
     context: &IncomingRequest<'_>,
     topics: &mut Topics,
-) -> BTreeSet<String> {
+) -> SortedSet<String> {
     // Other nodes may know a topic that is missing here. The client will retry.
     if authorizer.state.may_lack_topics() {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let is_refused = |name: &String| {
         let is_missing = authorizer.state.catalog.by_name(name).is_none();

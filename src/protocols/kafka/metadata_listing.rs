@@ -1,7 +1,6 @@
 //! Builds the response to a Metadata request.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
@@ -15,6 +14,7 @@ use ringmain_node::host::kafka_settings::KafkaSettings;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TopicId};
 use ringmain_wire::kafka::metadata::{
     MetadataResponse, MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic,
@@ -51,8 +51,8 @@ pub(super) struct Wanted {
 /// A set of topics, each identified by name or by id as in the request.
 #[derive(Debug, Default)]
 pub(super) struct Topics {
-    pub(super) names: BTreeSet<String>,
-    pub(super) ids: BTreeSet<TopicId>,
+    pub(super) names: SortedSet<String>,
+    pub(super) ids: SortedSet<TopicId>,
 }
 
 impl Topics {
@@ -80,7 +80,7 @@ pub(super) struct PartialResponse {
     topic_operations: bool,
     cluster_operations: bool,
     /// The reasons why topics could not be created.
-    refused: BTreeMap<String, Reason>,
+    refused: SortedMap<String, Reason>,
     /// The brokers when the response was started. Only these are reported as leaders.
     brokers: Brokers,
     /// This node leads at least one of the requested partitions.

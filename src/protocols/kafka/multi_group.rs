@@ -2,7 +2,7 @@
 //! thousands of groups, so the work is spread over many event loop iterations.
 
 use core::iter::Enumerate;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::vec::IntoIter;
 
 use ringmain_access::permissions::Resource;
@@ -15,6 +15,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::consumer_group_describe::ConsumerGroupDescribeResponse;
 use ringmain_wire::kafka::delete_groups::DeleteGroupsResponse;
 use ringmain_wire::kafka::describe_groups::DescribeGroupsResponse;
@@ -36,7 +37,7 @@ pub(super) enum Wish {
     DescribeConsumers,
     Delete,
     /// Fetches all offsets of a group, unless the map, keyed by the group's position in the request, has a more specific request.
-    FetchOffsets(BTreeMap<usize, FetchOffsets>),
+    FetchOffsets(SortedMap<usize, FetchOffsets>),
 }
 
 /// A request about several groups.
@@ -52,7 +53,7 @@ pub(super) struct SeveralGroups {
     /// The groups not yet queried, with their positions in the request.
     groups: Enumerate<IntoIter<String>>,
     /// The groups queried so far. Duplicates are skipped, because a response entry can be far larger than a request entry.
-    queried: BTreeSet<String>,
+    queried: SortedSet<String>,
     /// The groups that have been queried but not yet added to the response.
     under_way: VecDeque<InFlightGroup>,
     told: Written,
@@ -81,7 +82,7 @@ pub(super) fn kafka_query_groups(
         needs: queried.needs,
         includes_operations,
         groups: groups.collect::<Vec<_>>().into_iter().enumerate(),
-        queried: BTreeSet::new(),
+        queried: SortedSet::new(),
         under_way: VecDeque::new(),
         told: Written::new(queried.header.api, queried.header.version),
     };

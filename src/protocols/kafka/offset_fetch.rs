@@ -1,12 +1,11 @@
 //! OffsetFetch: returns the committed offsets of groups.
 
-use std::collections::BTreeSet;
-
 use ringmain_coordinators::groups::{Committed, FetchOffsets, GroupError, Request, TopicOffsets};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::offset_fetch::{
@@ -71,7 +70,7 @@ pub(super) fn kafka_offset_fetch(
 
 /// Collects the partitions by topic, without duplicates.
 fn once<'a>(topics: impl Iterator<Item = (&'a str, &'a [i32])>) -> Vec<(String, Vec<PartitionIndex>)> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let of = |(name, indexes): (&'a str, &'a [i32])| {
         let indexes = indexes.iter().filter(|&&index| seen.insert((name, index)));
         (name.to_owned(), indexes.map(|index| PartitionIndex(index.cast_unsigned())).collect())

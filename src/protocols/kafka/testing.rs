@@ -1,7 +1,6 @@
 //! A Kafka client of a [`TestNode`].
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use ringmain_access::login::{Demand, Logins};
 use ringmain_access::permissions::{ANONYMOUS, ANY, Acl, AlterAcls, Operation, Resource, USER};
@@ -9,6 +8,7 @@ use ringmain_metadata::catalog::Record;
 use ringmain_node::host::testing::TestNode;
 use ringmain_shard::event::{ConnectionId, Listener};
 use ringmain_wire::batch::{BatchBuilder, Codec};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
 use ringmain_wire::kafka::create_topics::{CreatableTopic, CreateTopicsRequest, CreateTopicsResponse};
 use ringmain_wire::kafka::delete_topics::{DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse};
@@ -23,7 +23,7 @@ use ringmain_node::host::KafkaSettings;
 /// A node with one client connection per shard.
 pub(super) struct Client {
     pub(super) node: TestNode,
-    connections: BTreeMap<usize, ConnectionId>,
+    connections: SortedMap<usize, ConnectionId>,
     /// Bytes received from the node that have not been returned as a response yet.
     received: Vec<u8>,
 }
@@ -35,7 +35,7 @@ impl Client {
 
     pub(super) fn with(shards: u16, settings: &KafkaSettings) -> Self {
         let node = TestNode::new(shards, |host| host.with_kafka(settings.clone()));
-        Self { node, connections: BTreeMap::new(), received: Vec::new() }
+        Self { node, connections: SortedMap::new(), received: Vec::new() }
     }
 
     /// Creates an unauthenticated client that is allowed only the given operations on the given resources.

@@ -1,9 +1,9 @@
 //! The topics and partitions of a request, which most responses repeat in request order.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_node::host::views::Authorizer;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{LeaderEpoch, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 
@@ -24,9 +24,9 @@ pub(super) struct Topics {
     /// The total number of partitions.
     partitions: usize,
     /// The partitions rejected locally, by position among all partitions of the request.
-    refused: BTreeMap<usize, PartitionRejection>,
+    refused: SortedMap<usize, PartitionRejection>,
     /// The positions of batches that follow a rejected batch.
-    after_refused: BTreeSet<usize>,
+    after_refused: SortedSet<usize>,
     /// The leaders of rejected partitions, without duplicates.
     leaders: Vec<Broker>,
     /// For a fetch: the serving replica of each accepted partition. Empty if the leader serves them all.
@@ -43,9 +43,9 @@ pub(super) struct PartitionRejection {
 }
 
 /// Returns the items that occur more than once in `named`. Kafka rejects them, because two changes to the same resource may conflict.
-pub(super) fn duplicates<T: Ord>(named: impl IntoIterator<Item = T>) -> BTreeSet<T> {
-    let mut seen = BTreeSet::new();
-    let mut twice = BTreeSet::new();
+pub(super) fn duplicates<T: Ord>(named: impl IntoIterator<Item = T>) -> SortedSet<T> {
+    let mut seen = SortedSet::new();
+    let mut twice = SortedSet::new();
     for name in named {
         if let Some(before) = seen.replace(name) {
             twice.insert(before);
@@ -211,10 +211,10 @@ impl Topics {
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     /// Assigns a number to each topic. Unknown topics are distinguished by name.
-    topics: BTreeMap<(TopicId, String), usize>,
+    topics: SortedMap<(TopicId, String), usize>,
     /// The number of the current topic.
     topic: usize,
-    positions: BTreeMap<(usize, i32), usize>,
+    positions: SortedMap<(usize, i32), usize>,
 }
 
 impl Seen {

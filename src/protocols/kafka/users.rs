@@ -1,7 +1,6 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials: manage users for `kafka-configs --entity-type users`.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_access::permissions::Kind;
 use ringmain_access::scram::{Credentials, ITERATIONS_MAX, SALT_BYTES_MAX};
@@ -13,6 +12,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::views::RequestContext;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_user_scram_credentials::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlterUserScramCredentialsResult,
@@ -42,7 +42,7 @@ pub(super) fn refuse(clients: &mut Clients, context: &IncomingRequest<'_>) -> Re
     let request: AlterUserScramCredentialsRequest<'_> = context.decode()?;
     let deletions = request.deletions.iter().map(|deletion| deletion.name);
     let names = deletions.chain(request.upsertions.iter().map(|upsertion| upsertion.name));
-    let names: BTreeSet<&str> = names.collect();
+    let names: SortedSet<&str> = names.collect();
     let refused = |name: &str| (name.to_owned(), Some(Refused::denied(Kind::Cluster)));
     let refused = Changing(names.into_iter().map(refused).collect());
     Ok(respond(clients, context, &refused.response(Vec::new())))
@@ -103,7 +103,7 @@ pub(super) fn kafka_alter_users(
     });
     let upsertions =
         request.upsertions.iter().map(|upsertion| (upsertion.name, stored_credentials(upsertion)));
-    let mut wanted: BTreeMap<&str, Result<Vec<CredentialChange>, Refused>> = BTreeMap::new();
+    let mut wanted: SortedMap<&str, Result<Vec<CredentialChange>, Refused>> = SortedMap::new();
     for (name, change) in deletions.chain(upsertions) {
         let changes = wanted.entry(name).or_insert_with(|| Ok(Vec::new()));
         let so_far = core::mem::replace(changes, Ok(Vec::new()));

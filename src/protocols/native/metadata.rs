@@ -1,8 +1,6 @@
 //! The Metadata and Leaders APIs: report the local shard that owns each partition and, for clients that connect to leaders, the leading
 //! node.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_coordinators::groups::Allowance;
@@ -17,6 +15,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::native::frame::{Api, Frame};
 use ringmain_wire::native::leaders::{LeadersResponse, TopicLeaders};
 use ringmain_wire::native::messages::{MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata};
@@ -54,7 +53,7 @@ struct MetadataBuilder {
 #[derive(Debug)]
 enum RemainingTopics {
     All(TopicCursor),
-    Named(BTreeSet<String>),
+    Named(SortedSet<String>),
 }
 
 /// The next topic of a response.

@@ -1,7 +1,5 @@
 //! The native queue APIs: authorizes requests for [`ringmain_node::queues`], and encodes its responses.
 
-use std::collections::BTreeSet;
-
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_node::host::ShardHost;
 use ringmain_node::host::audit::{self, PendingChange};
@@ -12,6 +10,7 @@ use ringmain_node::host::reply::{Response, ResponseContext, ResponseEncoder};
 use ringmain_node::host::requester::Requester;
 use ringmain_node::queues;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TopicId;
 use ringmain_wire::native::frame::{self, Frame};
 use ringmain_wire::native::queues::{
@@ -110,7 +109,7 @@ fn may_read(
     if host.authorizer().judge().is_open() {
         return true;
     }
-    topics.collect::<BTreeSet<_>>().into_iter().all(|id| {
+    topics.collect::<SortedSet<_>>().into_iter().all(|id| {
         let name = host.state.catalog.visible(id).map(|topic| topic.name.clone());
         name.is_none_or(|name| may(&mut host.context(), from, frame, Operation::Read, Resource::topic(&name)))
     })

@@ -1,7 +1,5 @@
 //! The native APIs for shard statistics, latencies and cluster state.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_access::permissions::{Operation, Resource};
 use ringmain_metadata::controller::Refusal;
@@ -14,6 +12,7 @@ use ringmain_node::host::stats::ShardReports;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::reason::Reason;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ShardId, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::{Api, Frame};
@@ -90,7 +89,7 @@ fn topic_sizes(
     from: &Requester,
     sizes: Vec<(PartitionId, u64)>,
 ) -> TopicSizesResponse {
-    let mut by_topic: BTreeMap<TopicId, u64> = BTreeMap::new();
+    let mut by_topic: SortedMap<TopicId, u64> = SortedMap::new();
     for (partition, bytes) in sizes {
         *by_topic.entry(partition.topic).or_default() += bytes;
     }

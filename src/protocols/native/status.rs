@@ -1,7 +1,6 @@
 //! The native API for the status of the whole cluster: merges the reports of all shards of all nodes with the catalog.
 
 use core::cmp::Reverse;
-use std::collections::BTreeMap;
 
 use ringmain_access::permissions::Resource;
 use ringmain_node::cluster::shard_status::is_up;
@@ -13,6 +12,7 @@ use ringmain_node::host::requester::Requester;
 use ringmain_node::host::views::Authorizer;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::drain::is_drained;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, ShardId};
 use ringmain_wire::native::frame::Frame;
 use ringmain_wire::native::status::{
@@ -117,7 +117,7 @@ pub(super) fn merge(
 }
 
 /// Returns the members with their disks. Their partitions are yet to be counted.
-fn nodes(state: &ShardState, shards: &[ShardStatus]) -> BTreeMap<NodeId, NodeStatus> {
+fn nodes(state: &ShardState, shards: &[ShardStatus]) -> SortedMap<NodeId, NodeStatus> {
     let status = |node| {
         let reports = || shards.iter().filter(|shard| shard.node == node);
         let expected = state.links.as_ref().and_then(|links| links.shards(node)).unwrap_or(1).max(1);

@@ -3,13 +3,13 @@
 mod model;
 mod traps;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ringmain_metadata::share_settings::ShareSettings;
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TimestampMs};
 use ringmain_wire::native::queues::{AcknowledgeType, Acknowledgement, QueueError};
 use ringmain_wire::peer::queues::{
@@ -66,7 +66,7 @@ struct World {
     letters: Vec<Bytes>,
     /// Reads at the end of the log.
     waiting_reads: Vec<Effect>,
-    replies: BTreeMap<u64, ShareReply>,
+    replies: SortedMap<u64, ShareReply>,
     last_ticket: u64,
 }
 

@@ -2,13 +2,13 @@
 
 use core::ops::Range;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::store::MemoryOwner;
 use ringmain_shard::time::Mono;
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::object::{CHUNK_BYTES, slice};
@@ -29,10 +29,10 @@ pub struct Cache {
     bytes_max: usize,
     bytes: usize,
     /// By their first offsets.
-    chunks: BTreeMap<Position, Chunk>,
-    in_flight: BTreeSet<Position>,
+    chunks: SortedMap<Position, Chunk>,
+    in_flight: SortedSet<Position>,
     /// The fetches to retry when a read ends.
-    waiting: BTreeSet<u64>,
+    waiting: SortedSet<u64>,
 }
 
 #[derive(Debug)]
@@ -82,9 +82,9 @@ impl Cache {
         Self {
             bytes_max,
             bytes: 0,
-            chunks: BTreeMap::new(),
-            in_flight: BTreeSet::new(),
-            waiting: BTreeSet::new(),
+            chunks: SortedMap::new(),
+            in_flight: SortedSet::new(),
+            waiting: SortedSet::new(),
         }
     }
 
@@ -172,7 +172,7 @@ impl Cache {
         now: Mono,
         position: Position,
         read: Result<(Range<Offset>, Bytes, Vec<Offset>), Option<Reason>>,
-    ) -> BTreeSet<u64> {
+    ) -> SortedSet<u64> {
         self.in_flight.remove(&position);
         let (offsets, batches, following, kept_for) = match read {
             Ok((offsets, batches, following)) => (offsets, Ok(batches), following, KEPT_FOR),
@@ -214,7 +214,7 @@ mod tests {
         (PARTITION, Offset(offset))
     }
 
-    fn finish(cache: &mut Cache, offsets: Range<i64>) -> BTreeSet<u64> {
+    fn finish(cache: &mut Cache, offsets: Range<i64>) -> SortedSet<u64> {
         let (range, following) = (Offset(offsets.start)..Offset(offsets.end), vec![Offset(offsets.end)]);
         cache.finish_read(NOW, at(offsets.start), Ok((range, batches(offsets).into(), following)))
     }

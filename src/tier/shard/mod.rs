@@ -3,7 +3,6 @@
 mod cache;
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 
@@ -12,6 +11,7 @@ use ringmain_metadata::catalog::{Catalog, Topic};
 use ringmain_metadata::storage::ClusterRestore;
 use ringmain_shard::store::{PartitionLimits, Store};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, ShardId};
 
 pub use self::cache::{Cache, Cached};
@@ -33,7 +33,7 @@ pub struct ShardPort {
     pub(crate) restores: bool,
     /// The node was started with `--tier`.
     pub(crate) has_tier: bool,
-    pub(crate) progress: BTreeMap<PartitionId, Progress>,
+    pub(crate) progress: SortedMap<PartitionId, Progress>,
     pub(crate) frozen: Option<Frozen>,
     /// Records that were read from the tier.
     pub cache: Cache,

@@ -2,8 +2,8 @@
 //! nothing, however many are read.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionId;
 
 use crate::core::routes::NodeShard;
@@ -14,9 +14,9 @@ pub(super) struct FetchSchedule {
     /// Partitions that may be ready to fetch and whose owner must be looked up.
     changed: Vec<PartitionId>,
     /// Partitions that move to `changed` at a given time.
-    delayed: BTreeSet<(Duration, PartitionId)>,
+    delayed: SortedSet<(Duration, PartitionId)>,
     /// Partitions that are ready to fetch, by owner; `None` if the owner is unknown.
-    by_owner: BTreeMap<Option<NodeShard>, BTreeSet<PartitionId>>,
+    by_owner: SortedMap<Option<NodeShard>, SortedSet<PartitionId>>,
     /// The metadata edition from which `by_owner` was built.
     metadata_version: u64,
 }

@@ -7,10 +7,11 @@ mod record;
 
 use core::ops::Range;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::{FetchPart, FetchRequest, FetchResponse, FetchedPart};
@@ -40,23 +41,23 @@ pub(crate) struct SentFetch {
 #[derive(Debug)]
 pub(crate) struct Consumer {
     config: ConsumerConfig,
-    assignments: BTreeMap<PartitionId, Assignment>,
+    assignments: SortedMap<PartitionId, Assignment>,
     due: FetchSchedule,
     fetched: VecDeque<Chunk>,
     /// The batch whose records are being taken.
     opened: Option<OpenBatch>,
     /// Partitions that have failed and are no longer fetched.
-    failures: BTreeMap<PartitionId, ClientError>,
+    failures: SortedMap<PartitionId, ClientError>,
     /// The most recently skipped range of offsets without records in each partition.
-    skipped: BTreeMap<PartitionId, (Arc<str>, Range<Offset>)>,
+    skipped: SortedMap<PartitionId, (Arc<str>, Range<Offset>)>,
     /// Bytes fetched and not taken, by the shard they came from.
-    fetched_bytes: BTreeMap<NodeShard, usize>,
+    fetched_bytes: SortedMap<NodeShard, usize>,
     /// Shards whose next fetch waits until their buffered bytes fall below this limit.
-    awaiting_capacity: BTreeMap<NodeShard, usize>,
+    awaiting_capacity: SortedMap<NodeShard, usize>,
     generation_next: u64,
     /// Rotates the order of partitions in requests, so that none starves at the end of full responses. It is kept per shard: with a single
     /// counter, shards that are fetched in turn could always start with the same partition.
-    rotations: BTreeMap<NodeShard, usize>,
+    rotations: SortedMap<NodeShard, usize>,
     jitter: Jitter,
     /// Whether any partition was given an end offset.
     has_range: bool,
@@ -112,16 +113,16 @@ impl Consumer {
     pub(crate) fn new(config: ConsumerConfig, seed: u64) -> Self {
         Self {
             config,
-            assignments: BTreeMap::new(),
+            assignments: SortedMap::new(),
             due: FetchSchedule::default(),
             fetched: VecDeque::new(),
             opened: None,
-            failures: BTreeMap::new(),
-            skipped: BTreeMap::new(),
-            fetched_bytes: BTreeMap::new(),
-            awaiting_capacity: BTreeMap::new(),
+            failures: SortedMap::new(),
+            skipped: SortedMap::new(),
+            fetched_bytes: SortedMap::new(),
+            awaiting_capacity: SortedMap::new(),
             generation_next: 0,
-            rotations: BTreeMap::new(),
+            rotations: SortedMap::new(),
             jitter: Jitter::new(seed),
             has_range: false,
             batch_bytes_read: 0,

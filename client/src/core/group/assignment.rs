@@ -1,7 +1,6 @@
 //! Assigns the partitions of all topics to the members of a group, either as Kafka's clients do or with as few moves as possible.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::consumer_protocol::{
     Shares, add_promised, decode_kept, decode_subscription, encode_assignment,
 };
@@ -39,7 +38,7 @@ impl Assignor {
     pub(super) fn assign(
         self,
         members: &[JoinedGroupMember],
-        partitions: &BTreeMap<String, u32>,
+        partitions: &SortedMap<String, u32>,
     ) -> (Vec<GroupAssignment>, bool) {
         let mut readers: Vec<Subscriber<'_>> = members.iter().map(Subscriber::new).collect();
         // Kafka's order: static members first, sorted by instance ID.
@@ -69,7 +68,7 @@ impl Assignor {
 
 struct Subscriber<'a> {
     member: &'a JoinedGroupMember,
-    topics: BTreeSet<&'a str>,
+    topics: SortedSet<&'a str>,
     /// The partitions that the member keeps reading while it joins.
     kept: Shares,
     shares: Shares,
@@ -99,7 +98,7 @@ impl<'a> Subscriber<'a> {
 
 /// Removes from each assignment the partitions that another member still owns.
 fn withhold(readers: &mut [Subscriber<'_>]) {
-    let mut owners: BTreeMap<String, BTreeMap<PartitionIndex, BTreeSet<usize>>> = BTreeMap::new();
+    let mut owners: SortedMap<String, SortedMap<PartitionIndex, SortedSet<usize>>> = SortedMap::new();
     for (index, reader) in readers.iter().enumerate() {
         for (topic, partitions) in &reader.kept {
             let owners = owners.entry(topic.clone()).or_default();
@@ -123,12 +122,12 @@ fn withhold(readers: &mut [Subscriber<'_>]) {
 }
 
 /// Members keep their partitions, the least loaded get the unowned ones, and then partitions move until no move improves the balance.
-fn assign_sticky(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_sticky(readers: &mut [Subscriber<'_>], partitions: &SortedMap<String, u32>) {
     let mut loads = vec![0_usize; readers.len()];
     // For each topic: its subscribers with their partitions, and the unowned partitions.
     let mut topics = Vec::new();
     for (topic, &count) in partitions {
-        let mut free: BTreeSet<u32> = (0..count).collect();
+        let mut free: SortedSet<u32> = (0..count).collect();
         let mut holdings: Vec<(usize, Vec<u32>)> = Vec::new();
         for (index, reader) in readers.iter().enumerate().filter(|(_, it)| it.topics.contains(topic.as_str()))
         {
@@ -174,7 +173,7 @@ fn move_one(holdings: &mut [(usize, Vec<u32>)], loads: &mut [usize]) -> bool {
     true
 }
 
-fn assign_ranges(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_ranges(readers: &mut [Subscriber<'_>], partitions: &SortedMap<String, u32>) {
     for (topic, &count) in partitions {
         let readers = readers.iter_mut().filter(|reader| reader.topics.contains(topic.as_str()));
         let mut readers: Vec<_> = readers.collect();
@@ -191,7 +190,7 @@ fn assign_ranges(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u
     }
 }
 
-fn assign_round_robin(readers: &mut [Subscriber<'_>], partitions: &BTreeMap<String, u32>) {
+fn assign_round_robin(readers: &mut [Subscriber<'_>], partitions: &SortedMap<String, u32>) {
     let count = readers.len();
     let mut turn = 0;
     for (topic, &partitions) in partitions {

@@ -1,7 +1,7 @@
 //! Schedules records for a pool of tasks: records with the same key run in order, and the oldest runnable record starts first.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use ringmain_wire::collections::{Entry, SortedMap};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 
@@ -20,11 +20,11 @@ pub(crate) struct Line {
 pub(crate) struct KeyedQueue<T> {
     number_next: u64,
     /// The first record of each line that has no record in progress.
-    ready: BTreeMap<u64, (Line, T)>,
+    ready: SortedMap<u64, (Line, T)>,
     /// The remaining records of each keyed line that has a record ready or in progress.
-    behind: BTreeMap<Line, VecDeque<(u64, T)>>,
+    behind: SortedMap<Line, VecDeque<(u64, T)>>,
     /// The number of the last record started in each partition.
-    last_started: BTreeMap<Partition, u64>,
+    last_started: SortedMap<Partition, u64>,
     waiting: usize,
 }
 
@@ -32,9 +32,9 @@ impl<T> KeyedQueue<T> {
     pub(crate) const fn new() -> Self {
         Self {
             number_next: 0,
-            ready: BTreeMap::new(),
-            behind: BTreeMap::new(),
-            last_started: BTreeMap::new(),
+            ready: SortedMap::new(),
+            behind: SortedMap::new(),
+            last_started: SortedMap::new(),
             waiting: 0,
         }
     }

@@ -1,8 +1,8 @@
 //! Tracks the records of one partition that the application processes concurrently and finishes in any order.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
 
 use super::positions::Partition;
@@ -32,9 +32,9 @@ pub(crate) enum Standing {
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     /// Records being processed, each with its ticket and start time.
-    in_progress: BTreeMap<Offset, (u64, Duration)>,
+    in_progress: SortedMap<Offset, (u64, Duration)>,
     /// Records that were returned unfinished and will be delivered again.
-    returned: BTreeMap<Offset, Record>,
+    returned: SortedMap<Offset, Record>,
     /// The offset after the last finished record.
     finished: Option<Offset>,
 }

@@ -2,10 +2,10 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionIndex, TimestampMs};
 use ringmain_wire::native::groups::GroupOffset;
 
@@ -81,13 +81,13 @@ impl PartitionPosition {
 /// The partitions of one member.
 #[derive(Debug, Default)]
 pub(super) struct PartitionPositions {
-    positions: BTreeMap<Partition, PartitionPosition>,
+    positions: SortedMap<Partition, PartitionPosition>,
     /// Partitions that may have delivered but unfinished records. There are few if each record is finished before the next is delivered.
     delivered: Vec<Partition>,
     /// Whether a released partition had delivered records whose offsets were in no transaction.
     has_dropped: bool,
     /// The uncommitted offsets of released partitions.
-    forfeited: BTreeMap<Partition, Range<Offset>>,
+    forfeited: SortedMap<Partition, Range<Offset>>,
 }
 
 impl PartitionPositions {

@@ -2,9 +2,10 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::native::frame::{Api, Body};
 
 use crate::core::connection::Connection;
@@ -62,7 +63,7 @@ impl<T: Body + fmt::Debug + Send> Question for RequestWithPayload<T> {
 /// The pending group requests of one client.
 #[derive(Debug, Default)]
 pub(crate) struct GroupRequests {
-    pending: BTreeMap<RequestId, Pending>,
+    pending: SortedMap<RequestId, Pending>,
     responses: VecDeque<(RequestId, GroupOutcome)>,
 }
 

@@ -8,11 +8,12 @@ mod record;
 mod responses;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use ringmain_wire::batch::{Codec, HEADER_BYTES};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::{InitProducerResponse, PRODUCE_PARTS_MAX, ProducePart, ProduceRequest};
@@ -61,10 +62,10 @@ struct TakenBatch {
 #[derive(Debug)]
 pub(crate) struct Producer {
     config: ProducerConfig,
-    queues: BTreeMap<PartitionId, Queue>,
+    queues: SortedMap<PartitionId, Queue>,
     /// Partitions that have batches or recently had some. The others cost nothing.
-    filled: BTreeSet<PartitionId>,
-    sticky: BTreeMap<TopicId, PartitionIndex>,
+    filled: SortedSet<PartitionId>,
+    sticky: SortedMap<TopicId, PartitionIndex>,
     identity: IdentityState,
     jitter: Jitter,
     serial_next: u64,
@@ -115,9 +116,9 @@ impl Producer {
         let identity = if config.idempotent { IDENTITY_WANTED } else { IdentityState::NotNeeded };
         Self {
             config,
-            queues: BTreeMap::new(),
-            filled: BTreeSet::new(),
-            sticky: BTreeMap::new(),
+            queues: SortedMap::new(),
+            filled: SortedSet::new(),
+            sticky: SortedMap::new(),
             identity,
             jitter: Jitter::new(seed),
             serial_next: 0,
@@ -561,7 +562,7 @@ fn in_flight_max(config: &ProducerConfig) -> usize {
 }
 
 fn queue_of<'a>(
-    queues: &'a mut BTreeMap<PartitionId, Queue>,
+    queues: &'a mut SortedMap<PartitionId, Queue>,
     topic: &Topic,
     partition: PartitionId,
 ) -> &'a mut Queue {

@@ -1,8 +1,9 @@
 //! Buffers the records of one transaction in batches per partition, and sends one batch per partition at a time.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wire::batch::BatchBuilder;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, PartitionIndex, ProducerSequence, TimestampMs, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::transactions::Incarnation;
@@ -17,9 +18,9 @@ use crate::error::ClientError;
 pub(crate) struct Outbox {
     config: ProducerConfig,
     incarnation: Incarnation,
-    queues: BTreeMap<PartitionId, Queue>,
+    queues: SortedMap<PartitionId, Queue>,
     /// How often keyless records have moved on to the next partition.
-    sticky_rotations: BTreeMap<TopicId, u64>,
+    sticky_rotations: SortedMap<TopicId, u64>,
     /// Selects the first partition for keyless records.
     seed: u64,
     buffered_bytes: usize,
@@ -58,8 +59,8 @@ impl Outbox {
         Self {
             config,
             incarnation,
-            queues: BTreeMap::new(),
-            sticky_rotations: BTreeMap::new(),
+            queues: SortedMap::new(),
+            sticky_rotations: SortedMap::new(),
             seed,
             buffered_bytes: 0,
             is_flushing: false,

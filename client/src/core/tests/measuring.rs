@@ -1,7 +1,8 @@
 //! Tests of named metrics and of what they show about connections.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+
+use ringmain_wire::collections::SortedMap;
 
 use super::world::World;
 use crate::core::*;
@@ -9,7 +10,7 @@ use crate::core::*;
 const TOPIC: &str = "orders";
 const SECOND: Duration = Duration::from_secs(1);
 
-fn named(world: &World, earlier: &ClientMetrics, elapsed: Duration) -> BTreeMap<&'static str, f64> {
+fn named(world: &World, earlier: &ClientMetrics, elapsed: Duration) -> SortedMap<&'static str, f64> {
     world.core.metrics().named_since(earlier, elapsed).into_iter().collect()
 }
 

@@ -1,9 +1,9 @@
 //! Batching, order, sequences, duplicates, failures and limits of producers.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
 use ringmain_wire::batch::Codec;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{Offset, PartitionId, ProducerSequence, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::messages::CreateTopicRequest;
@@ -83,7 +83,7 @@ fn five_batches_in_flight_go_again_with_their_sequences_in_their_order() {
     assert!(world.run(Duration::from_secs(5), |world| world.broker.values(partition(0)).len() == 8));
     let sequences: Vec<_> = world.broker.attempts.iter().map(|attempt| attempt.sequence.get()).collect();
     assert_eq!(sequences, [1, 2, 3, 4, 5, 6, 7]);
-    let identities: BTreeSet<_> = world.broker.attempts.iter().map(|attempt| attempt.producer).collect();
+    let identities: SortedSet<_> = world.broker.attempts.iter().map(|attempt| attempt.producer).collect();
     assert_eq!(identities.len(), 1);
     world.settle();
     let outcomes: Vec<_> = world.deliveries(producer).iter().map(stored).collect();
@@ -347,7 +347,7 @@ fn keyless_records_stick_to_a_partition_until_its_batch_closes_then_move_on() {
         total += sizes.iter().sum::<u32>();
     }
     assert_eq!(total, 40);
-    let mut visited = BTreeSet::new();
+    let mut visited = SortedSet::new();
     for tag in 0..4 {
         world.append(producer, TOPIC, None, None, "v", tag).unwrap();
         world.settle();

@@ -1,12 +1,12 @@
 //! Random disconnects, restarts with other shard counts, and transient refusals: every record must be stored once, in order, at its offset.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
 use chacha20::rand_core::Rng;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ringmain_wire::batch::Codec;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 
@@ -29,9 +29,9 @@ fn check(seed: u64, faults: Faults, config: ProducerConfig) -> u64 {
     world.faults = faults;
     let producer = world.core.open_producer(config);
     let consumer = world.core.open_consumer(ConsumerConfig::default());
-    let mut sent: BTreeMap<u32, Vec<u64>> = BTreeMap::new();
-    let mut acknowledged: BTreeMap<u64, (PartitionIndex, i64)> = BTreeMap::new();
-    let mut read: BTreeMap<u32, Vec<(i64, Vec<u8>)>> = BTreeMap::new();
+    let mut sent: SortedMap<u32, Vec<u64>> = SortedMap::new();
+    let mut acknowledged: SortedMap<u64, (PartitionIndex, i64)> = SortedMap::new();
+    let mut read: SortedMap<u32, Vec<(i64, Vec<u8>)>> = SortedMap::new();
     let (mut next, mut duplicates, mut assigned) = (0, 0, false);
     let done = world.run(Duration::from_secs(100), |world| {
         if world.now > Duration::from_secs(30) {

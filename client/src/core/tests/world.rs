@@ -1,10 +1,11 @@
 //! One client, one fake broker, and a network between them that can be slow, break in the middle of a frame, and refuse connections.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::TimestampMs;
 
 use crate::core::*;
@@ -25,7 +26,7 @@ pub(super) struct World {
     /// Every endpoint that was dialled.
     pub(super) dialled: Vec<u16>,
     pub(super) random: ChaCha8Rng,
-    pipes: BTreeMap<ConnectionId, Pipe>,
+    pipes: SortedMap<ConnectionId, Pipe>,
 }
 
 /// Fault rates, per thousand steps.
@@ -70,7 +71,7 @@ impl World {
             events: Vec::new(),
             dialled: Vec::new(),
             random: ChaCha8Rng::seed_from_u64(seed),
-            pipes: BTreeMap::new(),
+            pipes: SortedMap::new(),
         }
     }
 

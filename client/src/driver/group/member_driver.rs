@@ -1,9 +1,9 @@
 //! The task that drives a group member by running its tasks one at a time.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionIndex;
 use ringmain_wire::native::frame::Api;
 use ringmain_wire::native::groups::{
@@ -25,7 +25,7 @@ pub(super) struct MemberDriver {
     pub(super) config: GroupConfig,
     pub(super) group: String,
     /// The topics' metadata when the member started. Any other partitions are new to its group.
-    pub(super) known: BTreeMap<String, Arc<Topic>>,
+    pub(super) known: SortedMap<String, Arc<Topic>>,
     pub(super) bell: Arc<Notify>,
 }
 
@@ -260,7 +260,7 @@ impl MemberDriver {
     }
 
     /// Returns the partition counts of topics, omitting those that do not exist.
-    async fn count(&self, topics: BTreeSet<String>) -> Result<PartitionCounts, ClientError> {
+    async fn count(&self, topics: SortedSet<String>) -> Result<PartitionCounts, ClientError> {
         let metadata = self.client.metadata(Some(topics.into_iter().collect())).await?;
         let count = |partitions: usize| u32::try_from(partitions).unwrap_or(u32::MAX);
         let known = start_offsets::existing(metadata)?;

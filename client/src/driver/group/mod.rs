@@ -10,10 +10,11 @@ mod member_driver;
 mod pool;
 mod start_offsets;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::CommitOffsetsRequest;
@@ -64,7 +65,7 @@ pub(super) struct MemberState {
     /// The callers that are waiting for a commit.
     commits: Vec<Waiter>,
     /// The IDs that the topics of its partitions had when it began to read them.
-    topics: BTreeMap<Arc<str>, TopicId>,
+    topics: SortedMap<Arc<str>, TopicId>,
     /// Whether delivered records will be reread by other members, so that none of them can be committed.
     has_lost: bool,
     /// Whether the application has dropped the member.
@@ -83,7 +84,7 @@ impl Client {
         topics: &[&str],
         config: GroupConfig,
     ) -> Result<GroupConsumer, ClientError> {
-        let mut known = BTreeMap::new();
+        let mut known = SortedMap::new();
         for &topic in topics {
             known.insert(topic.to_owned(), self.refreshed_topic(topic).await?);
         }
@@ -103,7 +104,7 @@ impl Client {
                 member,
                 bell,
                 commits: Vec::new(),
-                topics: BTreeMap::new(),
+                topics: SortedMap::new(),
                 has_lost: false,
                 is_abandoned: false,
             };

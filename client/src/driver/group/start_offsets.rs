@@ -1,9 +1,9 @@
 //! Finds a member's start offsets in its assigned partitions: the group's committed offsets, or else the configured start for new groups.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::frame::Api;
@@ -25,7 +25,7 @@ use crate::progress::Prerequisite;
 pub(super) struct Found {
     pub(super) begun: Vec<StartOffset>,
     /// The IDs of the topics that these offsets belong to.
-    topics: BTreeMap<Arc<str>, TopicId>,
+    topics: SortedMap<Arc<str>, TopicId>,
 }
 
 /// Looks up the start offset of each partition, using the given offset if there is one. Partitions that the node does not know are omitted:
@@ -104,7 +104,7 @@ async fn find_all(
     waits: bool,
 ) -> Result<Found, ClientError> {
     if partitions.is_empty() {
-        return Ok(Found { begun: Vec::new(), topics: BTreeMap::new() });
+        return Ok(Found { begun: Vec::new(), topics: SortedMap::new() });
     }
     let client = &driver_task.client;
     let committed = committed(driver_task, &partitions).await?;
@@ -115,7 +115,7 @@ async fn find_all(
     for topic in &topics {
         refresh_if_stale(client, topic).await?;
     }
-    let topics: BTreeMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
+    let topics: SortedMap<&str, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let mut begun: Vec<StartOffset> = Vec::new();
     for (partition, at) in partitions {
         let Some(topic) = topics.get(&*partition.0) else { continue };
@@ -167,7 +167,7 @@ pub(super) async fn refresh_if_stale(client: &Client, topic: &TopicMetadata) -> 
 async fn committed(
     driver_task: &MemberDriver,
     partitions: &[(Partition, Option<Offset>)],
-) -> Result<BTreeMap<Partition, Offset>, ClientError> {
+) -> Result<SortedMap<Partition, Offset>, ClientError> {
     let requested = partitions
         .iter()
         .map(|((topic, partition), _)| GroupPartition { topic: topic.to_string(), partition: *partition });

@@ -35,7 +35,7 @@ async fn member(client: &Client) -> GroupConsumer {
         member,
         bell: Arc::default(),
         commits: Vec::new(),
-        topics: BTreeMap::new(),
+        topics: SortedMap::new(),
         has_lost: false,
         is_abandoned: false,
     };
@@ -76,7 +76,7 @@ fn driver_task(client: &Client, member: &GroupConsumer) -> MemberDriver {
         consumer: member.consumer.clone(),
         config: GroupConfig::default(),
         group: "readers".to_owned(),
-        known: BTreeMap::new(),
+        known: SortedMap::new(),
         bell: Arc::default(),
     }
 }

@@ -1,12 +1,12 @@
 //! The task behind a queue's worker: fetches on demand, sends acknowledgements, renews locks and sends heartbeats.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::native::queues::{
     AcknowledgeType, QueueAction, QueueError, QueueFetchRequest, QueueGroupResponse, QueueHeartbeat,
@@ -41,12 +41,12 @@ pub(super) struct Member {
 /// Deliveries are keyed by a serial number, because a record whose lock was lost can arrive again while its first job still exists.
 #[derive(Debug, Default)]
 pub(super) struct MemberState {
-    pub(super) prefetched: BTreeMap<u64, QueueRecord>,
+    pub(super) prefetched: SortedMap<u64, QueueRecord>,
     /// The error for the next caller that wants a job.
     pub(super) failure: Option<ClientError>,
     pub(super) is_fetching: bool,
     /// The locks of prefetched and running jobs.
-    locks: BTreeMap<u64, Lock>,
+    locks: SortedMap<u64, Lock>,
     serial_next: u64,
     renew_every: Duration,
     acknowledgements: Acknowledgements<Caller>,

@@ -1,9 +1,9 @@
 //! An open transaction.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 use ringmain_wire::native::groups::{CommitOffsetsRequest, GroupCaller, GroupOffset};
 use tokio::sync::watch;
@@ -31,7 +31,7 @@ pub struct Transaction<'a> {
     outbox: watch::Sender<Outbox>,
     /// One sending task for each partition that has batches.
     senders: JoinSet<()>,
-    topics: BTreeMap<Arc<str>, Arc<Topic>>,
+    topics: SortedMap<Arc<str>, Arc<Topic>>,
     /// Whether the broker may know of this transaction.
     has_begun: bool,
 }
@@ -40,7 +40,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn new(producer: &'a mut TransactionalProducer) -> Self {
         let seed = producer.line.client.shared().lock().core.next_seed();
         let outbox = watch::Sender::new(Outbox::new(producer.config.clone(), producer.holder, seed));
-        Self { producer, outbox, senders: JoinSet::new(), topics: BTreeMap::new(), has_begun: false }
+        Self { producer, outbox, senders: JoinSet::new(), topics: SortedMap::new(), has_begun: false }
     }
 
     /// Appends a record to the buffer, waiting while it is full. Records of one partition are stored in the order in which they were

@@ -1,10 +1,10 @@
 //! A small LRU cache of segment files that are open for reading, shared by all reads.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use ringmain_wal::segment::shared::Part;
+use ringmain_wire::collections::SortedMap;
 
 use super::operations::ReadChunkId;
 use super::recency::Recency;
@@ -29,9 +29,9 @@ impl FileNumber {
 #[derive(Debug)]
 pub(super) struct Descriptors {
     files_max: usize,
-    files: BTreeMap<FileNumber, Descriptor>,
+    files: SortedMap<FileNumber, Descriptor>,
     /// The files that new reads may use.
-    current: BTreeMap<SegmentId, FileNumber>,
+    current: SortedMap<SegmentId, FileNumber>,
     recency: Recency<FileNumber>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct Opened {
 
 impl Descriptors {
     pub(super) const fn new(files_max: usize) -> Self {
-        Self { files_max, files: BTreeMap::new(), current: BTreeMap::new(), recency: Recency::new() }
+        Self { files_max, files: SortedMap::new(), current: SortedMap::new(), recency: Recency::new() }
     }
 
     /// Acquires the file for one chunk of `segment`. Each chunk acquires once and, if the file was opened, releases once.

@@ -1,12 +1,13 @@
 //! Loads index files, each once, before the first scan of a segment with no cached index.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ringmain_wal::names::index_file_name;
 use ringmain_wal::segment::{INDEX_FILE_BYTES_MAX, Index};
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::SortedMap;
 
 use super::request::{JobId, ReadRequest, SegmentId};
 use super::token::{ReadToken, token};
@@ -26,9 +27,9 @@ pub(in crate::store) struct LoadNumber(pub(super) u32);
 #[derive(Debug, Default)]
 pub(super) struct IndexFiles {
     queue: VecDeque<SegmentId>,
-    in_flight: BTreeMap<LoadNumber, Load>,
+    in_flight: SortedMap<LoadNumber, Load>,
     /// For each segment, its extent according to the first waiting read, and the waiting reads.
-    waiting: BTreeMap<SegmentId, (SegmentExtent, Vec<(JobId, ReadRequest)>)>,
+    waiting: SortedMap<SegmentId, (SegmentExtent, Vec<(JobId, ReadRequest)>)>,
 }
 
 #[derive(Debug)]

@@ -2,11 +2,11 @@
 //!
 //! The cache is only an optimization: without it, a scan begins at the start of the segment.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use ringmain_wal::segment::{Index, IndexBuilder, IndexEntry};
 use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, TimestampMs};
 
 use super::recency::Recency;
@@ -17,7 +17,7 @@ use super::request::SegmentId;
 pub(super) struct Indexes {
     entries_max: usize,
     entries: usize,
-    cached: BTreeMap<SegmentId, CachedIndex>,
+    cached: SortedMap<SegmentId, CachedIndex>,
     recency: Recency<SegmentId>,
 }
 
@@ -38,7 +38,7 @@ pub(super) struct CachedIndex {
 
 impl Indexes {
     pub(super) const fn new(entries_max: usize) -> Self {
-        Self { entries_max, entries: 0, cached: BTreeMap::new(), recency: Recency::new() }
+        Self { entries_max, entries: 0, cached: SortedMap::new(), recency: Recency::new() }
     }
 
     /// Caches the index that a flush job has built.

@@ -15,12 +15,13 @@ mod request;
 mod token;
 mod window;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use ringmain_wal::block::is_whole_blocks;
 use ringmain_wal::names::SegmentName;
 use ringmain_wal::segment::{Index, IndexEntry};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 use crate::effect::Effects;
@@ -48,7 +49,7 @@ pub(super) struct Reading {
     operations: Operations,
     started: u64,
     /// Reads that wait for a chunk, either their own or that of the stream they joined.
-    jobs: BTreeMap<JobId, Job>,
+    jobs: SortedMap<JobId, Job>,
     done: VecDeque<ReadDone>,
     /// Segments whose index file is missing or unreliable.
     unindexed: Vec<(PartitionId, Offset)>,
@@ -82,7 +83,7 @@ impl Reading {
             operations: Operations::new(&config),
             keyring: Keyring::default(),
             started: 0,
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             done: VecDeque::new(),
             unindexed: Vec::new(),
             indexes_loaded: 0,

@@ -1,10 +1,11 @@
 //! Reads chunks of segment files into memory, a few at a time, and queues the rest.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ringmain_wal::state::LinkedFile;
+use ringmain_wire::collections::SortedMap;
 
 use super::descriptors::{Acquired, Descriptors, FileNumber};
 use super::read_ahead::StreamId;
@@ -51,8 +52,8 @@ pub(super) struct Operations {
     in_flight_max: usize,
     queue: VecDeque<Piece>,
     /// Chunks that are being read or are waiting for their file to be opened.
-    in_flight: BTreeMap<ReadChunkId, Piece>,
-    reading: BTreeMap<ReadChunkId, (FileNumber, Option<GatherRead>)>,
+    in_flight: SortedMap<ReadChunkId, Piece>,
+    reading: SortedMap<ReadChunkId, (FileNumber, Option<GatherRead>)>,
     started: u64,
     descriptors: Descriptors,
 }
@@ -62,8 +63,8 @@ impl Operations {
         Self {
             in_flight_max: config.reads_in_flight_max,
             queue: VecDeque::new(),
-            in_flight: BTreeMap::new(),
-            reading: BTreeMap::new(),
+            in_flight: SortedMap::new(),
+            reading: SortedMap::new(),
             started: 0,
             descriptors: Descriptors::new(config.open_files_max),
         }

@@ -1,10 +1,10 @@
 //! Read-ahead: tracks where fetches ended, and the data after that point that has been or is being read.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ringmain_wal::state::SegmentExtent;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::Offset;
 
 use super::recency::Recency;
@@ -24,8 +24,8 @@ pub(super) struct Streams {
     bytes_max: usize,
     bytes: usize,
     created: u64,
-    streams: BTreeMap<StreamId, Stream>,
-    by_position: BTreeMap<(SegmentId, Offset), StreamId>,
+    streams: SortedMap<StreamId, Stream>,
+    by_position: SortedMap<(SegmentId, Offset), StreamId>,
     recency: Recency<StreamId>,
 }
 
@@ -51,8 +51,8 @@ impl Streams {
             bytes_max,
             bytes: 0,
             created: 0,
-            streams: BTreeMap::new(),
-            by_position: BTreeMap::new(),
+            streams: SortedMap::new(),
+            by_position: SortedMap::new(),
             recency: Recency::new(),
         }
     }

@@ -1,19 +1,19 @@
 //! Tracks the order of use for LRU caches.
 
-use std::collections::BTreeMap;
+use ringmain_wire::collections::SortedMap;
 
 /// Keys ordered from least to most recently used.
 #[derive(Debug)]
 pub(super) struct Recency<K> {
     /// Counts uses.
     clock: u64,
-    uses: BTreeMap<K, u64>,
-    by_use: BTreeMap<u64, K>,
+    uses: SortedMap<K, u64>,
+    by_use: SortedMap<u64, K>,
 }
 
 impl<K: Copy + Ord> Recency<K> {
     pub(super) const fn new() -> Self {
-        Self { clock: 0, uses: BTreeMap::new(), by_use: BTreeMap::new() }
+        Self { clock: 0, uses: SortedMap::new(), by_use: SortedMap::new() }
     }
 
     /// Marks `key` as the most recently used, inserting it if needed.

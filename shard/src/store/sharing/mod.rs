@@ -16,11 +16,12 @@ mod plan;
 mod sparse;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_wal::commit::GroupWrite;
 use ringmain_wal::group::Sequence;
 use ringmain_wal::names::SegmentName;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId};
 
 pub use self::config::SharingConfig;
@@ -64,11 +65,11 @@ struct LogFile {
     last: Sequence,
     bytes: u64,
     /// Bytes of large batches, by their partition.
-    large: BTreeMap<PartitionId, u64>,
+    large: SortedMap<PartitionId, u64>,
     /// The shortest record lifetime among the topics of its batches.
     lifetime_ms: u64,
     /// The planned parts that partitions have not linked yet. `None` until the file is planned.
-    parts: Option<BTreeMap<PartitionId, PlannedPart>>,
+    parts: Option<SortedMap<PartitionId, PlannedPart>>,
     /// The file may have other links, so it is never reused under its own name.
     is_linked: bool,
     /// One of its links has become a segment.
@@ -103,10 +104,10 @@ impl Sharing {
                 first: group.sequence,
                 last: group.sequence,
                 bytes: 0,
-                large: BTreeMap::new(),
+                large: SortedMap::new(),
                 lifetime_ms: u64::MAX,
                 // The first file is smaller than later ones, so it is never linked.
-                parts: (group.file == 0).then(BTreeMap::new),
+                parts: (group.file == 0).then(SortedMap::new),
                 is_linked: false,
                 is_segment_file: false,
                 is_partly_written: false,

@@ -4,10 +4,9 @@
 //! All parts of a file expire at about the same time, so that none of them keeps the space of the others in use. Files that are written
 //! while disk space is low have only one topic. Deleting the topic that filled a disk therefore frees space, although nothing can be copied.
 
-use std::collections::BTreeMap;
-
 use ringmain_wal::group::Sequence;
 use ringmain_wal::segment::shared::{Part, Piece, Table};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionId, TopicId};
 
 use super::listing::Listing;
@@ -52,7 +51,7 @@ impl LogFile {
     /// Returns the partitions of the class with the most bytes in large batches, and that byte count.
     fn main_class<'a>(&self, store: &'a Store, config: &SharingConfig) -> (u64, Vec<&'a PartitionEntry>) {
         let is_disk_low = config.disk.is_low();
-        let mut classes: BTreeMap<Class, (u64, Vec<&PartitionEntry>)> = BTreeMap::new();
+        let mut classes: SortedMap<Class, (u64, Vec<&PartitionEntry>)> = SortedMap::new();
         for (id, &bytes) in &self.large {
             if let Some(entry) = store.slots.get(id).and_then(|slot| store.partition_entries[slot.0].as_ref())
             {
@@ -156,10 +155,10 @@ impl Store {
     }
 
     /// Returns the partitions' parts of a file, if they are large enough for it to be linked.
-    fn parts_of(&self, file: &LogFile) -> Option<BTreeMap<PartitionId, PlannedPart>> {
+    fn parts_of(&self, file: &LogFile) -> Option<SortedMap<PartitionId, PlannedPart>> {
         let config = self.sharing.config.as_ref().filter(|config| self.states_allow_linking(config))?;
         let (_, entries) = file.main_class(self, config);
-        let parts: BTreeMap<PartitionId, PlannedPart> = entries
+        let parts: SortedMap<PartitionId, PlannedPart> = entries
             .into_iter()
             .filter_map(|entry| Some((entry.partition.id(), self.part_of(entry, file, config)?)))
             .collect();

@@ -5,10 +5,10 @@
 //! files. The link count gives their number, and they are assumed to be of the same size.
 
 use core::ops::Bound;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_wal::names::{SegmentName, segment_file_name};
 use ringmain_wal::state::{LinkedFile, SegmentExtent};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::PartitionId;
 
 use super::SharingConfig;
@@ -35,16 +35,16 @@ pub(in crate::store) struct Sparse {
     /// The last partition that the current scan has counted.
     counted: Option<PartitionId>,
     /// The live data of each file, as counted so far.
-    needed: BTreeMap<LinkedFile, LiveData>,
+    needed: SortedMap<LinkedFile, LiveData>,
     /// Files found by the last scan. Their other parts may be about to expire.
-    suspects: BTreeSet<LinkedFile>,
+    suspects: SortedSet<LinkedFile>,
     /// Files found by the last two scans, whose link count is to be queried.
     uncounted: Vec<(LinkedFile, LiveData)>,
     counting: Option<(LinkedFile, LiveData)>,
     /// Files waiting to be emptied.
-    found: BTreeSet<LinkedFile>,
+    found: SortedSet<LinkedFile>,
     /// Files being emptied.
-    in_hand: BTreeSet<LinkedFile>,
+    in_hand: SortedSet<LinkedFile>,
 }
 
 /// The live data that this shard's partitions have in a file.
@@ -64,12 +64,12 @@ impl Sparse {
             is_wanted: has_shared,
             due: None,
             counted: None,
-            needed: BTreeMap::new(),
-            suspects: BTreeSet::new(),
+            needed: SortedMap::new(),
+            suspects: SortedSet::new(),
             uncounted: Vec::new(),
             counting: None,
-            found: BTreeSet::new(),
-            in_hand: BTreeSet::new(),
+            found: SortedSet::new(),
+            in_hand: SortedSet::new(),
         }
     }
 

@@ -11,14 +11,13 @@ mod lost_votes;
 mod refill;
 mod votes;
 
-use std::collections::BTreeMap;
-
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
 use ringmain_wal::group::Generation;
 use ringmain_wal::names::{parse_log_file_name, segment_file_name};
 use ringmain_wal::state::{ReplicaId, Voters};
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Codec, RecordReader};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionIndex, ShardId, TimestampMs, TopicId};
 use ringmain_wire::peer::Peer;
 
@@ -61,12 +60,12 @@ struct Cluster {
     now: Now,
     under_way: Vec<(usize, usize, Message)>,
     /// Broken links: no message from the first node reaches the second.
-    cut: BTreeSet<(usize, usize)>,
+    cut: SortedSet<(usize, usize)>,
     random: ChaCha8Rng,
     /// Values of committed records by offset, as on the node that committed them first.
-    committed: BTreeMap<Offset, u64>,
+    committed: SortedMap<Offset, u64>,
     /// Sent values by ticket, with the offset at which each was acknowledged.
-    sent: BTreeMap<u64, Option<Offset>>,
+    sent: SortedMap<u64, Option<Offset>>,
     failed: Vec<(u64, Reason)>,
     /// The offset below which a deletion of records was acknowledged.
     deleted_upto: Offset,
@@ -92,10 +91,10 @@ impl Cluster {
             members: Vec::new(),
             now: Now { mono: Mono(1), wall: TimestampMs(36_000_000) },
             under_way: Vec::new(),
-            cut: BTreeSet::new(),
+            cut: SortedSet::new(),
             random: ChaCha8Rng::seed_from_u64(seed),
-            committed: BTreeMap::new(),
-            sent: BTreeMap::new(),
+            committed: SortedMap::new(),
+            sent: SortedMap::new(),
             failed: Vec::new(),
             deleted_upto: Offset::ZERO,
             not_deleted: Vec::new(),
@@ -335,7 +334,7 @@ impl Cluster {
         member.disk.sync_logs();
         let partition = recovered.take(ID, LeaderEpoch(0));
         let extents = partition.segments().extents().iter();
-        let named: BTreeSet<String> = extents.map(|extent| segment_file_name(ID, extent.name())).collect();
+        let named: SortedSet<String> = extents.map(|extent| segment_file_name(ID, extent.name())).collect();
         member.disk.retain(|path| path.starts_with(LOG_DIRECTORY) || named.contains(path));
         partition
     }
@@ -386,7 +385,7 @@ impl Cluster {
                 }
             }
             self.pass(10);
-            let ends: BTreeSet<_> = self
+            let ends: SortedSet<_> = self
                 .members
                 .iter()
                 .map(|member| member.store.partition(ID).unwrap())
@@ -451,7 +450,7 @@ impl Cluster {
                 assert_eq!(self.committed.get(base), Some(ticket), "an acknowledged record is lost");
             }
         }
-        let values: BTreeSet<u64> = self.committed.values().copied().collect();
+        let values: SortedSet<u64> = self.committed.values().copied().collect();
         assert_eq!(values.len(), self.committed.len(), "a record is there twice");
     }
 }

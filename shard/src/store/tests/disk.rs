@@ -1,10 +1,9 @@
 //! An in-memory disk that executes file operations one at a time, and loses unsynced data on power loss.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use ringmain_wal::block::is_whole_blocks;
 use ringmain_wal::names::PARTITIONS_DIRECTORY;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use crate::effect::{FileId, FileOperation, FileToken, OpenMode, WriteSync};
 use crate::event::{FileError, FileOutcome};
@@ -20,7 +19,7 @@ pub(super) struct Disk {
     names: Names,
     names_synced: Names,
     inodes: Vec<Inode>,
-    open: BTreeMap<FileId, usize>,
+    open: SortedMap<FileId, usize>,
     under_way: Vec<(FileToken, FileOperation)>,
     /// The capacity of the disk, in bytes of file contents.
     pub(super) bytes_max: usize,
@@ -34,8 +33,8 @@ pub(super) struct Disk {
 
 #[derive(Clone, Debug, Default)]
 struct Names {
-    files: BTreeMap<String, usize>,
-    directories: BTreeSet<String>,
+    files: SortedMap<String, usize>,
+    directories: SortedSet<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -46,13 +45,13 @@ struct Inode {
 
 impl Disk {
     pub(super) fn new() -> Self {
-        let directories = BTreeSet::from([LOG_DIRECTORY.to_owned(), PARTITIONS_DIRECTORY.to_owned()]);
-        let names = Names { files: BTreeMap::new(), directories };
+        let directories = SortedSet::from([LOG_DIRECTORY.to_owned(), PARTITIONS_DIRECTORY.to_owned()]);
+        let names = Names { files: SortedMap::new(), directories };
         Self {
             names_synced: names.clone(),
             names,
             inodes: Vec::new(),
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             under_way: Vec::new(),
             bytes_max: usize::MAX,
             has_rotted: false,
@@ -302,7 +301,7 @@ impl Disk {
     }
 
     pub(super) fn used_bytes(&self) -> usize {
-        let inodes: BTreeSet<usize> = self.names.files.values().copied().collect();
+        let inodes: SortedSet<usize> = self.names.files.values().copied().collect();
         inodes.into_iter().map(|inode| self.inodes[inode].bytes.len()).sum()
     }
 }

@@ -1,10 +1,9 @@
 //! The history of operations on a store, and the partitions that should result.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use ringmain_wal::group::Generation;
 use ringmain_wire::batch::{BatchHeader, Batches, Record, RecordReader, stamp, stamp_append_time};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, ProducerId, TimestampMs};
 
 use super::disk::Disk;
@@ -15,7 +14,7 @@ use crate::partition::{Admission, Partition};
 use crate::recovery::Recovered;
 
 /// Partitions by id.
-pub(super) type Model = BTreeMap<PartitionId, Expected>;
+pub(super) type Model = SortedMap<PartitionId, Expected>;
 
 /// The expected state of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(super) struct History {
     /// Operations known to be at least written.
     written: usize,
     /// Batches with relaxed durability, by operation: their record count, and whether they were acknowledged.
-    relaxed: BTreeMap<usize, (u32, bool)>,
+    relaxed: SortedMap<usize, (u32, bool)>,
 }
 
 /// How a store ended.
@@ -208,7 +207,7 @@ impl Expected {
             return differs();
         }
         let shown = records(self.shown().map(|batch| &batch[..]));
-        let last: BTreeMap<_, _> = shown.iter().map(|record| (&record.1, record)).collect();
+        let last: SortedMap<_, _> = shown.iter().map(|record| (&record.1, record)).collect();
         let found = records(found.iter().map(|(_, batch)| *batch));
         let lost = last.into_values().find(|record| !found.contains(record));
         let new = found.iter().find(|record| record.0 >= self.log_start && !shown.contains(record));

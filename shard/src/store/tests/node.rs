@@ -1,7 +1,5 @@
 //! A store on a simulated disk. The seed determines the order in which operations complete, and the store can crash at any time.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use core::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +10,7 @@ use ringmain_wal::group::Generation;
 use ringmain_wal::names::{index_file_name, parse_log_file_name, segment_file_name};
 use ringmain_wal::state::SegmentExtent;
 use ringmain_wire::batch::{BatchBuilder, BatchHeader, Batches, Codec};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{ProducerEpoch, ProducerId, ProducerSequence, TimestampMs};
 
 use super::disk::Disk;
@@ -31,7 +30,7 @@ pub(super) struct Node {
     pub(super) disk: Disk,
     pub(super) history: History,
     pub(super) stopped: Option<StopReason>,
-    inspections: BTreeMap<InspectionKind, Inspection>,
+    inspections: SortedMap<InspectionKind, Inspection>,
     compaction: Option<Compaction>,
     /// Whether compaction operations are kept from completing.
     pub(super) holds_compactions: bool,
@@ -111,7 +110,7 @@ impl Node {
             disk: Disk::new(),
             history: History::beginning(Model::new()),
             stopped: None,
-            inspections: BTreeMap::new(),
+            inspections: SortedMap::new(),
             compaction: None,
             holds_compactions: false,
             holds_inspections: false,
@@ -326,7 +325,7 @@ impl Node {
         self.disk.sync_logs();
         let model = self.history.agreed(&self.disk, &recovered, self.generation, end);
         let found: Vec<_> = model.keys().map(|&id| recovered.take(id, LeaderEpoch(0))).collect();
-        let named: BTreeSet<String> = found
+        let named: SortedSet<String> = found
             .iter()
             .flat_map(|partition| {
                 let extents = partition.segments().extents().iter();

@@ -1,13 +1,12 @@
 //! Replays a store's disk as a restart would.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use bytes::Bytes;
 use ringmain_wal::group::{EntryKind, Generation, LogId, LogSalt, Sequence};
 use ringmain_wal::names::{log_file_name, parse_log_file_name, segment_file_name};
 use ringmain_wal::replay::{LogSource, ReadFailed, Replay, ReplayConfig};
 use ringmain_wal::segment::shared::Table;
 use ringmain_wire::batch::Batches;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::disk::Disk;
 use crate::partition::Partition;
@@ -18,11 +17,11 @@ pub(super) const LOG: LogId = LogId(0);
 pub(super) const SALT: LogSalt = LogSalt(7);
 
 /// The end of each log from which a run has already served.
-pub(super) type Served = BTreeMap<Generation, Sequence>;
+pub(super) type Served = SortedMap<Generation, Sequence>;
 
 /// Replays all logs on `disk`, and records the end of each in `served`.
 pub(super) fn replay(disk: &Disk, served: &mut Served) -> Recovered {
-    let mut files: BTreeMap<Generation, BTreeSet<u32>> = BTreeMap::new();
+    let mut files: SortedMap<Generation, SortedSet<u32>> = SortedMap::new();
     for (generation, _, number) in disk.paths().filter_map(parse_log_file_name) {
         files.entry(generation).or_default().insert(number);
     }

@@ -1,9 +1,10 @@
 //! A host that echoes each frame. A frame is a four-byte length followed by that many bytes.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes, BytesMut};
+use ringmain_wire::collections::SortedMap;
 
 use crate::effect::{DialToken, Effect, Effects};
 use crate::event::{ConnectionId, DialError, Encryption, Event, Listener, Received};
@@ -18,7 +19,7 @@ const LENGTH_MAX: usize = 1 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct Frames {
-    pub(super) connections: BTreeMap<ConnectionId, Client>,
+    pub(super) connections: SortedMap<ConnectionId, Client>,
     /// The accepted connections, and the closed ones with their unsent amounts, as reported to the host.
     pub(super) accepted: Vec<(Listener, Option<Encryption>)>,
     pub(super) closed: Vec<(ConnectionId, usize)>,

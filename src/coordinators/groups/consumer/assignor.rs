@@ -5,9 +5,10 @@
 //! previous assignments. Topics with the same subscribers form a class, within which partitions are interchangeable.
 
 use core::ops::Bound;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 
 use super::Partitions;
@@ -62,7 +63,7 @@ pub(super) struct Assigning {
     readers: Vec<AssignorMember>,
     step: Step,
     /// For each topic: its number of partitions and the kinds that subscribe to it.
-    found: BTreeMap<TopicId, (u32, Vec<usize>)>,
+    found: SortedMap<TopicId, (u32, Vec<usize>)>,
     /// Sorted by topic id.
     topics: Vec<Topic>,
     classes: Vec<Class>,
@@ -71,7 +72,7 @@ pub(super) struct Assigning {
     /// Each reader's new assignment, by class.
     new_assignments: Vec<MemberAssignment>,
     /// The readers of each kind, ordered by their number of partitions.
-    loads: Vec<BTreeSet<(usize, usize)>>,
+    loads: Vec<SortedSet<(usize, usize)>>,
     /// The readers whose assignment has changed, with the new assignment.
     changed: Vec<(Name, Arc<Partitions>)>,
 }
@@ -79,7 +80,7 @@ pub(super) struct Assigning {
 /// The partitions of one reader.
 #[derive(Clone, Debug, Default)]
 struct MemberAssignment {
-    by_class: BTreeMap<usize, VecDeque<usize>>,
+    by_class: SortedMap<usize, VecDeque<usize>>,
     count: usize,
 }
 
@@ -104,13 +105,13 @@ enum Step {
     /// Collects the topics, continuing with the topics of `kind` after `after`.
     Gather { kind: usize, after: Option<Name> },
     /// Assigns indexes to the topics and numbers to their partitions.
-    Number(BTreeMap<Vec<usize>, usize>),
+    Number(SortedMap<Vec<usize>, usize>),
     /// Lets each reader keep its previous partitions for now.
     Keep { reader: usize, after: Option<PartitionId> },
     /// Distributes the unowned partitions, class by class.
     Distribute { order: Vec<usize>, topic: usize, index: u32 },
     /// Moves partitions from readers that have more to readers that have fewer.
-    Balance { donors: BTreeSet<(usize, usize)>, has_moved: bool },
+    Balance { donors: SortedSet<(usize, usize)>, has_moved: bool },
     /// Divides the topics into ranges for their readers in order, class by class.
     Divide { class: usize, topic: usize, readers: Vec<usize> },
     /// Converts the numbers back to partition ids.
@@ -127,12 +128,12 @@ impl Assigning {
         Self {
             assignor,
             step: Step::Gather { kind: 0, after: None },
-            found: BTreeMap::new(),
+            found: SortedMap::new(),
             topics: Vec::new(),
             classes: Vec::new(),
             owners: Vec::new(),
             new_assignments: vec![MemberAssignment::default(); readers.len()],
-            loads: vec![BTreeSet::new(); kinds.len()],
+            loads: vec![SortedSet::new(); kinds.len()],
             changed: Vec::new(),
             kinds,
             readers,
@@ -167,7 +168,7 @@ impl Assigning {
     }
 
     fn gather(&mut self, kind: usize, after: Option<Name>, left: &mut Allowance) -> Step {
-        let Some(reads) = self.kinds.get(kind) else { return Step::Number(BTreeMap::new()) };
+        let Some(reads) = self.kinds.get(kind) else { return Step::Number(SortedMap::new()) };
         let after = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut last = None;
         for (name, topic) in reads.range::<Name, _>((after, Bound::Unbounded)).take(ITEMS_PER_CHUNK) {
@@ -182,7 +183,7 @@ impl Assigning {
         }
     }
 
-    fn number(&mut self, mut classes: BTreeMap<Vec<usize>, usize>, left: &mut Allowance) -> Step {
+    fn number(&mut self, mut classes: SortedMap<Vec<usize>, usize>, left: &mut Allowance) -> Step {
         for _ in 0..ITEMS_PER_CHUNK {
             let Some((id, (partitions, kinds))) = self.found.pop_first() else {
                 let last = self.topics.last();
@@ -276,7 +277,7 @@ impl Assigning {
     /// reduces the imbalance, so this terminates.
     fn balance(
         &mut self,
-        mut donors: BTreeSet<(usize, usize)>,
+        mut donors: SortedSet<(usize, usize)>,
         mut has_moved: bool,
         left: &mut Allowance,
     ) -> Step {
@@ -384,7 +385,7 @@ impl Assigning {
     }
 
     /// Returns all readers, ordered by their number of partitions.
-    fn donors(&self) -> BTreeSet<(usize, usize)> {
+    fn donors(&self) -> SortedSet<(usize, usize)> {
         self.new_assignments
             .iter()
             .enumerate()
@@ -395,6 +396,8 @@ impl Assigning {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use proptest::prelude::*;
 
     use super::*;

@@ -1,8 +1,7 @@
 //! Describes consumer protocol groups for users and tools.
 
-use std::collections::BTreeMap;
-
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, encode_assignment, encode_subscription};
 use ringmain_wire::ids::{PartitionIndex, TopicId};
 
@@ -133,7 +132,7 @@ impl ConsumerGroup {
         }
     }
 
-    fn names(&self) -> BTreeMap<TopicId, &str> {
+    fn names(&self) -> SortedMap<TopicId, &str> {
         self.interests.topics().map(|(name, topic)| (topic.id, &**name)).collect()
     }
 
@@ -142,7 +141,7 @@ impl ConsumerGroup {
         now: Mono,
         id: &Name,
         member: &Member,
-        names: &BTreeMap<TopicId, &str>,
+        names: &SortedMap<TopicId, &str>,
     ) -> MemberDescription {
         let assigned = group_by_topic(&member.assigned, names);
         MemberDescription {
@@ -158,8 +157,15 @@ impl ConsumerGroup {
                 Step::Stable => MemberStep::Assigned,
             },
             silent_for: now.since(member.last_heartbeat),
-            metadata: encode_subscription(self.interests.reads(member.interest).keys().map(|topic| &**topic))
-                .into(),
+            metadata: encode_subscription(
+                self.interests
+                    .reads(member.interest)
+                    .keys()
+                    .map(|topic| &**topic)
+                    .collect::<Vec<_>>()
+                    .into_iter(),
+            )
+            .into(),
             assignment: encode_assignment(assigned.iter().map(|share| (&*share.topic, &*share.partitions)))
                 .into(),
         }
@@ -167,7 +173,7 @@ impl ConsumerGroup {
 }
 
 /// Groups partitions by topic. Deleted topics are omitted, because their names are unknown.
-fn group_by_topic(partitions: &Partitions, names: &BTreeMap<TopicId, &str>) -> Vec<TopicShare> {
+fn group_by_topic(partitions: &Partitions, names: &SortedMap<TopicId, &str>) -> Vec<TopicShare> {
     let mut group_by_topic: Vec<TopicShare> = Vec::new();
     for partition in partitions {
         match group_by_topic.last_mut().filter(|share| share.id == partition.topic) {

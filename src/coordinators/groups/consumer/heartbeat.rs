@@ -1,7 +1,6 @@
 //! Handles the heartbeats with which members join, stay in and leave a group.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, TopicId};
 
 use super::assignor::Assignor;
@@ -188,7 +187,7 @@ impl ConsumerGroup {
             self.members.values().flat_map(|member| member.target.iter()).copied().collect();
         let count: usize = self.members.values().map(|member| member.target.len()).sum();
         let partitions: usize = self.interests.topics().map(|(_, topic)| topic.partitions as usize).sum();
-        let mut reads: BTreeMap<InterestId, BTreeMap<TopicId, u32>> = BTreeMap::new();
+        let mut reads: SortedMap<InterestId, SortedMap<TopicId, u32>> = SortedMap::new();
         for Member { interest, .. } in self.members.values() {
             reads.entry(*interest).or_insert_with(|| {
                 let reads = self.interests.reads(*interest);

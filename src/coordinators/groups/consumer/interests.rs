@@ -3,11 +3,12 @@
 
 use core::net::IpAddr;
 use core::ops::Bound;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use regex_lite::Regex;
 use ringmain_access::permissions::Caller;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::MemberMetadata;
 use super::pattern::compile_accepted;
@@ -15,7 +16,7 @@ use crate::groups::{Name, TopicShape, Topics};
 use ringmain_scheduling::allowance::Allowance;
 
 /// The existing topics that a subscription matches.
-pub(super) type MatchedTopics = BTreeMap<Name, TopicShape>;
+pub(super) type MatchedTopics = SortedMap<Name, TopicShape>;
 
 /// The number of topic names fetched at a time.
 const NAMES_PER_CHUNK: usize = 64;
@@ -29,17 +30,17 @@ pub(super) struct InterestId(u64);
 /// All interests of a group.
 #[derive(Debug, Default)]
 pub(super) struct Interests {
-    known: BTreeMap<InterestId, Interest>,
-    ids: BTreeMap<Arc<Subscription>, InterestId>,
+    known: SortedMap<InterestId, Interest>,
+    ids: SortedMap<Arc<Subscription>, InterestId>,
     last: InterestId,
     /// Interests that may have no members left.
     unused: Vec<InterestId>,
     /// The topics that any interest matches.
-    topics: BTreeMap<Name, Topic>,
+    topics: SortedMap<Name, Topic>,
     /// Changed topics, each with the last interest that has been checked against it.
     changed: VecDeque<(Name, InterestId)>,
     /// Interests that have not been checked against all topics yet.
-    new: BTreeMap<InterestId, Progress>,
+    new: SortedMap<InterestId, Progress>,
     /// Whether the matched topics have changed since the last `take_changed`.
     has_changed: bool,
     /// The number of matched topics, summed over all interests.
@@ -54,7 +55,7 @@ struct Subscription {
     pattern: Option<String>,
     /// The user of the pattern, which matches only topics that this user may describe.
     user: Option<Name>,
-    topics: BTreeSet<String>,
+    topics: SortedSet<String>,
 }
 
 #[derive(Debug)]
@@ -303,7 +304,7 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct There(BTreeMap<String, TopicShape>);
+    struct There(SortedMap<String, TopicShape>);
 
     impl Topics for There {
         fn find(&self, name: &str) -> Option<TopicShape> {

@@ -1,10 +1,10 @@
 //! The logged state of a consumer protocol group: writes records for its changes and rebuilds the group from them.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ringmain_metadata::coordinator_settings::OwnTimes;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 
 use super::{ConsumerGroup, HeldSince, Member, Partitions, Step};
 use crate::groups::context::Context;
@@ -22,7 +22,7 @@ pub struct MemberMetadata {
     pub(in crate::groups) client_host: String,
     /// The authenticated user, if any.
     pub(in crate::groups) user: Option<Name>,
-    pub(in crate::groups) topics: BTreeSet<String>,
+    pub(in crate::groups) topics: SortedSet<String>,
     pub(in crate::groups) pattern: Option<String>,
     /// The time that the member may take to release partitions.
     pub(in crate::groups) rebalance_timeout: Duration,
@@ -49,8 +49,8 @@ pub(super) struct UnloggedChanges {
     generation: bool,
     pub(super) epoch: bool,
     pub(super) target_epoch: bool,
-    members: BTreeMap<Name, DirtyRecords>,
-    removed: BTreeSet<Name>,
+    members: SortedMap<Name, DirtyRecords>,
+    removed: SortedSet<Name>,
 }
 
 /// Which of a member's records have to be logged.
@@ -181,7 +181,7 @@ fn member_tombstones(id: &Name) -> [ConsumerRecord; 3] {
 pub(in crate::groups) struct ConsumerRecords {
     epoch: Option<i32>,
     target_epoch: i32,
-    members: BTreeMap<Name, LoggedMember>,
+    members: SortedMap<Name, LoggedMember>,
     read: u64,
 }
 

@@ -23,11 +23,12 @@ mod reconciliation;
 mod rounds;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use ringmain_metadata::coordinator_settings::OwnTimes;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, TimestampMs};
 
 use self::interests::{InterestId, Interests};
@@ -45,7 +46,7 @@ pub(super) use self::rounds::{Heard, Next, Waiter};
 pub(super) type Partitions = BTreeSet<PartitionId>;
 
 /// For each partition, the member epoch since which the member has held it continuously (KIP-1251).
-pub(super) type HeldSince = BTreeMap<PartitionId, i32>;
+pub(super) type HeldSince = SortedMap<PartitionId, i32>;
 
 /// The number of recent rebalances that a group remembers for diagnostics.
 const REBALANCES_MAX: usize = 10;
@@ -65,11 +66,11 @@ pub(super) struct ConsumerGroup {
     /// The epoch for which the members' targets were computed.
     target_epoch: i32,
     since: TimestampMs,
-    members: BTreeMap<Name, Member>,
+    members: SortedMap<Name, Member>,
     /// The static members, by instance id.
-    instances: BTreeMap<String, Name>,
+    instances: SortedMap<String, Name>,
     /// The holder of each partition: the member that was given it and has not yet confirmed its release.
-    holders: BTreeMap<PartitionId, Name>,
+    holders: SortedMap<PartitionId, Name>,
     /// The members' subscriptions.
     interests: Interests,
     /// The heartbeats that wait for targets, and the progress of the computation.
@@ -129,9 +130,9 @@ impl ConsumerGroup {
             epoch,
             target_epoch: epoch,
             since: now,
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            holders: BTreeMap::new(),
+            members: SortedMap::new(),
+            instances: SortedMap::new(),
+            holders: SortedMap::new(),
             interests: Interests::default(),
             rounds: Rounds::default(),
             own_times: OwnTimes::default(),
@@ -169,7 +170,7 @@ impl ConsumerGroup {
     }
 
     /// Returns the subscribed topics, or `None` while the members' patterns are unresolved.
-    pub(super) fn topics(&self) -> Option<BTreeSet<&str>> {
+    pub(super) fn topics(&self) -> Option<SortedSet<&str>> {
         let topics = self.interests.topics().map(|(topic, _)| &**topic);
         let is_reported = self.interests.is_resolved() || !self.interests.has_patterns();
         is_reported.then(|| topics.chain(self.interests.named().map(String::as_str)).collect())

@@ -1,8 +1,7 @@
 //! Moves a member from its current to its target assignment: it first releases the partitions that others should get, then receives those
 //! that no member holds.
 
-use std::collections::BTreeMap;
-
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::PartitionId;
 
 use super::assignor::Assignor;
@@ -13,7 +12,7 @@ use crate::groups::context::Context;
 impl ConsumerGroup {
     /// Returns the assignor that most members request.
     pub(super) fn assignor(&self) -> Assignor {
-        let mut votes: BTreeMap<Assignor, usize> = BTreeMap::new();
+        let mut votes: SortedMap<Assignor, usize> = SortedMap::new();
         let wanted =
             self.members.values().filter_map(|member| Assignor::of(member.about.assignor.as_deref()?));
         wanted.for_each(|assignor| *votes.entry(assignor).or_default() += 1);

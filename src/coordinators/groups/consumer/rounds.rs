@@ -2,10 +2,11 @@
 //! round share the next.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::consumer_protocol::PROTOCOL_TYPE;
 
 use super::assignor::{Assigning, AssignorMember};
@@ -186,7 +187,7 @@ impl ConsumerGroup {
     }
 
     fn begin_round(&mut self, now: Mono) {
-        let mut indexes: BTreeMap<InterestId, usize> = BTreeMap::new();
+        let mut indexes: SortedMap<InterestId, usize> = SortedMap::new();
         let mut kinds = Vec::new();
         let readers = self.members.iter().map(|(id, member)| {
             let kind = *indexes.entry(member.interest).or_insert_with(|| {

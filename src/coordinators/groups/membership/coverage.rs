@@ -4,8 +4,8 @@
 //! leader without assigning: it either assumes that the partitions it then finds are assigned, or is not told that it is the leader.
 
 use core::ops::Range;
-use std::collections::BTreeSet;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::{Shares, decode_assignment};
 use ringmain_wire::ids::PartitionIndex;
 
@@ -20,7 +20,7 @@ struct Assigned(Vec<Shares>);
 impl Assigned {
     fn lacks(&self, topic: &str, mut partitions: Range<u32>) -> bool {
         let shares = self.0.iter().filter_map(|shares| shares.get(topic));
-        let covered: BTreeSet<PartitionIndex> = shares.flatten().copied().collect();
+        let covered: SortedSet<PartitionIndex> = shares.flatten().copied().collect();
         partitions.any(|index| !covered.contains(&PartitionIndex(index)))
     }
 }

@@ -1,9 +1,9 @@
 //! Describes classic protocol groups for users and tools.
 
 use core::fmt;
-use std::collections::BTreeSet;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, decode_subscription};
 
 use super::member::{Member, Waiting};
@@ -155,11 +155,11 @@ impl Membership {
     }
 
     /// Returns the topics that the members subscribe to, or `None` if any member's subscription is unknown.
-    pub(in crate::groups) fn topics(&self) -> Option<BTreeSet<&str>> {
+    pub(in crate::groups) fn topics(&self) -> Option<SortedSet<&str>> {
         if !self.has_consumers() {
             return None;
         }
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for member in self.members.values() {
             // During a rebalance there may be no common protocol, but all of a member's protocols list the same topics.
             let chosen =

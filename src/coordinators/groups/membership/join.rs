@@ -1,8 +1,8 @@
 //! Handles join requests.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::{PROTOCOL_TYPE, decode_subscription};
 
 use super::member::{Member, Waiting, join_bytes};
@@ -271,7 +271,7 @@ impl Membership {
         let topics = |protocols: &'_ [Protocol]| {
             let chosen = protocols.iter().find(|protocol| Some(&protocol.name) == self.protocol.as_ref())?;
             let topics = decode_subscription(&chosen.metadata)?;
-            Some(topics.into_iter().map(str::to_owned).collect::<BTreeSet<_>>())
+            Some(topics.into_iter().map(str::to_owned).collect::<SortedSet<_>>())
         };
         self.protocol_type.as_deref() != Some(PROTOCOL_TYPE) || topics(before) == topics(after)
     }

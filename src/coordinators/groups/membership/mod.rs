@@ -18,9 +18,10 @@ mod rebalance;
 mod sync;
 mod validation;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::TimestampMs;
 
 use self::member::{Member, Waiting};
@@ -48,12 +49,12 @@ enum Phase {
         /// The assignment has arrived and is being logged.
         is_storing: bool,
         /// The members that have not requested their assignment yet.
-        missing: BTreeSet<Name>,
+        missing: SortedSet<Name>,
     },
     /// Every member has an assignment.
     Stable {
         /// The members that have not requested their assignment yet.
-        missing: BTreeSet<Name>,
+        missing: SortedSet<Name>,
     },
 }
 
@@ -69,15 +70,15 @@ pub(super) struct Membership {
     leader: Option<Name>,
     /// The leader is a static member that may have restarted since it computed the assignment.
     leader_rejoined: bool,
-    members: BTreeMap<Name, Member>,
+    members: SortedMap<Name, Member>,
     /// The static members, by instance id.
-    instances: BTreeMap<String, Name>,
+    instances: SortedMap<String, Name>,
     /// Pending members: ids that were handed out and have not been used to join yet (KIP-394).
-    newcomers: BTreeSet<Name>,
+    newcomers: SortedSet<Name>,
     /// The number of members waiting for the next generation.
     joined: usize,
     /// The number of members that support each protocol.
-    protocols: BTreeMap<String, usize>,
+    protocols: SortedMap<String, usize>,
     rebalances: VecDeque<Rebalance>,
     bytes: usize,
 }
@@ -95,11 +96,11 @@ impl Membership {
             protocol: None,
             leader: None,
             leader_rejoined: false,
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            newcomers: BTreeSet::new(),
+            members: SortedMap::new(),
+            instances: SortedMap::new(),
+            newcomers: SortedSet::new(),
             joined: 0,
-            protocols: BTreeMap::new(),
+            protocols: SortedMap::new(),
             rebalances: VecDeque::new(),
             bytes: name_bytes,
         }
@@ -119,7 +120,7 @@ impl Membership {
             restored.insert(id.clone(), member);
             restored.record_activity(cx, &id);
         }
-        restored.phase = Phase::Stable { missing: BTreeSet::new() };
+        restored.phase = Phase::Stable { missing: SortedSet::new() };
         restored.protocol = Some(protocol);
         restored.leader = generation.leader;
         let leader = restored.leader.as_ref().and_then(|leader| restored.members.get(leader));

@@ -1,8 +1,8 @@
 //! Rebalances: the transition from one generation to the next.
 
 use core::fmt;
-use std::collections::BTreeSet;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::TimestampMs;
 
 use super::member::{Member, Waiting};
@@ -170,7 +170,7 @@ impl Membership {
         self.protocol = self.choose_protocol();
         self.leader_rejoined = false;
         let joined = self.members.iter().filter(|(_, member)| member.waits_for_join());
-        let joined: BTreeSet<Name> = joined.map(|(id, _)| id.clone()).collect();
+        let joined: SortedSet<Name> = joined.map(|(id, _)| id.clone()).collect();
         for id in &joined {
             let Some(Waiting::Join(ticket)) = self.stop_waiting(id) else { continue };
             if let Some(member) = self.members.get_mut(id) {

@@ -1,8 +1,7 @@
 //! Distributes assignments: the leader supplies them, they are logged, and then each member gets its own.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
+use ringmain_wire::collections::SortedMap;
 
 use super::member::Waiting;
 use super::rebalance::Cause;
@@ -51,7 +50,7 @@ impl Membership {
         if let Phase::Syncing { is_storing, .. } = &mut self.phase {
             *is_storing = true;
         }
-        let assignments: BTreeMap<Name, Bytes> =
+        let assignments: SortedMap<Name, Bytes> =
             assignments.into_iter().map(|(id, assignment)| (id.into(), assignment)).collect();
         let assignment = |id: &Name| assignments.get(id).cloned().unwrap_or_default();
         let record = self.record(cx.now.wall, assignment);
@@ -65,7 +64,7 @@ impl Membership {
         &mut self,
         cx: &mut Context<'_>,
         generation: (i32, Option<Name>),
-        mut assignments: BTreeMap<Name, Bytes>,
+        mut assignments: SortedMap<Name, Bytes>,
         result: Result<(), GroupError>,
     ) {
         let Phase::Syncing { is_storing: true, missing } = &self.phase else { return };

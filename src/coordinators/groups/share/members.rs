@@ -3,9 +3,8 @@
 //! Some clients fetch from one node at a time, so a record on another node would wait for their poll to end. Each member is therefore
 //! assigned all partitions that one node leads. A node without members of its own is assigned to everybody.
 
-use std::collections::BTreeMap;
-
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::queues::{MEMBER_ID_BYTES_MAX, QueueError, QueueHeartbeat, QueueMember};
 
@@ -41,7 +40,7 @@ pub(super) fn heartbeat_bytes(beat: &QueueHeartbeat) -> usize {
 
 #[derive(Debug, Default)]
 pub(super) struct Members {
-    by_id: BTreeMap<String, Member>,
+    by_id: SortedMap<String, Member>,
     pub(super) epoch: i32,
     pub(super) bytes: usize,
     /// The number of members with partitions of several nodes.
@@ -105,7 +104,7 @@ impl Members {
         let peers: Vec<&Member> =
             self.by_id.values().filter(|it| now < it.live_until && it.heartbeat.topics == *topics).collect();
 
-        let mut nodes: BTreeMap<NodeId, NodeLoad> = BTreeMap::new();
+        let mut nodes: SortedMap<NodeId, NodeLoad> = SortedMap::new();
         for node in partitions.iter().filter_map(|&(_, leader)| leader) {
             nodes.entry(node).or_default().partitions += 1;
         }

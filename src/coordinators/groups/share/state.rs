@@ -1,8 +1,7 @@
 //! The share groups of a coordinator in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_metadata::catalog::Catalog;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{PartitionId, PartitionIndex, TopicId};
 use ringmain_wire::native::queues::{
     QueueDescription, QueueGroupResponse, QueuePartition, SHARE_PROTOCOL_TYPE,
@@ -19,9 +18,9 @@ pub(super) const ENTRY_BYTES: usize = 192;
 #[derive(Debug, Default)]
 pub(in crate::groups) struct ShareGroup {
     pub(super) members: Members,
-    pub(super) partitions: BTreeMap<PartitionId, StoredPartition>,
+    pub(super) partitions: SortedMap<PartitionId, StoredPartition>,
     /// The partitions whose latest record is a tombstone that is not committed yet.
-    pub(super) deleting: BTreeSet<PartitionId>,
+    pub(super) deleting: SortedSet<PartitionId>,
     /// The group's own latest record is not a tombstone.
     pub(super) is_logged: bool,
     partition_bytes: usize,
@@ -69,10 +68,10 @@ impl ShareGroup {
 
 #[derive(Debug, Default)]
 pub(in crate::groups) struct ShareGroups {
-    pub(in crate::groups) by_name: BTreeMap<Name, ShareGroup>,
+    pub(in crate::groups) by_name: SortedMap<Name, ShareGroup>,
     pub(in crate::groups) bytes: usize,
     /// The share partitions with pending dead letters.
-    pub(super) with_dead_letters: BTreeSet<(Name, PartitionId)>,
+    pub(super) with_dead_letters: SortedSet<(Name, PartitionId)>,
     /// Those whose leaders are to be reminded now.
     pub(super) reminders: Vec<(Name, PartitionId)>,
 }

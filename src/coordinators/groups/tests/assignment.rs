@@ -1,9 +1,9 @@
 //! Partition assignment for test members: the subscriptions that consumers send, and the assignment that their leader computes.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use bytes::Bytes;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::consumer_protocol::{decode_assignment, decode_owned, encode_assignment};
 use ringmain_wire::ids::PartitionIndex;
 
@@ -32,9 +32,9 @@ pub(super) fn subscription_with(has: impl IntoIterator<Item = u32>) -> Bytes {
 pub(super) fn assign(members: &[JoinedMember], partitions: u32) -> Vec<(String, Bytes)> {
     let has = |member: &JoinedMember| {
         let has = decode_owned(&member.metadata).unwrap().into_values().flatten();
-        has.map(PartitionIndex::get).collect::<BTreeSet<u32>>()
+        has.map(PartitionIndex::get).collect::<SortedSet<u32>>()
     };
-    let owned: BTreeMap<&Name, BTreeSet<u32>> =
+    let owned: SortedMap<&Name, SortedSet<u32>> =
         members.iter().map(|member| (&member.id, has(member))).collect();
     let shares = range(members, partitions).into_iter().map(|(id, share)| {
         let is_free =
@@ -45,7 +45,7 @@ pub(super) fn assign(members: &[JoinedMember], partitions: u32) -> Vec<(String, 
 }
 
 /// Assigns adjacent partitions to each member, with one extra for the first members, like Kafka's range assignor.
-fn range(members: &[JoinedMember], partitions: u32) -> BTreeMap<Name, Range<u32>> {
+fn range(members: &[JoinedMember], partitions: u32) -> SortedMap<Name, Range<u32>> {
     let mut members: Vec<_> = members.iter().collect();
     members.sort_by_key(|member| (member.instance.clone().unwrap_or_default(), member.id.clone()));
     let count = members.len() as u32;
@@ -64,7 +64,7 @@ pub(super) fn encode(partitions: impl IntoIterator<Item = u32>) -> Bytes {
 }
 
 /// Decodes an assignment into partition indexes.
-pub(super) fn decode(assignment: &[u8]) -> BTreeSet<u32> {
+pub(super) fn decode(assignment: &[u8]) -> SortedSet<u32> {
     let shares = decode_assignment(assignment).unwrap();
     shares.into_values().flatten().map(PartitionIndex::get).collect()
 }

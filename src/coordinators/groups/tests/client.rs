@@ -1,9 +1,9 @@
 //! A model of a classic consumer: it joins, syncs, reads its assignment, and rejoins when the coordinator requires it.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedSet;
 
 use super::assignment::{assign, decode, subscription_with};
 use super::world::{World, caller, commit, consumer};
@@ -33,9 +33,9 @@ pub(super) struct Client {
     is_running: bool,
     /// Whether the client revokes only the partitions that move to other members, and only after it has joined.
     is_cooperative: bool,
-    has: BTreeSet<u32>,
+    has: SortedSet<u32>,
     /// The partitions that the client reported as owned when it joined.
-    had: BTreeSet<u32>,
+    had: SortedSet<u32>,
     /// When the client sent its last request.
     asked: Mono,
     /// When the client sent the last request that got a response.
@@ -54,8 +54,8 @@ impl Client {
             state: State::Outside,
             is_running: false,
             is_cooperative: false,
-            has: BTreeSet::new(),
-            had: BTreeSet::new(),
+            has: SortedSet::new(),
+            had: SortedSet::new(),
             asked: Mono(0),
             heard: Mono(0),
             heartbeat: None,
@@ -97,7 +97,7 @@ impl Client {
     }
 
     /// Returns the generation in which the client reads, and its partitions.
-    pub(super) fn reads(&self) -> Option<(i32, BTreeSet<u32>)> {
+    pub(super) fn reads(&self) -> Option<(i32, SortedSet<u32>)> {
         match &self.state {
             State::Reading(joined) if self.is_running => Some((joined.generation, self.has.clone())),
             _ => None,

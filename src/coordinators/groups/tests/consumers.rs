@@ -1,10 +1,11 @@
 //! Tests of the consumer protocol, in which the coordinator assigns: step by step, and under random member, log and coordinator failures.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId, PartitionIndex, TimestampMs, TopicId};
 
 use super::assigned_client::AssignedClient;
@@ -397,7 +398,7 @@ fn members_joining_during_target_computation_share_the_next_round() {
     assert_eq!(world.take(tickets[99]), None);
     world.steps = usize::MAX;
     world.poll();
-    let mut rounds = BTreeSet::new();
+    let mut rounds = SortedSet::new();
     for ticket in tickets {
         let Some(Answer::ConsumerHeartbeat(Ok(heard))) = world.take(ticket) else { panic!("not heard") };
         rounds.insert(heard.epoch);
@@ -495,7 +496,7 @@ impl Run {
 
     /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
-        let mut readers: BTreeMap<PartitionId, usize> = BTreeMap::new();
+        let mut readers: SortedMap<PartitionId, usize> = SortedMap::new();
         for (place, client) in self.clients.iter().enumerate() {
             for partition in client.reads(self.world.now.mono) {
                 let other = readers.insert(partition, place);
@@ -515,7 +516,7 @@ impl Run {
         loop {
             self.turn();
             let running = self.clients.iter().filter(|client| client.is_running);
-            let epochs: BTreeSet<i32> = running.map(|client| client.epoch).collect();
+            let epochs: SortedSet<i32> = running.map(|client| client.epoch).collect();
             let partitions = self.world.topics.0[TOPIC].partitions as usize;
             if self.check() == partitions && epochs.len() == 1 && self.world.state() == GroupState::Stable {
                 break;

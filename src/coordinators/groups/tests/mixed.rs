@@ -1,11 +1,11 @@
 //! Tests of applications that switch protocols while reading in one group, under random application, log and coordinator failures.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 
 use super::assigned_client::AssignedClient;
 use super::client::{Client, PARTITIONS};
@@ -110,7 +110,7 @@ struct Run {
     /// Offsets increase across all partitions, so each value identifies its commit.
     offset: i64,
     commits: Vec<(Ticket, u32, i64)>,
-    acknowledged: BTreeMap<u32, i64>,
+    acknowledged: SortedMap<u32, i64>,
 }
 
 impl Run {
@@ -120,7 +120,7 @@ impl Run {
             programs: (0..PROGRAMS).map(Program::new).collect(),
             offset: 0,
             commits: Vec::new(),
-            acknowledged: BTreeMap::new(),
+            acknowledged: SortedMap::new(),
         }
     }
 
@@ -164,7 +164,7 @@ impl Run {
 
     /// Checks that no partition has two readers, and returns how many partitions are being read.
     fn check(&self) -> usize {
-        let mut readers: BTreeMap<u32, usize> = BTreeMap::new();
+        let mut readers: SortedMap<u32, usize> = SortedMap::new();
         for (place, program) in self.programs.iter().enumerate() {
             for partition in program.reads(self.world.now.mono) {
                 let other = readers.insert(partition, place);

@@ -1,10 +1,10 @@
 //! Property tests: under any member, log and coordinator failures, no partition has two readers and no offset is lost.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
 use ringmain_metadata::coordinator_settings::GroupSettings;
+use ringmain_wire::collections::SortedMap;
 
 use super::client::{Client, PARTITIONS};
 use super::world::{World, nobody};
@@ -52,7 +52,7 @@ struct Offsets {
 struct Run {
     world: World,
     clients: Vec<Client>,
-    offsets: BTreeMap<u32, Offsets>,
+    offsets: SortedMap<u32, Offsets>,
 }
 
 impl Run {
@@ -64,7 +64,7 @@ impl Run {
         Self {
             world: World::new(settings),
             clients: (0..CLIENTS).map(client).collect(),
-            offsets: BTreeMap::new(),
+            offsets: SortedMap::new(),
         }
     }
 
@@ -103,7 +103,7 @@ impl Run {
     }
 
     fn check(&mut self) {
-        let mut owners: BTreeMap<(i32, u32), usize> = BTreeMap::new();
+        let mut owners: SortedMap<(i32, u32), usize> = SortedMap::new();
         for (place, client) in self.clients.iter().enumerate() {
             for (generation, partition) in client
                 .reads()

@@ -1,6 +1,6 @@
 //! Test harness: a coordinator, its log and a clock.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -8,6 +8,7 @@ use ringmain_access::permissions;
 use ringmain_metadata::coordinator_settings::{GroupSettings, OwnTimes};
 use ringmain_shard::time::{Mono, Now};
 use ringmain_wire::batch::{BatchBuilder, Codec, RecordReader};
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 
 use super::assignment::subscription;
@@ -24,7 +25,7 @@ const BEGINNING_MS: i64 = 1_700_000_000_000;
 
 /// The existing topics and the group's own timeouts. If no topic is listed, every name but one counts as existing.
 #[derive(Default)]
-pub(super) struct Shapes(pub(super) BTreeMap<String, TopicShape>, pub(super) OwnTimes);
+pub(super) struct Shapes(pub(super) SortedMap<String, TopicShape>, pub(super) OwnTimes);
 
 impl Topics for Shapes {
     fn find(&self, name: &str) -> Option<TopicShape> {
@@ -65,7 +66,7 @@ pub(super) struct World {
     /// The appends in flight.
     pub(super) writing: VecDeque<Append>,
     pub(super) is_slow: bool,
-    pub(super) answers: BTreeMap<Ticket, Answer>,
+    pub(super) answers: SortedMap<Ticket, Answer>,
     /// Steps of long-running work done at a time, before any other event.
     pub(super) steps: usize,
     pub(super) asked: u64,
@@ -85,7 +86,7 @@ impl World {
             log: Vec::new(),
             writing: VecDeque::new(),
             is_slow: false,
-            answers: BTreeMap::new(),
+            answers: SortedMap::new(),
             steps: usize::MAX,
             asked: 0,
             answered: 0,

@@ -16,13 +16,13 @@ mod status;
 mod throttles;
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_metadata::layout::LayoutChange;
 use ringmain_peer::{Kind, Peer, PeerAddress, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::time::{Mono, Now};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{GiveWay, LAYOUT_VERSION, MoveReport, Site};
@@ -86,7 +86,7 @@ pub enum GrowthMail {
     /// The preferred replicas of these partitions of the receiver are to become leaders.
     GiveWay(Vec<PartitionId>),
     /// All out-of-sync replicas of the partitions that the sender leads.
-    Lagging(BTreeSet<(PartitionId, NodeId)>),
+    Lagging(SortedSet<(PartitionId, NodeId)>),
     /// To shard 0: an operator accepts that disks are permanently lost.
     AcceptLoss,
 }
@@ -189,7 +189,7 @@ impl ShardHost {
 
     /// Asks the leaders of these partitions, on any node, to hand leadership to the preferred replicas.
     pub fn request_preferred_leaders(&mut self, partitions: &[PartitionId]) {
-        let mut by_leader = BTreeMap::<Peer, Vec<PartitionId>>::new();
+        let mut by_leader = SortedMap::<Peer, Vec<PartitionId>>::new();
         for &id in partitions {
             let leader = match self.state.leader(id).0 {
                 Some(node) if node == self.state.identity.node => {

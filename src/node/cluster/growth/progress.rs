@@ -2,12 +2,13 @@
 //! node once a second, so that operators can query any node.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_metadata::catalog::Catalog;
 use ringmain_peer::{Kind, PeerFrame, encode};
 use ringmain_shard::replica::moves::{MoveStatus, Stage};
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{PartitionId, ShardId};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{MoveReport, Moves};
@@ -28,7 +29,7 @@ const RATE_WINDOW_MIN: Duration = Duration::from_secs(2);
 /// The progress reports that a node has received.
 #[derive(Debug, Default)]
 pub(super) struct MoveProgress {
-    reports: BTreeMap<PartitionId, (Mono, MoveReport)>,
+    reports: SortedMap<PartitionId, (Mono, MoveReport)>,
     /// The total decrease in remaining bytes since startup.
     bytes_progressed: i64,
     /// Samples of `bytes_progressed` since there have been bytes left to move.

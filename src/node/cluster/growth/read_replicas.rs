@@ -1,8 +1,7 @@
 //! Chooses the replica for a reader in a different rack than the leader (KIP-392); it must be in sync. Only the shard that leads a
 //! partition knows that, and it notifies the others, since any of them may get the request.
 
-use std::collections::{BTreeMap, BTreeSet};
-
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
 use super::GrowthMail;
@@ -11,10 +10,10 @@ use crate::host::components::ShardState;
 
 /// The out-of-sync replicas of the partitions that this node leads, by leading shard.
 #[derive(Debug, Default)]
-pub(super) struct Lagging(BTreeMap<ShardId, BTreeSet<(PartitionId, NodeId)>>);
+pub(super) struct Lagging(SortedMap<ShardId, SortedSet<(PartitionId, NodeId)>>);
 
 impl Lagging {
-    pub(super) fn note(&mut self, shard: ShardId, replicas: BTreeSet<(PartitionId, NodeId)>) {
+    pub(super) fn note(&mut self, shard: ShardId, replicas: SortedSet<(PartitionId, NodeId)>) {
         self.0.insert(shard, replicas);
     }
 }
@@ -23,7 +22,7 @@ impl ShardHost {
     pub(super) fn update_lagging_replicas(&mut self) {
         let has_racks = self.state.catalog.layout().sites().any(|(_, site)| site.rack.is_some());
         let Some(cluster) = self.state.cluster.as_ref().filter(|_| has_racks) else { return };
-        let (here, lagging): (_, BTreeSet<_>) =
+        let (here, lagging): (_, SortedSet<_>) =
             (self.state.identity.shard, cluster.replicas.lagging(&self.state.store).collect());
         if self.state.growth.lagging.0.get(&here) != Some(&lagging) {
             self.broadcast_growth_mail(|| GrowthMail::Lagging(lagging.clone()));

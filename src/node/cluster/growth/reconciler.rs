@@ -1,8 +1,6 @@
 //! The controller's automatic decisions: recording node addresses, advancing moves, planning the next ones, and removing nodes that have
 //! left. All follow from the metadata and from repeated reports, so the next controller continues where this one stops.
 
-use std::collections::BTreeMap;
-
 use ringmain_metadata::controller::{Command, Controller, Decision, REPLICATION_FACTOR_DEFAULT};
 use ringmain_metadata::layout::deciding::check_site;
 use ringmain_metadata::layout::{LayoutChange, Step, planning};
@@ -11,6 +9,7 @@ use ringmain_peer::{Kind, Links, Peer, PeerFrame, encode};
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::status::LagReason;
 use ringmain_shard::time::Now;
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId, TimestampMs};
 use ringmain_wire::native::frame;
 use ringmain_wire::peer::{LAYOUT_VERSION, MoveReport, Site};
@@ -30,7 +29,7 @@ const MOVES_ENDED_PER_RECORD_MAX: usize = 4_096;
 #[derive(Debug, Default)]
 pub(super) struct Steward {
     /// The addresses and racks that other nodes have reported.
-    sites: BTreeMap<NodeId, Site>,
+    sites: SortedMap<NodeId, Site>,
     is_request_pending: bool,
     /// Whether this node has continued without lost disks, which the metadata does not record yet.
     pub(super) recovery: Recovery,

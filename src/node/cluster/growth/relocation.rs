@@ -4,14 +4,13 @@
 //! one that has voted, or omit one that has. So shard 0 publishes the edition up to which its log durably records the metadata as
 //! committed.
 
-use std::collections::BTreeSet;
-
 use ringmain_coordinators::groups::Allowance;
 use ringmain_shard::effect::Effects;
 use ringmain_shard::replica::LeaderChange;
 use ringmain_shard::time::Mono;
 use ringmain_wal::group::Sequence;
 use ringmain_wal::state::ReplicaId;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{PartitionId, ShardId};
 
 use super::GrowthMail;
@@ -25,9 +24,9 @@ const PARTITION_STEPS: usize = 4;
 /// The partitions of this shard that do not match the layout.
 #[derive(Debug, Default)]
 pub(super) struct Relocation {
-    due: BTreeSet<PartitionId>,
+    due: SortedSet<PartitionId>,
     /// Partitions that wait for the log, or for the files of an earlier replica to be removed.
-    deferred: BTreeSet<PartitionId>,
+    deferred: SortedSet<PartitionId>,
     /// The layout up to this edition survives a restart.
     durable: u64,
     /// On shard 0: the edition that survives a restart once this commit group is durable.

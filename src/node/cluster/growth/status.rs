@@ -1,10 +1,9 @@
 //! Describes the layout for operators: its current state, the changes in progress, and what they wait for.
 
-use std::collections::BTreeSet;
-
 use ringmain_metadata::catalog::Topic;
 use ringmain_metadata::layout::{Rate, deciding, planning};
 use ringmain_metadata::level::Level;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, PartitionId};
 use ringmain_wire::native::layout::{LayoutResponse, MoveProgress, NodeLayout, TopicLayout};
 use ringmain_wire::plural::{agreeing, counted, size};
@@ -156,7 +155,8 @@ impl ShardState {
     /// Describes what blocks the moves.
     fn blocked_move_messages(&self) -> Vec<String> {
         let reports = || self.growth.progress.reports();
-        let nodes: BTreeSet<NodeId> = reports().flat_map(|report| report.waits_for.iter().copied()).collect();
+        let nodes: SortedSet<NodeId> =
+            reports().flat_map(|report| report.waits_for.iter().copied()).collect();
         let for_node = nodes.into_iter().map(|node| {
             let waiting: Vec<PartitionId> = reports()
                 .filter(|report| report.waits_for.contains(&node))

@@ -1,9 +1,8 @@
 //! Divides the throttle rates for moves among shards. A rate applies per node and direction, and shards share nothing, so each computes its
 //! fraction from the layout and the leaders in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_metadata::layout::{Layout, Rate};
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{NodeId, PartitionId, ShardId};
 
 use crate::host::components::ShardState;
@@ -19,18 +18,18 @@ struct Stream {
 
 /// Returns the rate for each sending shard of `node`. A receiver's limit is divided among the nodes that send to it.
 fn share(layout: &Layout, node: NodeId, streams: &[Stream]) -> Option<u64> {
-    let mut senders: BTreeMap<NodeId, BTreeSet<NodeId>> = BTreeMap::new();
+    let mut senders: SortedMap<NodeId, SortedSet<NodeId>> = SortedMap::new();
     for stream in streams {
         senders.entry(stream.to).or_default().insert(stream.from);
     }
     // A node that sends nothing yet may be about to lead one of the partitions.
     let sends = streams.iter().any(|stream| stream.from == node);
     let own = || streams.iter().filter(|stream| !sends || stream.from == node);
-    let receivers: BTreeSet<NodeId> = own().map(|stream| stream.to).collect();
+    let receivers: SortedSet<NodeId> = own().map(|stream| stream.to).collect();
     let received = receivers
         .into_iter()
         .filter_map(|to| Some(layout.ceiling(to, Rate::Received)? / senders[&to].len() as u64));
-    let shards: BTreeSet<ShardId> = own().map(|stream| stream.shard).collect();
+    let shards: SortedSet<ShardId> = own().map(|stream| stream.shard).collect();
     Some(received.chain(layout.ceiling(node, Rate::Sent)).min()? / shards.len().max(1) as u64)
 }
 

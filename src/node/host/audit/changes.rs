@@ -6,7 +6,6 @@
 
 use core::fmt::Write as _;
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ringmain_access::audit::Description;
@@ -14,6 +13,7 @@ use ringmain_access::permissions::ANONYMOUS;
 use ringmain_scheduling::timers::Task;
 use ringmain_shard::reason::Reason;
 use ringmain_shard::time::Mono;
+use ringmain_wire::collections::SortedMap;
 use tracing::Level;
 
 use super::{Audit, address_of};
@@ -197,7 +197,7 @@ fn escape_control_chars(text: &str) -> String {
 #[derive(Debug, Default)]
 pub(super) struct Throttle {
     /// By user, address and subject.
-    sources: BTreeMap<(Arc<str>, String, String), Source>,
+    sources: SortedMap<(Arc<str>, String, String), Source>,
     period_ends: Option<Mono>,
 }
 

@@ -1,8 +1,7 @@
-use std::collections::BTreeSet;
-
 use ringmain_node::host::audit::testing::{add_second_node, lines_after_hanging_up, node, take_lines};
 use ringmain_node::host::reply::poll_pending_elections;
 use ringmain_shard::event::Listener;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::{
     Request, add_offsets_to_txn, alter_client_quotas, alter_configs, alter_partition_reassignments,
     alter_share_group_offsets, alter_user_scram_credentials, create_acls, create_partitions, create_topics,
@@ -28,7 +27,7 @@ fn only_what_the_codec_reads_is_served_and_each_once() {
 /// A node whose clients connect to its second shard, so that the controller's decision takes more than one iteration.
 struct AuditedNode {
     client: Client,
-    tried: BTreeSet<Api>,
+    tried: SortedSet<Api>,
 }
 
 impl AuditedNode {
@@ -269,7 +268,7 @@ impl AuditedNode {
 fn every_audited_api_writes_its_lines_even_if_the_client_disconnects() {
     let mut client = Client::new(1);
     client.node = node(2);
-    let mut audited = AuditedNode { client, tried: BTreeSet::new() };
+    let mut audited = AuditedNode { client, tried: SortedSet::new() };
     audited.topics();
     audited.settings();
     audited.groups();

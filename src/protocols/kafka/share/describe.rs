@@ -1,6 +1,6 @@
 //! ShareGroupDescribe and DescribeShareGroupOffsets: the members and the progress of share groups.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use ringmain_access::permissions::Resource;
 use ringmain_coordinators::groups::Allowance;
@@ -11,6 +11,7 @@ use ringmain_node::host::protocol::Flow;
 use ringmain_node::host::requester::Requester;
 use ringmain_node::queues;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::kafka::consumer_group_describe::{Assignment, TopicPartitions};
 use ringmain_wire::kafka::describe_share_group_offsets::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, RequestTopic, ResponseGroup,
@@ -58,7 +59,7 @@ impl Groups {
         incoming: &IncomingRequest<'_>,
         groups: impl Iterator<Item = (&'a str, Option<Vec<RequestTopic<'a>>>)>,
     ) -> Self {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         let topic = |topic: RequestTopic<'_>| {
             requested_topic(host.authorizer(), incoming, topic.topic_name, topic.partitions)
         };

@@ -1,7 +1,5 @@
 //! ShareFetch and ShareAcknowledge. The latter is handled as a fetch that acquires nothing.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::offsets_topic::TEXT_BYTES_MAX;
 use ringmain_node::host::ShardHost;
@@ -13,6 +11,7 @@ use ringmain_node::host::requester::Requester;
 use ringmain_node::queues;
 use ringmain_queues::SessionRequest;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, PartitionId};
 use ringmain_wire::kafka::fetch::{LeaderIdAndEpoch, NodeEndpoint};
 use ringmain_wire::kafka::share_acknowledge::{self, ShareAcknowledgeRequest, ShareAcknowledgeResponse};
@@ -134,7 +133,7 @@ fn retry_denied(host: &mut ShardHost, from: &Requester, request: &mut ShareFetch
         .topics
         .iter()
         .flat_map(|topic| topic.partitions.iter().map(|it| partition_id(topic.topic_id, it.partition_index)));
-    let mut named: BTreeSet<PartitionId> = named.chain(forgotten(request)).collect();
+    let mut named: SortedSet<PartitionId> = named.chain(forgotten(request)).collect();
     for id in denied.2.into_iter().filter(|&id| named.insert(id)) {
         let partitions =
             vec![FetchPartition { partition_index: id.index.get().cast_signed(), ..Default::default() }];
@@ -252,7 +251,7 @@ pub(in crate::kafka) fn complete(
         unreachable!("only a share fetch has such a result")
     };
     let results = fetched.partitions.into_iter().zip(batches);
-    let mut results: BTreeMap<PartitionId, _> = results.map(|result| (result.0.partition, result)).collect();
+    let mut results: SortedMap<PartitionId, _> = results.map(|result| (result.0.partition, result)).collect();
     for refused in refused.into_iter().filter(|_| fetched.error.is_none()) {
         results
             .entry(refused.partition)

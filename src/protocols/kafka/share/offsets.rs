@@ -1,8 +1,6 @@
 //! AlterShareGroupOffsets and DeleteShareGroupOffsets. The result for each topic is prepared with the request, and is sent unless the
 //! coordinator refuses the whole change.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use ringmain_access::permissions::Resource;
 use ringmain_metadata::catalog::Topic;
 use ringmain_node::host::ShardHost;
@@ -11,6 +9,7 @@ use ringmain_node::host::mail::Mail;
 use ringmain_node::host::protocol::Flow;
 use ringmain_node::queues;
 use ringmain_shard::effect::Effects;
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, TopicId};
 use ringmain_wire::kafka::ErrorCode as KafkaError;
 use ringmain_wire::kafka::alter_share_group_offsets::{
@@ -42,7 +41,7 @@ pub(in crate::kafka) fn kafka_alter_share_group_offsets(
     if !is_permitted(host.authorizer(), incoming, Resource::group(group)) {
         return Ok(respond(&mut host.clients, incoming, &altered(group, Vec::new(), &DENIED)));
     }
-    let (mut offsets, mut results) = (BTreeMap::new(), Vec::new());
+    let (mut offsets, mut results) = (SortedMap::new(), Vec::new());
     for requested in topics {
         let topic = permitted_topic(host, incoming, requested.topic_name);
         let topic_id = topic.map_or(NO_TOPIC, |topic| topic.id);
@@ -98,7 +97,7 @@ pub(in crate::kafka) fn kafka_delete_share_group_offsets(
     if !is_permitted(host.authorizer(), incoming, Resource::group(group)) {
         return Ok(respond(&mut host.clients, incoming, &deleted(group, Vec::new(), &DENIED, &DENIED)));
     }
-    let (mut ids, mut results) = (BTreeSet::new(), Vec::new());
+    let (mut ids, mut results) = (SortedSet::new(), Vec::new());
     for requested in topics {
         let id = permitted_topic(host, incoming, requested.topic_name).map(|topic| topic.id);
         ids.extend(id);
@@ -131,7 +130,7 @@ pub(super) fn deleted(
         return DeleteShareGroupOffsetsResponse { error_code, error_message, ..Default::default() };
     }
     if let QueueGroupResponse::Described(before) = before {
-        let stored: BTreeSet<TopicId> =
+        let stored: SortedSet<TopicId> =
             before.partitions.iter().map(|progress| progress.partition.topic).collect();
         for topic in &mut responses {
             if topic.error_code == KafkaError::None && !stored.contains(&topic.topic_id) {

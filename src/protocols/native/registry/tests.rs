@@ -1,7 +1,6 @@
-use std::collections::BTreeSet;
-
 use ringmain_node::host::audit::testing::{CLUSTER, add_second_node, lines_after_hanging_up, node};
 use ringmain_node::host::testing::{TestNode, request};
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::{NodeId, Offset, PartitionIndex};
 use ringmain_wire::native::drain::DrainRequest;
 use ringmain_wire::native::frame::{self, Body};
@@ -30,7 +29,7 @@ use super::*;
 /// A node whose clients connect to its second shard, so that the controller's decision takes more than one iteration.
 struct Audited {
     node: TestNode,
-    tried: BTreeSet<Api>,
+    tried: SortedSet<Api>,
 }
 
 impl Audited {
@@ -189,7 +188,7 @@ fn commit() -> CommitOffsetsRequest {
 
 #[test]
 fn every_audited_api_writes_its_line_even_if_the_client_disconnects() {
-    let mut audited = Audited { node: node(2), tried: BTreeSet::new() };
+    let mut audited = Audited { node: node(2), tried: SortedSet::new() };
     audited.topics();
     audited.groups();
     audited.transactions();

@@ -4,8 +4,8 @@
 //! and releases those missing from its new assignment, and then joins again. That second rebalance assigns them to their new owners.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::{Shares, encode_keeping, encode_subscription};
 use ringmain_wire::ids::Offset;
 
@@ -33,12 +33,12 @@ pub(super) struct Handover {
     /// The partitions that the member expects in its next assignment.
     pub(super) promised: Vec<Partition>,
     /// Partitions that are no longer delivered and are waiting for their records to be finished.
-    revoking: BTreeSet<Partition>,
+    revoking: SortedSet<Partition>,
     /// Whether the application held records when the release was decided, and has not asked for more since.
     pub(super) awaits_application: bool,
     pub(super) linger_until: Option<Duration>,
     /// Partitions whose revocation was reported to the application and that are waiting for their final commit.
-    revoked: BTreeSet<Partition>,
+    revoked: SortedSet<Partition>,
     pub(super) join_at: Option<Duration>,
     commits_first: bool,
     /// Whether a commit is in flight while the member waits for other members.
@@ -186,7 +186,7 @@ impl Member {
         now: Duration,
         mut assignment: Vec<Partition>,
     ) -> Vec<Partition> {
-        let stays: BTreeSet<&Partition> = assignment.iter().collect();
+        let stays: SortedSet<&Partition> = assignment.iter().collect();
         let mut revoking = self.partitions();
         revoking.retain(|partition| !stays.contains(partition));
         if !revoking.is_empty() {

@@ -2,9 +2,9 @@
 
 use core::ops::Range;
 use core::time::Duration;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::ids::Offset;
 
 use super::{Member, Phase};
@@ -22,7 +22,7 @@ pub(super) struct LeaseState {
     pub(super) is_stuck: bool,
     /// Whether some records may have been returned unfinished.
     has_returned: bool,
-    paused: BTreeSet<Partition>,
+    paused: SortedSet<Partition>,
 }
 
 impl Member {
@@ -31,7 +31,7 @@ impl Member {
         self.is_reading() && self.places.has(partition) && !self.handover.is_revoking(partition)
     }
 
-    pub(crate) const fn paused(&self) -> &BTreeSet<Partition> {
+    pub(crate) const fn paused(&self) -> &SortedSet<Partition> {
         &self.lending.paused
     }
 

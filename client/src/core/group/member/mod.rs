@@ -15,8 +15,8 @@ mod task;
 
 use core::ops::Range;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::ids::{Offset, TopicId};
 use ringmain_wire::native::errors::ErrorCode;
 use ringmain_wire::native::groups::{
@@ -82,10 +82,10 @@ struct Timers {
 }
 
 /// The ID and partition count of each topic. A different ID means a different topic, whose partitions are not yet assigned.
-pub(crate) type PartitionCounts = BTreeMap<String, (TopicId, u32)>;
+pub(crate) type PartitionCounts = SortedMap<String, (TopicId, u32)>;
 
 /// A leader's state: the topics of all members, and their partition counts at the time of assignment.
-type AssignedTopics = (BTreeSet<String>, Option<PartitionCounts>);
+type AssignedTopics = (SortedSet<String>, Option<PartitionCounts>);
 
 /// A current or prospective member of a group. Owned by one client.
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! Selects a member's next task.
 
 use core::time::Duration;
-use std::collections::BTreeSet;
 
+use ringmain_wire::collections::SortedSet;
 use ringmain_wire::consumer_protocol::PROTOCOL_TYPE;
 use ringmain_wire::ids::Offset;
 use ringmain_wire::native::groups::{
@@ -19,7 +19,7 @@ use crate::core::group::positions::Partition;
 pub(crate) enum Task {
     Join(JoinGroupRequest),
     /// Look up the partition counts of these topics.
-    Count(BTreeSet<String>),
+    Count(SortedSet<String>),
     Sync(SyncGroupRequest),
     /// Start reading these partitions, from the given offset or else the group's committed offset.
     Begin(Vec<(Partition, Option<Offset>)>),

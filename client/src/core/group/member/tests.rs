@@ -1,9 +1,9 @@
 //! Tests of a member with a scripted coordinator.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupErrorCode, GroupResponse, GroupResults, JoinGroupResponse, JoinedGroupMember,
@@ -27,7 +27,7 @@ fn partition(index: u32) -> Partition {
 }
 
 fn counted(partitions: u32) -> PartitionCounts {
-    BTreeMap::from([("orders".to_owned(), (TopicId([1; 16]), partitions))])
+    SortedMap::from([("orders".to_owned(), (TopicId([1; 16]), partitions))])
 }
 
 fn settings() -> MemberSettings {
@@ -428,7 +428,7 @@ fn leader_reassigns_when_a_topic_was_recreated() {
     let mut desk = Desk::new(settings());
     desk.read();
     let Task::Count(_) = desk.next() else { panic!("it does not look") };
-    let anew = BTreeMap::from([("orders".to_owned(), (TopicId([2; 16]), 2))]);
+    let anew = SortedMap::from([("orders".to_owned(), (TopicId([2; 16]), 2))]);
     desk.member.handle_partition_counts(desk.now, Ok(anew));
     assert!(matches!(desk.next(), Task::Release { is_lost: false, .. }));
 }

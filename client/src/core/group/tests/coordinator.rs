@@ -1,8 +1,8 @@
 //! A model coordinator for one group, following Kafka's classic protocol.
 
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
 
+use ringmain_wire::collections::{SortedMap, SortedSet};
 use ringmain_wire::native::groups::{
     CommitOffsetsRequest, GroupCaller, GroupErrorCode, GroupResults, JoinGroupRequest, JoinGroupResponse,
     JoinedGroupMember, SyncGroupRequest, SyncGroupResponse,
@@ -31,10 +31,10 @@ pub(super) struct Coordinator {
     pub(super) generation: i32,
     pub(super) protocol: String,
     pub(super) leader: String,
-    seats: BTreeMap<String, Seat>,
-    newcomers: BTreeSet<String>,
+    seats: SortedMap<String, Seat>,
+    newcomers: SortedSet<String>,
     ids: u64,
-    pub(super) committed: BTreeMap<u32, i64>,
+    pub(super) committed: SortedMap<u32, i64>,
 }
 
 impl Coordinator {

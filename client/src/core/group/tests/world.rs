@@ -1,8 +1,8 @@
 //! Simulates the workers of one group on an endless topic, in time steps, and counts every record processed.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
 
+use ringmain_wire::collections::SortedMap;
 use ringmain_wire::ids::{Offset, PartitionIndex, TimestampMs, TopicId};
 use ringmain_wire::native::groups::{GroupResponse, SyncGroupRequest};
 
@@ -38,7 +38,7 @@ pub(super) struct Worker {
     pub(super) member: Member,
     parked: Option<Parked>,
     /// The next offset of each partition that the worker fetches.
-    positions: BTreeMap<u32, i64>,
+    positions: SortedMap<u32, i64>,
     /// The records in progress, with their completion times.
     pub(super) jobs: Vec<(Lease, Duration)>,
     /// Whether the worker takes records automatically.
@@ -55,13 +55,13 @@ pub(super) struct World {
     pub(super) coordinator: Coordinator,
     pub(super) workers: Vec<Worker>,
     /// How often each record was processed.
-    pub(super) done: BTreeMap<(u32, i64), u32>,
+    pub(super) done: SortedMap<(u32, i64), u32>,
 }
 
 impl World {
     pub(super) fn new(seed: u64) -> Self {
         let (coordinator, dice) = (Coordinator::default(), Jitter::new(seed));
-        Self { now: 100 * SECOND, dice, coordinator, workers: Vec::new(), done: BTreeMap::new() }
+        Self { now: 100 * SECOND, dice, coordinator, workers: Vec::new(), done: SortedMap::new() }
     }
 
     pub(super) fn start(&mut self, is_eager: bool) -> usize {
@@ -76,7 +76,7 @@ impl World {
         self.workers.push(Worker {
             member: Member::new("billing", vec!["orders".to_owned()], terms, self.dice.next()),
             parked: None,
-            positions: BTreeMap::new(),
+            positions: SortedMap::new(),
             jobs: Vec::new(),
             takes: true,
             is_cut_off: false,
@@ -143,7 +143,7 @@ impl Worker {
         self.jobs.push((loan, now + takes));
     }
 
-    fn work(&mut self, now: Duration, dice: &mut Jitter, done: &mut BTreeMap<(u32, i64), u32>) {
+    fn work(&mut self, now: Duration, dice: &mut Jitter, done: &mut SortedMap<(u32, i64), u32>) {
         for (loan, _) in self.jobs.extract_if(.., |&mut (_, done_at)| done_at <= now) {
             *done.entry((loan.partition.1.get(), loan.offset.get())).or_default() += 1;
             self.done += 1;

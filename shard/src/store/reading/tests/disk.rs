@@ -1,10 +1,9 @@
 //! In-memory files that execute the reader's operations and complete them in an order that the test chooses.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng, SeedableRng};
+use ringmain_wire::collections::SortedMap;
 
 use super::super::*;
 use crate::effect::{Effect, FileId, FileOperation, OpenMode};
@@ -17,8 +16,8 @@ pub(super) const MISSING: FileError = FileError::Failed(2);
 #[derive(Debug)]
 pub(super) struct Disk {
     pub(super) reading: Reading,
-    pub(super) files: BTreeMap<String, Vec<u8>>,
-    pub(super) open: BTreeMap<FileId, String>,
+    pub(super) files: SortedMap<String, Vec<u8>>,
+    pub(super) open: SortedMap<FileId, String>,
     pub(super) pending: Vec<(ReadToken, FileOperation)>,
     /// Total bytes read.
     pub(super) read_bytes: usize,
@@ -30,8 +29,8 @@ impl Disk {
     pub(super) fn new(config: ReadingConfig, seed: u64) -> Self {
         Self {
             reading: Reading::new(config),
-            files: BTreeMap::new(),
-            open: BTreeMap::new(),
+            files: SortedMap::new(),
+            open: SortedMap::new(),
             pending: Vec::new(),
             read_bytes: 0,
             opens: 0,

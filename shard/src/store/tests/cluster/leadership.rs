@@ -163,7 +163,7 @@ fn followers_of_a_resigning_leader_do_not_start_elections_at_the_same_moment() {
     }
     let asks = |message: &Message| matches!(message.body, Body::RequestVote { .. });
     let asking = cluster.under_way.iter().filter(|(_, _, message)| asks(message)).map(|(node, ..)| *node);
-    assert_eq!(asking.collect::<BTreeSet<usize>>(), BTreeSet::from([1]));
+    assert_eq!(asking.collect::<SortedSet<usize>>(), SortedSet::from([1]));
 }
 
 #[test]
