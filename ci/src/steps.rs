@@ -93,7 +93,7 @@ pub(crate) const STEPS: &[Step] = &[
             "--test",
             "node",
             "--test",
-            "simulators",
+            "seeds",
             "--no-fail-fast",
         ],
     ),

@@ -1,4 +1,4 @@
-//! Tests that need the whole broker (simulation, kill -9, fuzzing, bit corruption), and the reporting of skipped tests.
+//! Tests that need the whole broker (kill -9, fuzzing, bit corruption), and the reporting of skipped tests.
 //!
 //! Must never import glommio or io_uring. Of the crate `ringmain` it uses only the command line: the rest of that is the released API, which
 //! only `tests/tests/node/released_api/` exercises.
@@ -14,13 +14,11 @@ pub mod failover;
 pub mod fixture;
 pub mod fulldisk;
 pub mod fuzz;
-pub mod history;
 pub mod http_client;
 pub mod interop;
 pub mod mirror;
 pub mod rot;
 pub mod siege;
-pub mod sim;
 pub mod skip;
 pub mod tier;
 pub mod users;

@@ -12,7 +12,7 @@ use ringmain_client::{Client, ClientConfig, ClientError, GroupOffset, Offset};
 use tokio::runtime::{Builder, Runtime};
 
 use super::{FailoverError, TOPIC};
-use crate::history::History;
+use ringmain_sim::history::History;
 
 /// The interval between two commits.
 const COMMITTED_EVERY: Duration = Duration::from_millis(200);

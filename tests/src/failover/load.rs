@@ -16,8 +16,8 @@ use super::nodes::Nodes;
 use super::report::Seen;
 use super::{FailoverError, TOPIC, WHOLE_WITHIN, wait_for};
 use crate::crash::clock::Stopwatch;
-use crate::history::{History, Partition, Value};
 use crate::siege::latencies::Latencies;
+use ringmain_sim::history::{History, Partition, Value};
 
 /// Reader ids: the continuous reader, and the first of the final readers, of which there is one per replica.
 const FOLLOWING: u32 = 0;

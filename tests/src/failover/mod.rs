@@ -1,6 +1,6 @@
 //! Failover tests on three node processes, mostly under load. The scenarios are: repeated loss of the leader, measuring the time without
 //! responses; seeded process, network and disk faults; one node that is paused, empty, misconfigured or idle; a rolling upgrade; and a
-//! fault-free run in which no leader may change. Whenever records are written, the [history](crate::history) of everything that clients saw
+//! fault-free run in which no leader may change. Whenever records are written, the [history](ringmain_sim::history) of everything that clients saw
 //! is checked.
 
 mod chaos;

@@ -14,10 +14,10 @@ use super::nodes::Nodes;
 use super::report::{is_sound, judge};
 use super::{FailoverError, NODES, TOPIC, WHOLE_WITHIN, create_topic, idle, wait_for};
 use crate::crash::clock::Stopwatch;
-use crate::history::{History, Partition, Value};
 use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::Latencies;
 use crate::siege::run::pause;
+use ringmain_sim::history::{History, Partition, Value};
 
 /// Number of partitions created per request.
 const CREATED_AT_ONCE: u32 = 1_000;

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use ringmain_client::ClientError;
 
-use crate::history::{Anomaly, History};
 use crate::siege::error::SiegeError;
+use ringmain_sim::history::{Anomaly, History};
 
 /// Number of anomalies that are listed individually.
 const FINDINGS_LISTED: usize = 5;

@@ -11,9 +11,9 @@ use super::load::Load;
 use super::nodes::Nodes;
 use super::report::{is_sound, judge};
 use super::{AROUND, FailoverError, NODES, PROGRAM, TOPIC, WHOLE_WITHIN, create_topic};
-use crate::history::History;
 use crate::siege::goals::{Figures, Goal, Judgement};
 use crate::siege::latencies::milliseconds;
+use ringmain_sim::history::History;
 
 /// One partition for each node to lead.
 const PARTITIONS: u32 = NODES as u32;

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of tests, which end where something is missing")]
 
 mod audit;
+mod buckets;
 mod cluster;
 mod cluster_logins;
 mod deployment;
@@ -14,10 +15,13 @@ mod generator;
 mod groups;
 mod growth;
 mod hot;
+mod http;
 mod http_admin;
+mod http_cluster;
 mod http_logins;
 mod http_queues;
 mod identity;
+mod kafka_cluster;
 mod members;
 mod mirror;
 mod openapi;

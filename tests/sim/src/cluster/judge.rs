@@ -1,0 +1,154 @@
+//! Compares the replicas of all topics once the cluster is quiescent.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use ringmain_shard::partition::Partition;
+use ringmain_shard::replica::position::Position;
+use ringmain_wire::batch::BatchHeader;
+use ringmain_wire::ids::{LeaderEpoch, Offset, PartitionId, TopicId};
+
+use super::clients::TOPIC;
+use super::node::Node;
+use super::{Step, stuck};
+use crate::checker::Violation;
+use crate::stored;
+
+/// Checks that all replicas hold the same batches and epochs, from the highest of their log starts on. Each replica of a `compacted`
+/// topic has batches of its own.
+pub(super) fn compare(nodes: &[Node], compacted: &BTreeSet<TopicId>) -> Step {
+    let Some(all) = partitions_of_all(nodes) else { return Err(stuck("there is no topic".to_owned())) };
+    for id in all {
+        let copies: Vec<(usize, &Partition)> = copies_of(nodes, id).collect();
+        compare_epochs(id, &copies)?;
+        if compacted.contains(&id.topic) {
+            continue;
+        }
+        let start = copies.iter().map(|(_, copy)| copy.log_start()).max().unwrap_or_default();
+        let mut first: Option<(usize, BTreeMap<Offset, Bytes>)> = None;
+        for (node, copy) in copies {
+            let mut found = BTreeMap::new();
+            for batch in stored::batches(&nodes[node].disk, copy, copy.high_watermark())? {
+                if let Ok(header) = BatchHeader::parse(&batch)
+                    && header.next_offset() > start
+                {
+                    found.insert(header.base_offset, batch);
+                }
+            }
+            let (other, expected) = first.get_or_insert_with(|| (node, found.clone()));
+            if *expected != found {
+                let differs = |offset: &&Offset| expected.get(offset) != found.get(offset);
+                let first = expected.keys().chain(found.keys()).filter(differs).min();
+                let what = format!(
+                    "the copies of {id} on nodes {} and {} differ from {first:?} on: {}",
+                    *other + 1,
+                    node + 1,
+                    copies_of(nodes, id).map(|(node, copy)| describe(node, copy)).collect::<String>(),
+                );
+                return Err(Violation { invariant: "I4", what });
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks that replicas which end in the same epoch have the same epoch history.
+fn compare_epochs(id: PartitionId, copies: &[(usize, &Partition)]) -> Step {
+    let begins = copies.iter().map(|(_, copy)| copy.shape().start.epoch).max().unwrap_or_default();
+    let epochs: Vec<(usize, Vec<(LeaderEpoch, Offset)>)> = copies
+        .iter()
+        .map(|(node, copy)| {
+            let rows = copy.epochs().rows().iter().copied();
+            (node + 1, rows.filter(|&(epoch, _)| epoch > begins).collect())
+        })
+        .collect();
+    if epochs.windows(2).all(|pair| pair[0].1 == pair[1].1) {
+        return Ok(());
+    }
+    let what = format!("the epochs of {id} behind {begins} differ by node: {epochs:?}");
+    Err(Violation { invariant: "I4", what })
+}
+
+/// Describes where a replica stores its records.
+fn describe(node: usize, copy: &Partition) -> String {
+    let extents: Vec<(Offset, Offset)> =
+        copy.segments().extents().iter().map(|extent| (extent.base, extent.end)).collect();
+    let tail: Vec<(Offset, Offset)> =
+        copy.tail().from(Offset::ZERO).map(|batch| (batch.base_offset, batch.next_offset)).collect();
+    format!(
+        "\n  node {}: from {} to {}, settled to {}, segments {extents:?}, in memory {tail:?}",
+        node + 1,
+        copy.log_start(),
+        copy.end(),
+        copy.flushed_end()
+    )
+}
+
+/// Returns the main topic's partitions, as known to any node.
+pub(super) fn partitions(nodes: &[Node]) -> Option<Vec<PartitionId>> {
+    let mut first_shards = nodes.iter().filter_map(|node| node.shards.first());
+    let topic = first_shards.find_map(|shard| shard.host.inner().catalog().by_name(TOPIC))?;
+    Some(topic.partition_ids().collect())
+}
+
+/// Returns the partitions of all topics, from a node that knows the main topic.
+fn partitions_of_all(nodes: &[Node]) -> Option<Vec<PartitionId>> {
+    let mut catalogs =
+        nodes.iter().filter_map(|node| node.shards.first()).map(|shard| shard.host.inner().catalog());
+    let catalog = catalogs.find(|catalog| catalog.by_name(TOPIC).is_some())?;
+    Some(catalog.partitions().collect())
+}
+
+/// Returns the usable replicas of a partition, with their nodes.
+pub(super) fn copies_of(nodes: &[Node], id: PartitionId) -> impl Iterator<Item = (usize, &Partition)> {
+    nodes.iter().enumerate().filter_map(move |(number, node)| {
+        let copy = node.shards.iter().find_map(|shard| shard.host.inner().store().partition(id))?;
+        (!copy.is_damaged()).then_some((number, copy))
+    })
+}
+
+/// Returns the committed records plus the flushed records, summed over all replicas of the main topic.
+pub(super) fn records_on_replicas(nodes: &[Node]) -> u64 {
+    let ids = partitions(nodes).unwrap_or_default();
+    let copies = ids.into_iter().flat_map(|id| copies_of(nodes, id));
+    copies.map(|(_, copy)| (copy.high_watermark().get() + copy.flushed_end().get()).cast_unsigned()).sum()
+}
+
+/// Describes why the replicas of all topics have not converged, if they have not. Each partition needs at least `copies` replicas, or its
+/// replication factor.
+pub(super) fn difference(nodes: &[Node], copies: usize) -> Option<String> {
+    let Some(all) = partitions_of_all(nodes) else { return Some("no node knows the topic".to_owned()) };
+
+    for id in all.into_iter().chain([PartitionId::METADATA]) {
+        let marks: Vec<(Offset, Position)> = copies_of(nodes, id)
+            .map(|(_, copy)| (copy.high_watermark(), copy.shape().end_position()))
+            .collect();
+        // Records accepted in an iteration are not readable until they are submitted to the log.
+        let is_at_rest = copies_of(nodes, id).all(|(_, copy)| !copy.has_unsubmitted());
+        let is_equal = is_at_rest && marks.iter().all(|mark| *mark == marks[0] && mark.0 == mark.1.offset);
+        let topic = nodes.iter().find_map(|node| node.shards.first()?.host.inner().catalog().by_id(id.topic));
+        let copies = topic.map_or(copies, |topic| copies.min(topic.replication_factor.into()));
+        if marks.len() < copies || !is_equal {
+            return Some(format!("the copies of {id} have high watermark and end at {marks:?}"));
+        }
+        let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();
+        if voters.windows(2).any(|pair| pair[0] != pair[1]) {
+            return Some(format!("the copies of {id} name different voters: {voters:?}"));
+        }
+    }
+    None
+}
+
+/// Describes why the metadata and the main topic do not each have a leader and `copies` replicas that agree on the voters, if they do not.
+pub(super) fn difference_of_voters(nodes: &[Node], copies: usize) -> Option<String> {
+    let Some(topic) = partitions(nodes) else { return Some("no node knows the topic".to_owned()) };
+    topic.into_iter().chain([PartitionId::METADATA]).find_map(|id| {
+        let voters: Vec<_> = copies_of(nodes, id).map(|(_, copy)| copy.voters()).collect();
+        let is_whole = voters.len() == copies
+            && voters
+                .iter()
+                .all(|named| *named == voters[0] && named.is_some_and(|all| all.0.len() == copies))
+            && copies_of(nodes, id).any(|(_, copy)| copy.is_leading());
+        (!is_whole).then(|| format!("the copies of {id} have no leader, or name these voters: {voters:?}"))
+    })
+}
